@@ -565,4 +565,4 @@ impl<P: Page> Journal<P> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -75,3 +75,18 @@ impl GroupFiles {
         }
     }
 }
+
+/// The journal files of a group that was just made: there is nothing to read.
+pub(crate) struct NothingWritten;
+
+impl SegmentSource for NothingWritten {
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        _: SegmentId,
+        _: u64,
+        _: &mut [u8],
+    ) -> Result<(), String> {
+        Err(format!("group {group} was just made"))
+    }
+}

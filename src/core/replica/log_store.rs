@@ -79,7 +79,7 @@ impl LogStore {
         let entries = (base_index.0 + 1..)
             .zip(entries)
             .map(|(index, (term, descriptor))| Stored {
-                entry: recovered_entry(index, term, &descriptor),
+                entry: raft_entry(index, term, &descriptor),
                 descriptor: Some(descriptor),
             })
             .collect();
@@ -261,7 +261,8 @@ impl Storage for LogStore {
     }
 }
 
-fn recovered_entry(index: u64, term: Term, descriptor: &Descriptor) -> Entry {
+/// The Raft entry that stands for an entry of the journal.
+pub(super) fn raft_entry(index: u64, term: Term, descriptor: &Descriptor) -> Entry {
     let context = Bytes::from(descriptor.encode());
     Entry { index, term: term.0, context, ..Entry::default() }
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use raft::INVALID_ID;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::{Message, MessageType};
 
 use crate::replica::guard::Trouble;
-use crate::replica::log_store::Descriptor;
+use crate::replica::log_store::{Descriptor, raft_entry};
 use crate::replica::wire::{self, WireError};
 use crate::replica::{ASIDE_TICKS, Replica, node_of, raft_id};
 use hutong_protocol::limits::RAFT_NUMBER_MAX;
@@ -233,12 +233,7 @@ impl Replica {
             ..Message::default()
         };
         for (term, index, place) in entries {
-            message.entries.push(Entry {
-                term: term.0,
-                index: index.0,
-                context: place.encode().into(),
-                ..Entry::default()
-            });
+            message.entries.push(raft_entry(index.0, *term, place));
         }
         let places = entries.iter().map(|(_, _, place)| *place).collect();
         Some(Outgoing { to, places, message })

@@ -473,10 +473,7 @@ fn raft_id(node: NodeId) -> u64 {
 }
 
 fn vote_of(hard_state: &HardState) -> Vote {
-    Vote {
-        term: Term(hard_state.term),
-        voted_for: (hard_state.vote != 0).then(|| NodeId((hard_state.vote - 1) as u32)),
-    }
+    Vote { term: Term(hard_state.term), voted_for: node_of(hard_state.vote) }
 }
 
 #[cfg(test)]

@@ -111,10 +111,14 @@ fn tell(from: &mut Replica, to: &mut Replica) {
     }
 }
 
-/// One member of a group of three.
-fn member(node: u32) -> Replica {
+/// The start of a new member of a group of three.
+fn one_of_three(node: u32) -> ReplicaStart {
     let members = Members::formed(vec![NodeId(0), NodeId(1), NodeId(2)]);
-    Replica::new(ReplicaStart { node: NodeId(node), members, ..start() })
+    ReplicaStart { node: NodeId(node), members, ..start() }
+}
+
+fn member(node: u32) -> Replica {
+    Replica::new(one_of_three(node))
 }
 
 /// Lets two replicas talk until neither has more to say.
@@ -194,11 +198,13 @@ fn a_leader_that_hears_of_a_later_term_from_a_member_leads_no_longer() {
     assert!(leader.term() >= later);
 }
 
-/// One of three members after a restart that left only `entries`.
-fn restarted(node: u32, entries: Vec<(Term, Descriptor)>) -> Replica {
-    let members = Members::formed(vec![NodeId(0), NodeId(1), NodeId(2)]);
-    let vote = Vote { term: Term(1), voted_for: None };
-    Replica::new(ReplicaStart { node: NodeId(node), members, vote, entries, ..start() })
+/// Three members after a restart: a long one with two entries, a short one and a voter with one.
+fn restarted() -> [Replica; 3] {
+    [(0, 2), (2, 1), (1, 1)].map(|(node, count)| {
+        let vote = Vote { term: Term(1), voted_for: None };
+        let entries = (1..=count).map(|number| (Term(1), entry(number))).collect();
+        Replica::new(ReplicaStart { vote, entries, ..one_of_three(node) })
+    })
 }
 
 fn tick(replica: &mut Replica, ticks: usize) {
@@ -207,9 +213,7 @@ fn tick(replica: &mut Replica, ticks: usize) {
 
 #[test]
 fn who_was_just_started_votes_for_nobody_who_has_less_than_another_that_asked() {
-    let entries = vec![(Term(1), entry(1)), (Term(1), entry(2))];
-    let (mut long, mut short) = (restarted(0, entries.clone()), restarted(2, entries[..1].into()));
-    let mut voter = restarted(1, entries[..1].into());
+    let [mut long, mut short, mut voter] = restarted();
     // The first request gets no answer, as it comes too early. The candidate asks again after a
     // while.
     tick(&mut voter, SILENT_TICKS - 1);
@@ -227,9 +231,7 @@ fn who_was_just_started_votes_for_nobody_who_has_less_than_another_that_asked() 
 
 #[test]
 fn who_was_just_started_votes_for_who_has_less_if_who_had_more_is_gone() {
-    let entries = vec![(Term(1), entry(1)), (Term(1), entry(2))];
-    let (mut long, mut short) = (restarted(0, entries.clone()), restarted(2, entries[..1].into()));
-    let mut voter = restarted(1, entries[..1].into());
+    let [mut long, mut short, mut voter] = restarted();
     long.campaign();
     tell(&mut long, &mut voter);
     tick(&mut voter, ASIDE_TICKS);
@@ -240,11 +242,7 @@ fn who_was_just_started_votes_for_who_has_less_if_who_had_more_is_gone() {
 
 #[test]
 fn who_may_have_lost_its_past_votes_for_nobody_and_does_not_stand_before_it_has_listened() {
-    let new = |node| {
-        let members = Members::formed(vec![NodeId(0), NodeId(1), NodeId(2)]);
-        let node = NodeId(node);
-        Replica::new(ReplicaStart { node, members, may_be_lost: true, ..start() })
-    };
+    let new = |node| Replica::new(ReplicaStart { may_be_lost: true, ..one_of_three(node) });
     let (mut candidate, mut voter) = (member(0), new(1));
     tick(&mut voter, LISTENING_TICKS - 1);
     candidate.campaign();

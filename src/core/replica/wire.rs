@@ -222,7 +222,8 @@ mod tests {
 
     use super::*;
 
-    fn sample() -> (Message, Vec<Descriptor>) {
+    /// A message, the places of its entries, and its bytes.
+    fn sample() -> (Message, Vec<Descriptor>, Vec<u8>) {
         let mut message = Message {
             msg_type: MessageType::MsgAppend,
             term: 7,
@@ -252,14 +253,14 @@ mod tests {
         snapshot.mut_metadata().mut_conf_state().voters = vec![1, 2, 3];
         snapshot.mut_metadata().mut_conf_state().learners = vec![9];
         message.set_snapshot(snapshot);
-        (message, places)
+        let mut bytes = Vec::new();
+        encode(&message, &places, &mut bytes);
+        (message, places, bytes)
     }
 
     #[test]
     fn a_message_comes_back_as_it_was() {
-        let (message, places) = sample();
-        let mut bytes = Vec::new();
-        encode(&message, &places, &mut bytes);
+        let (message, places, mut bytes) = sample();
         bytes.extend(b"behind");
         let mut rest = &bytes[..];
         assert_eq!(decode(&mut rest), Ok((message, places)));
@@ -268,9 +269,7 @@ mod tests {
 
     #[test]
     fn every_cut_is_an_error() {
-        let (message, places) = sample();
-        let mut bytes = Vec::new();
-        encode(&message, &places, &mut bytes);
+        let (.., bytes) = sample();
         for len in 0..bytes.len() {
             assert_eq!(decode(&mut &bytes[..len]), Err(WireError::Truncated), "{len} bytes");
         }
@@ -286,9 +285,7 @@ mod tests {
         fn whatever_comes_is_a_message_or_an_error(
             flips in proptest::collection::vec((0..200_usize, any::<u8>()), 1..20),
         ) {
-            let (message, places) = sample();
-            let mut bytes = Vec::new();
-            encode(&message, &places, &mut bytes);
+            let (.., mut bytes) = sample();
             for (at, value) in flips {
                 let at = at % bytes.len();
                 bytes[at] = value;

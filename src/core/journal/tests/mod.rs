@@ -1,3 +1,5 @@
-//! Tests of the journal as a whole: appending, writing and recovering.
+//! Tests of the journal as a whole: appending, writing and recovering. `recovery` has them, and
+//! `rig` their journal and disk.
 
 mod recovery;
+pub mod rig;

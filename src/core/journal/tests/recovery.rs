@@ -1,48 +1,22 @@
 //! Recovers a journal that the writer itself has made, after it was torn or damaged in every known
 //! way.
 
-use std::collections::BTreeMap;
-
-use super::super::format::{ENTRY_HEADER_BYTES, Entry, RUN_BYTES, Run, RunKind, SegmentHeader};
-use super::super::page::{MemoryPage, Page};
+use super::super::format::{ENTRY_HEADER_BYTES, Entry, RUN_BYTES, SegmentHeader};
+use super::super::page::Page;
 use super::super::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
-use super::super::segments::Segments;
-use super::super::source::SegmentSource;
-use super::super::{Blocked, EntryStamp, Journal, JournalOutput, JournalTail};
+use super::super::{Appended, Blocked, Journal, JournalTail};
+use super::rig::{Disk, GROUP, NODE, Rig, START};
 use hutong_protocol::limits::SEGMENT_BYTES_MIN;
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId, WriteId};
-use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
-use hutong_protocol::model::time::Wallclock;
+use hutong_protocol::model::ids::SegmentId;
+use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 const SEGMENT_BYTES: u64 = SEGMENT_BYTES_MIN;
-const NODE: NodeId = NodeId(7);
-const START: Position = Position(4096);
-
-/// Segment files as sparse maps of blocks, and how many bytes were read from them.
-#[derive(Default, Clone)]
-struct Disk(BTreeMap<u64, BTreeMap<u64, Vec<u8>>>, u64);
 
 impl Disk {
-    fn write(&mut self, segment: SegmentId, at: u64, bytes: &[u8]) {
-        for (block, bytes) in (at / 4096..).zip(bytes.chunks(4096)) {
-            self.0.entry(segment.0).or_default().insert(block, bytes.to_vec());
-        }
-    }
-
-    fn segments(&self) -> Vec<SegmentId> {
-        self.0.keys().copied().map(SegmentId).collect()
-    }
-
-    fn flip(&mut self, position: Position) {
-        let (segment, at) = (position.0 / SEGMENT_BYTES, position.0 % SEGMENT_BYTES);
-        let block = self.0.get_mut(&segment).unwrap().get_mut(&(at / 4096)).unwrap();
-        block[(at % 4096) as usize] ^= 1;
-    }
-
     fn recover(&mut self) -> Result<(Recovered, Vec<LogIndex>), RecoverError> {
         let segments = self.segments();
         let files = JournalFiles {
-            group: RaftGroupId(3),
+            group: GROUP,
             node: NODE,
             segment_bytes: SEGMENT_BYTES,
             segments: &segments,
@@ -57,106 +31,9 @@ impl Disk {
     }
 }
 
-impl SegmentSource for Disk {
-    fn read(
-        &mut self,
-        _: RaftGroupId,
-        segment: SegmentId,
-        at: u64,
-        into: &mut [u8],
-    ) -> Result<(), String> {
-        self.1 += into.len() as u64;
-        let blocks = self.0.get(&segment.0).ok_or("no such segment")?;
-        for (block, into) in (at / 4096..).zip(into.chunks_mut(4096)) {
-            match blocks.get(&block) {
-                Some(bytes) => into.copy_from_slice(&bytes[..into.len()]),
-                None => into.fill(0),
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A journal with its disk. Writes wait in `writes` until a test completes them.
-struct Rig {
-    journal: Journal<MemoryPage>,
-    disk: Disk,
-    writes: Vec<(WriteId, SegmentId, u64, MemoryPage)>,
-    index: u64,
-    term: Term,
-}
-
 impl Rig {
     fn new() -> Rig {
-        let segments = Segments::new(SEGMENT_BYTES, SegmentId(0), SegmentId(0));
-        let tail = JournalTail { append: START, last_crc: 0 };
-        let mut journal = Journal::new(RaftGroupId(3), NODE, segments, tail, 1 << 20);
-        journal.prepare_segments();
-        let (disk, writes) = (Disk::default(), Vec::new());
-        let mut rig = Rig { journal, disk, writes, index: 0, term: Term(1) };
-        rig.carry();
-        rig
-    }
-
-    fn carry(&mut self) {
-        while let Some(output) = self.journal.poll_output() {
-            match output {
-                JournalOutput::Write { write, segment, at, page } => {
-                    self.writes.push((write, segment, at, page));
-                }
-                JournalOutput::CreateSegment { segment, header }
-                | JournalOutput::GrowSegment { segment, header, .. } => {
-                    self.disk.write(segment, 0, &header);
-                    self.journal.on_segment_created(segment);
-                }
-                JournalOutput::RemoveSegment { segment } => {
-                    self.disk.0.remove(&segment.0);
-                }
-            }
-        }
-    }
-
-    fn append(&mut self, bytes: u32) -> Position {
-        self.index += 1;
-        let run = Run {
-            kind: RunKind::Records,
-            partition: PartitionKey(1),
-            bytes,
-            batches: 1,
-            base_offset: Offset(self.index as i64),
-            last_offset: Offset(self.index as i64),
-            max_timestamp: -1,
-        };
-        let stamp = EntryStamp {
-            term: self.term,
-            index: LogIndex(self.index),
-            leader: NODE,
-            appended_at: Wallclock(0),
-        };
-        // A young journal has to grow first.
-        let _ = self.journal.make_room(bytes as usize + 8192);
-        self.carry();
-        let fill = self.index as u8;
-        let appended = self.journal.append(stamp, &[run], |into| into.fill(fill));
-        self.carry();
-        appended.position
-    }
-
-    /// Completes the write at `at` in the queue.
-    fn complete(&mut self, at: usize) {
-        let (write, segment, offset, page) = self.writes.remove(at);
-        self.disk.write(segment, offset, page.bytes());
-        self.journal.on_written(write);
-        self.carry();
-    }
-
-    fn append_flushed(&mut self, bytes: u32) -> Position {
-        let out = self.writes.len();
-        let position = self.append(bytes);
-        while self.writes.len() > out {
-            self.complete(out);
-        }
-        position
+        Rig::with_segments_of(SEGMENT_BYTES)
     }
 
     /// The sizes of the writes under way.
@@ -278,10 +155,10 @@ fn damage_before_a_later_flushed_entry_is_refused_and_named() {
     rig.append_flushed(100);
     let damaged = rig.append_flushed(100);
     rig.append_flushed(100);
-    rig.disk.flip(Position(damaged.0 + 130));
+    rig.flip(Position(damaged.0 + 130), 1);
     match rig.disk.recover() {
         Err(RecoverError::Damaged { group, segment, position, .. }) => {
-            assert_eq!((group, segment, position), (RaftGroupId(3), SegmentId(0), damaged));
+            assert_eq!((group, segment, position), (GROUP, SegmentId(0), damaged));
         }
         other => panic!("damage was not seen: {other:?}"),
     }
@@ -313,7 +190,7 @@ fn space_made_ahead_is_not_read_through() {
     let mut rig = Rig::new();
     rig.append_flushed(100);
     for segment in (rig.disk.segments().len() as u64..40).map(SegmentId) {
-        let (group, segment_bytes, node) = (RaftGroupId(3), SEGMENT_BYTES, NODE);
+        let (group, segment_bytes, node) = (GROUP, SEGMENT_BYTES, NODE);
         let header = SegmentHeader { group, segment, segment_bytes, node };
         rig.disk.write(segment, 0, &header.encode());
     }
@@ -336,7 +213,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
     // on disk.
     let mut next = Rig::new();
     next.disk = rig.disk.clone();
-    next.journal = Journal::new(RaftGroupId(3), NODE, recovered.segments, recovered.tail, 1 << 20);
+    next.journal = Journal::new(GROUP, NODE, recovered.segments, recovered.tail, 1 << 20);
     next.index = 1;
     next.append_flushed(50);
     let (recovered, seen) = next.disk.recover().unwrap();
@@ -399,7 +276,7 @@ fn a_missing_segment_is_named() {
     }
     rig.disk.0.remove(&1);
     let error = rig.disk.recover().unwrap_err();
-    assert_eq!(error, RecoverError::Missing { group: RaftGroupId(3), segment: SegmentId(1) });
+    assert_eq!(error, RecoverError::Missing { group: GROUP, segment: SegmentId(1) });
 }
 
 #[test]
@@ -434,12 +311,11 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     ours.journal.restart(SegmentId(1), 0, &[SegmentId(40)]);
     ours.carry();
     assert_eq!(ours.disk.segments(), [1, 2, 3].map(SegmentId), "the old ones are gone");
-    for position in &positions[from..] {
-        let entry = theirs.journal.cached(*position).cloned();
-        let page = entry.map_or_else(|| page_at(&mut theirs.disk, *position), |entry| entry.page);
-        let crc = Entry::read(page.bytes(), *position).expect("it is whole").crc;
-        assert_eq!(ours.journal.due(page.bytes().len()), Some(*position));
-        ours.journal.copy(*position, page, crc);
+    for Appended { position, end, .. } in theirs.entries.split_off(from) {
+        let page = theirs.read(position, end.0 - position.0);
+        let crc = Entry::read(page.bytes(), position).expect("it is whole").crc;
+        assert_eq!(ours.journal.due(page.bytes().len()), Some(position));
+        ours.journal.copy(position, page, crc);
         ours.carry();
         ours.complete(0);
     }
@@ -455,15 +331,4 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     assert_eq!(here, there);
     let entry = |rig: &Rig| rig.journal.cached(here).expect("it is new").page.bytes().to_vec();
     assert_eq!(entry(&ours), entry(&theirs));
-}
-
-/// An entry as it is on disk.
-fn page_at(disk: &mut Disk, position: Position) -> MemoryPage {
-    let segment = SegmentId(position.0 / SEGMENT_BYTES);
-    let bytes = (SEGMENT_BYTES - position.0 % SEGMENT_BYTES).min(10 << 20) as usize;
-    let mut block = vec![0; bytes];
-    disk.read(RaftGroupId(3), segment, position.0 % SEGMENT_BYTES, &mut block).unwrap();
-    let entry = Entry::read(&block, position).expect("it is whole");
-    let length = (entry.end().0 - position.0) as usize;
-    MemoryPage::build(length, |into| into.copy_from_slice(&block[..length]))
 }

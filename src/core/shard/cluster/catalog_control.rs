@@ -313,11 +313,8 @@ impl CatalogControl {
         }
         let mut missing = 0;
         if self.has_catalog {
-            for to in cluster.other_shards() {
-                missing += 1;
-                let message = ShardMessage::Applied { version, command: command.clone() };
-                outputs.push_back(Output::SendShard { to, message });
-            }
+            missing = cluster.other_shards().count() as u16;
+            cluster.tell_shards(&ShardMessage::Applied { version, command }, outputs);
         }
         self.spreading.push_back(Spreading { version, missing, request_id, result });
         self.report_applied(cluster, outputs);
@@ -334,10 +331,7 @@ impl CatalogControl {
         self.deleted.extend(adopt(&self.catalog, groups));
         let mut snapshot = Vec::new();
         self.catalog.encode(&mut snapshot);
-        for to in cluster.other_shards() {
-            let message = ShardMessage::Catalog { snapshot: snapshot.clone() };
-            outputs.push_back(Output::SendShard { to, message });
-        }
+        cluster.tell_shards(&ShardMessage::Catalog { snapshot }, outputs);
     }
 
     /// On shard 0: group 0 continues from a snapshot, and so does the catalog. The results of the
@@ -517,13 +511,8 @@ fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut Raf
 fn adopt<P: Page>(catalog: &Catalog, groups: &mut RaftGroups<P>) -> Vec<PartitionKey> {
     let mut gone = Vec::new();
     for group in groups.iter_mut() {
-        let deleted: Vec<PartitionKey> = group
-            .log
-            .partitions
-            .iter()
-            .map(|partition| partition.key)
-            .filter(|key| catalog.was_deleted(*key))
-            .collect();
+        let keys = group.log.partitions.iter().map(|partition| partition.key);
+        let deleted: Vec<PartitionKey> = keys.filter(|key| catalog.was_deleted(*key)).collect();
         for key in deleted {
             group.log.delete_partition(key);
             gone.push(key);

@@ -3,11 +3,12 @@
 //! `catalog_control` holds this shard's copy of the catalog, and changes the catalog. `changes`
 //! remembers who asked for each change, for the audit log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::Layout;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
-use crate::shard::boundary::message::{Leader, Node};
+use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::output::Output;
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{
@@ -394,6 +395,12 @@ impl Cluster {
         (0..self.own().shards).map(ShardId).filter(move |shard| *shard != own)
     }
 
+    /// Sends a message to each of them.
+    pub(crate) fn tell_shards<P>(&self, message: &ShardMessage, outputs: &mut VecDeque<Output<P>>) {
+        let tell = |to| Output::SendShard { to, message: message.clone() };
+        outputs.extend(self.other_shards().map(tell));
+    }
+
     fn own(&self) -> &Node {
         self.nodes.get(&self.node).expect("a node knows of itself")
     }
@@ -437,15 +444,21 @@ mod tests {
         Node { endpoints: Endpoints::unnamed(id.to_string(), 9092), shards, is_up: true }
     }
 
-    /// Shard 1 of node 0, which has formed a cluster alone.
-    fn alone() -> Cluster {
+    /// The settings of node 0, which has formed a cluster alone.
+    fn config() -> ShardConfig {
         let own = NodeAddress { node: NodeId(0), host: "0".into(), port: 9092, directory: 0 };
-        let (shard, nodes) = (ShardId(1), vec![own]);
-        Cluster::new(&ShardConfig {
-            shard,
-            shards: 2,
-            nodes,
-            ..crate::shard::boundary::config::tests::config()
+        ShardConfig { nodes: vec![own], ..crate::shard::boundary::config::tests::config() }
+    }
+
+    /// Its shard 1.
+    fn alone() -> Cluster {
+        Cluster::new(&ShardConfig { shard: ShardId(1), shards: 2, ..config() })
+    }
+
+    /// Its layout after the nodes from 1 to `last` were added.
+    fn layout_up_to(last: u32) -> Layout {
+        (1..=last).fold(Layout::formed(1, &[NodeId(0)]), |layout, id| {
+            layout.with_node(NodeId(id), &id.to_string(), 9092).expect("it may come")
         })
     }
 
@@ -454,11 +467,8 @@ mod tests {
     #[test]
     fn a_node_that_is_heard_of_before_its_layout_is_known_with_it() {
         let mut cluster = alone();
-        let formed = Layout::formed(1, &[NodeId(0)]);
-        let first = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
-        let second = first.with_node(NodeId(2), "2", 9092).expect("it may come");
-        let node = node(2, 1);
-        cluster.learn_node(NodeId(2), node);
+        let (first, second) = (layout_up_to(1), layout_up_to(2));
+        cluster.learn_node(NodeId(2), node(2, 1));
         let leader = Leader { node: NodeId(2), term: Term(3) };
         assert!(cluster.learn(RaftGroupId(0), leader));
         cluster.follow(&first);
@@ -475,15 +485,12 @@ mod tests {
     #[test]
     fn who_is_cut_off_still_tells_clients_of_the_others() {
         let mut cluster = alone();
-        let formed = Layout::formed(1, &[NodeId(0)]);
-        let two = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
-        cluster.follow(&two.with_node(NodeId(2), "2", 9092).expect("it may come"));
+        cluster.follow(&layout_up_to(2));
         let ids =
             |cluster: &Cluster| cluster.brokers(FIRST).map(|broker| broker.id).collect::<Vec<_>>();
         assert_eq!(ids(&cluster), [0, 1, 1000, 2000], "nobody was heard of yet");
         for id in [1, 2] {
-            let node = node(id, 2);
-            cluster.learn_node(NodeId(id), node);
+            cluster.learn_node(NodeId(id), node(id, 2));
         }
         assert_eq!(ids(&cluster), [0, 1, 1000, 1001, 2000, 2001]);
         cluster.lost_node(NodeId(1));
@@ -505,20 +512,9 @@ mod tests {
             port,
         };
         let own = vec![at("INSIDE", "0", 9092), at("OUTSIDE", "0.example", 443)];
-        let mut cluster = Cluster::new(&ShardConfig {
-            endpoints: Endpoints::new(own).unwrap(),
-            nodes: vec![NodeAddress {
-                node: NodeId(0),
-                host: "0".into(),
-                port: 9092,
-                directory: 0,
-            }],
-            ..crate::shard::boundary::config::tests::config()
-        });
-        let formed = Layout::formed(1, &[NodeId(0)]);
-        let two = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
-        let three = two.with_node(NodeId(2), "2", 9092).expect("it may come");
-        cluster.follow(&three.with_node(NodeId(3), "3", 9092).expect("it may come"));
+        let endpoints = Endpoints::new(own).unwrap();
+        let mut cluster = Cluster::new(&ShardConfig { endpoints, ..config() });
+        cluster.follow(&layout_up_to(3));
         let known = [
             vec![at("OUTSIDE", "1.example", 444), at("INSIDE", "1", 9092)],
             vec![at("INSIDE", "2", 9092)],
@@ -546,8 +542,7 @@ mod tests {
         let mut cluster = alone();
         cluster.follow(&Layout::formed(1, &[NodeId(0), NodeId(1), NodeId(2)]));
         for id in [1, 2] {
-            let node = node(id, 1);
-            cluster.learn_node(NodeId(id), node);
+            cluster.learn_node(NodeId(id), node(id, 1));
         }
         cluster.learn(group, Leader { node: NodeId(1), term: Term(3) });
         assert_eq!(cluster.leader(group), Some((1000, 3)));

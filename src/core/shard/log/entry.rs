@@ -34,7 +34,7 @@ impl ControlItem {
 }
 
 /// What an entry contains, remembered until it is applied.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct AppendedEntry {
     pub index: LogIndex,
     pub term: Term,

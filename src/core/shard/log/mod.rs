@@ -29,7 +29,7 @@ use crate::journal::cache::CachedEntry;
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::journal::recovery::Truncation;
-use crate::journal::{Blocked, EntryStamp, Journal, JournalOutput};
+use crate::journal::{EntryStamp, Journal, JournalOutput};
 use crate::metadata::Command;
 use crate::replica::vote::VoteFile;
 use crate::replica::{Descriptor, Replica, Vote};
@@ -223,7 +223,7 @@ impl<P: Page> Log<P> {
 
     /// Appends an entry of Raft's own. Returns false if there is no room.
     pub(crate) fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
-        if self.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
+        if self.journal.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
             return false;
         }
         let stamp = self.stamp(term, index, now.wallclock);
@@ -235,12 +235,7 @@ impl<P: Page> Log<P> {
             crc: appended.crc,
             end: appended.end,
             appended_at: now.time,
-            flushed_at: None,
-            requests: 0,
-            grown: Vec::new(),
-            edges: Vec::new(),
-            control: Vec::new(),
-            undecodable: None,
+            ..AppendedEntry::default()
         };
         let descriptor = Descriptor { position: appended.position, bytes, crc: appended.crc };
         self.replica.placed(index, descriptor);
@@ -296,14 +291,6 @@ impl<P: Page> Log<P> {
     /// The term, index, leader and time for the header of a new entry.
     pub fn stamp(&self, term: Term, index: LogIndex, appended_at: Wallclock) -> EntryStamp {
         EntryStamp { term, index, leader: self.replica.node(), appended_at }
-    }
-
-    /// Whether an entry of `bytes` bytes can be appended now.
-    ///
-    /// # Errors
-    /// What the entry has to wait for.
-    pub fn room(&self, bytes: usize) -> Result<(), Blocked> {
-        self.journal.room(bytes)
     }
 
     /// Whether the waiting requests should wait longer, because enough entries are neither on this

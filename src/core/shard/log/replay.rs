@@ -42,12 +42,7 @@ pub(crate) fn replay(
         crc: entry.crc,
         end: entry.end(),
         appended_at,
-        flushed_at: None,
-        requests: 0,
-        grown: Vec::new(),
-        edges: Vec::new(),
-        control: Vec::new(),
-        undecodable: None,
+        ..AppendedEntry::default()
     };
     appended.undecodable = runs(entry, partitions, is_deleted, &mut appended).err();
     appended

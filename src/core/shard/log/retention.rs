@@ -32,7 +32,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 
 /// When the next check is due, and what has to be logged.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Upkeep {
     next: Time,
     pub clocks: Clocks,
@@ -54,13 +54,7 @@ pub struct Removed {
 impl Upkeep {
     /// The first check comes one interval after the start.
     pub fn new(now: Time) -> Upkeep {
-        Upkeep {
-            next: now + RETENTION_INTERVAL,
-            clocks: Clocks::default(),
-            astray: false,
-            removed: Removed::default(),
-            next_report: now,
-        }
+        Upkeep { next: now + RETENTION_INTERVAL, next_report: now, ..Upkeep::default() }
     }
 
     /// Whether a check is due. If so, the next one is due an interval later.

@@ -12,7 +12,7 @@ use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::Visit;
-use crate::shard::peers::wire::{self, MembersTold, Request};
+use crate::shard::peers::wire::{self, MembersTold, NotUnderstood, Request};
 use crate::shard::peers::{Peers, hello};
 use hutong_protocol::duplex::{Frame, Frames, Kind};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
@@ -114,7 +114,8 @@ impl<P> Peers<P> {
                 Kind::Answer => {
                     let asked = link.outstanding.answered(frame.serial);
                     let asked = asked.map_err(|error| error.to_string())?;
-                    self.take_answer(connection, asked, frame.payload, now)?;
+                    let taken = self.take_answer(connection, asked, frame.payload, now);
+                    taken.map_err(|error| error.to_string())?;
                 }
             }
         }
@@ -191,12 +192,12 @@ impl<P> Peers<P> {
             }
             Request::Visit(visit) => PeerEvent::Visit { visit, reply },
             Request::Propose { command } => {
-                PeerEvent::Propose { command: wire::share(bytes, command), reply }
+                PeerEvent::Propose { command: bytes.slice_ref(command), reply }
             }
             Request::Layout => PeerEvent::AsksLayout { reply },
             Request::Mark { level } => PeerEvent::AsksMark { level, reply },
             Request::Raft { group, message, .. } => {
-                let message = wire::share(bytes, message);
+                let message = bytes.slice_ref(message);
                 PeerEvent::Raft { from, group, message, reply }
             }
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
@@ -209,18 +210,18 @@ impl<P> Peers<P> {
             }
             Request::Offer { group, offer } => PeerEvent::Offered { from, group, offer, reply },
             Request::Part { group, head, bytes: part } => {
-                PeerEvent::Part { group, head, bytes: wire::share(bytes, part), reply }
+                PeerEvent::Part { group, head, bytes: bytes.slice_ref(part), reply }
             }
             Request::Journal(question) => PeerEvent::Asked { question, reply },
             Request::Settled { group, question } => {
                 PeerEvent::AsksSettled { from, group, question, reply }
             }
             Request::Transact { group, messages } => {
-                PeerEvent::Transact { group, messages: wire::share(bytes, messages) }
+                PeerEvent::Transact { group, messages: bytes.slice_ref(messages) }
             }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {
-                PeerEvent::Given { from: node, place, entry: wire::share(bytes, entry) }
+                PeerEvent::Given { from: node, place, entry: bytes.slice_ref(entry) }
             }
         };
         self.events.push(event);
@@ -233,34 +234,33 @@ impl<P> Peers<P> {
         asked: Asked,
         payload: &[u8],
         now: Time,
-    ) -> Result<(), String> {
+    ) -> Result<(), NotUnderstood> {
         let link = self.links.get(&connection).expect("it was just looked at");
         let from = link.peer.map(|peer| peer.place.node);
         match (asked, from) {
             (Asked::Raft { group }, Some(from)) => {
-                let (term, index) = wire::received(payload).map_err(|error| error.to_string())?;
+                let (term, index) = wire::received(payload)?;
                 self.events.push(PeerEvent::Received { from, group, term, index });
             }
             (Asked::Propose { proposal }, _) => {
-                let version = wire::proposed(payload).map_err(|error| error.to_string())?;
+                let version = wire::proposed(payload)?;
                 self.events.push(PeerEvent::Proposed { proposal, version });
             }
             (Asked::Hello { version }, _) => {
-                let answer = hello::hello_answer(payload).map_err(|error| error.to_string())?;
+                let answer = hello::hello_answer(payload)?;
                 self.on_hello_answer(connection, version, answer, now);
             }
             (Asked::Mark, Some(from)) => {
-                let marked = wire::marked(payload).map_err(|error| error.to_string())?;
+                let marked = wire::marked(payload)?;
                 self.events.push(PeerEvent::Marked { from, marked });
             }
             (Asked::Where { group }, Some(from)) => {
-                let standing = Standing::decode(payload).map_err(|error| error.to_string())?;
+                let standing = Standing::decode(payload)?;
                 let unasked = false;
                 self.events.push(PeerEvent::Stands { from, group, standing, unasked });
             }
             (Asked::Members { group }, _) => {
-                let members = wire::members(payload).map_err(|error| error.to_string())?;
-                if let Some(told) = members {
+                if let Some(told) = wire::members(payload)? {
                     self.heard_epoch(connection, told.epoch);
                     self.events.push(PeerEvent::Members { group, told });
                 }
@@ -270,18 +270,14 @@ impl<P> Peers<P> {
                 self.events.push(PeerEvent::Entry { from, group, at, bytes });
             }
             (Asked::Layout, _) => {
-                let layout = wire::layout(payload).map_err(|error| error.to_string())?;
+                let layout = wire::layout(payload)?;
                 self.events.extend(layout.map(|layout| PeerEvent::Layout(Box::new(layout))));
             }
             (Asked::Settled { group, number }, Some(from)) => {
-                let answer = SettledAnswer::decode(payload).map_err(|error| error.to_string())?;
+                let answer = SettledAnswer::decode(payload)?;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
-            (Asked::Nothing, _) | (Asked::Settled { .. }, None) => {}
-            (
-                Asked::Raft { .. } | Asked::Where { .. } | Asked::Entry { .. } | Asked::Mark,
-                None,
-            ) => {}
+            (Asked::Nothing, _) | (_, None) => {}
         }
         Ok(())
     }

@@ -216,6 +216,13 @@ pub(super) mod tests {
     use super::*;
     use crate::shard::peers::wire::Request;
 
+    /// The bytes that `put` appends.
+    pub fn encoded(put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        put(&mut bytes);
+        bytes
+    }
+
     /// Node 3 of a cluster of two.
     pub fn hello() -> Hello {
         Hello {
@@ -248,8 +255,8 @@ pub(super) mod tests {
     #[test]
     fn a_hello_with_impossible_shards_is_refused() {
         for (shard, shards) in [(0, 0), (2, 2), (0, SHARDS_MAX + 1)] {
-            let mut bytes = Vec::new();
-            Hello { shard: ShardId(shard), shards, ..hello() }.encode(&mut bytes);
+            let bytes =
+                encoded(|out| Hello { shard: ShardId(shard), shards, ..hello() }.encode(out));
             assert_eq!(Hello::decode(&bytes), Err(NotUnderstood), "{shard} of {shards}");
         }
     }
@@ -257,16 +264,13 @@ pub(super) mod tests {
     #[test]
     fn answers_come_back_as_they_were() {
         for answer in [Ok(hello()), Err("another cluster".to_string().into())] {
-            let mut bytes = Vec::new();
-            put_hello_answer(&answer, &mut bytes);
+            let bytes = encoded(|out| put_hello_answer(&answer, out));
             assert_eq!(hello_answer(&bytes), Ok(answer));
         }
     }
 
     fn said(hello: &Hello) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        Request::Hello(hello.clone()).encode(&mut bytes);
-        bytes
+        encoded(|out| Request::Hello(hello.clone()).encode(out))
     }
 
     /// Nodes that only speak version 7 accept exactly these bytes.

@@ -239,6 +239,7 @@ pub fn sums(payload: &[u8]) -> Result<Result<Sums, NoSums>, NotUnderstood> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::peers::hello::tests::encoded;
     use crate::shard::peers::wire::Request;
     use hutong_protocol::model::ids::NodeId;
 
@@ -256,8 +257,7 @@ mod tests {
             JournalQuestion::Sums(place()),
             JournalQuestion::Sums(unknown),
         ] {
-            let mut bytes = Vec::new();
-            Request::Journal(question).encode(&mut bytes);
+            let mut bytes = encoded(|out| Request::Journal(question).encode(out));
             assert_eq!(Request::decode(&bytes), Ok(Request::Journal(question)));
             // A truncated question is invalid, and so is one with extra bytes.
             for cut in 0..bytes.len() {
@@ -275,8 +275,7 @@ mod tests {
     #[test]
     fn what_is_held_comes_back_as_it_was() {
         for answer in [Ok(b"entry".to_vec()), Err(NotHeld::Nothing), Err(NotHeld::Trimmed)] {
-            let mut bytes = Vec::new();
-            put_held(answer.as_deref().map_err(|why| *why), &mut bytes);
+            let bytes = encoded(|out| put_held(answer.as_deref().map_err(|why| *why), out));
             assert_eq!(held(&bytes), Ok(answer));
         }
         assert_eq!(held(&[1, 1]), Err(NotUnderstood));
@@ -287,8 +286,7 @@ mod tests {
     fn damaged_places_and_what_is_given_for_them_come_back_as_they_were() {
         let unknown = JournalPlace { previous_crc: None, ..place() };
         for places in [vec![], vec![place()], vec![unknown, place()]] {
-            let mut bytes = Vec::new();
-            put_damaged(&places, &mut bytes);
+            let mut bytes = encoded(|out| put_damaged(&places, out));
             assert_eq!(damaged(&bytes), Ok(places));
             bytes.push(0);
             assert_eq!(damaged(&bytes), Err(NotUnderstood));
@@ -298,8 +296,7 @@ mod tests {
             Request::Give { node: NodeId(3), place: place(), entry: b"entry" },
             Request::Give { node: NodeId(3), place: unknown, entry: b"" },
         ] {
-            let mut bytes = Vec::new();
-            request.encode(&mut bytes);
+            let bytes = encoded(|out| request.encode(out));
             assert_eq!(Request::decode(&bytes), Ok(request));
         }
         for cut in [&[20, 0, 0, 0][..], &[20, 0, 0, 0, 0, 0], &[21, 0]] {
@@ -323,8 +320,7 @@ mod tests {
             Ok(Sums { entries: Vec::new(), ..there.clone() }),
             Ok(there),
         ] {
-            let mut bytes = Vec::new();
-            put_sums(answer.as_ref().map_err(|why| *why), &mut bytes);
+            let mut bytes = encoded(|out| put_sums(answer.as_ref().map_err(|why| *why), out));
             assert_eq!(sums(&bytes), Ok(answer.clone()));
             if answer.is_ok() {
                 for cut in 2..25 {

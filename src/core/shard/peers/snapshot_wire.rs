@@ -198,6 +198,7 @@ fn chain(reader: &mut Fields<'_, NotUnderstood>) -> Result<Chain, NotUnderstood>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::peers::hello::tests::encoded;
 
     fn entry(index: u64) -> Chain {
         let end = Position(index << 12);
@@ -216,8 +217,7 @@ mod tests {
             Standing::Empty { term, given_up: Some(LogIndex(5)) },
             Standing::Filling(filled),
         ] {
-            let mut bytes = Vec::new();
-            standing.encode(&mut bytes);
+            let mut bytes = encoded(|out| standing.encode(out));
             assert_eq!(Standing::decode(&bytes), Ok(standing));
             if bytes.len() > 1 {
                 bytes.pop();
@@ -230,8 +230,7 @@ mod tests {
     #[test]
     fn a_part_of_something_else_is_an_error() {
         let head = PartHead { snapshot: LogIndex(3), of: PartOf::Journal, at: 1 << 21 };
-        let mut bytes = Vec::new();
-        head.encode(&mut bytes);
+        let mut bytes = encoded(|out| head.encode(out));
         bytes[8] = 2;
         assert_eq!(PartHead::decode(&mut Fields::new(&bytes)), Err(NotUnderstood));
     }

@@ -34,30 +34,26 @@ impl<P> Peers<P> {
     /// Sends a command for the catalog to the leader of group 0. Returns whether it was sent.
     pub fn propose(&mut self, to: NodeId, proposal: u64, command: &[u8]) -> bool {
         let place = Place { node: to, shard: ShardId(0) };
-        let request = Request::Propose { command };
-        self.ask(place, Asked::Propose { proposal }, &request)
+        self.ask(place, Asked::Propose { proposal }, &Request::Propose { command })
     }
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
     pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
-        let place = self.place_of(to, group);
         let request = Request::Where { group };
-        self.ask(place, Asked::Where { group }, &request)
+        self.ask(self.place_of(to, group), Asked::Where { group }, &request)
     }
 
     /// Asks a node for a journal entry. Returns whether the request was sent.
     pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
         let to = self.place_of(to, group);
-        let request = Request::Journal(JournalQuestion::Entry(place));
-        self.ask(to, Asked::Entry { group, at }, &request)
+        self.ask(to, Asked::Entry { group, at }, &Request::Journal(JournalQuestion::Entry(place)))
     }
 
     /// Asks the leader of a group for the group's members.
     pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
-        let place = self.place_of(to, group);
         let request = Request::Members { group };
-        self.ask(place, Asked::Members { group }, &request)
+        self.ask(self.place_of(to, group), Asked::Members { group }, &request)
     }
 
     /// Tells all connected nodes that this one leads a group.
@@ -77,29 +73,25 @@ impl<P> Peers<P> {
 
     /// Tells one shard of another node that this one leads a group.
     pub(crate) fn tell_leads_to(&mut self, place: Place, group: RaftGroupId, term: Term) {
-        let request = Request::Leads { group, term };
-        self.ask(place, Asked::Nothing, &request);
+        self.ask(place, Asked::Nothing, &Request::Leads { group, term });
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
     pub(crate) fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
-        let place = self.place_of(to, group);
         let request = Request::Unfit { group, is_full };
-        self.ask(place, Asked::Nothing, &request);
+        self.ask(self.place_of(to, group), Asked::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
     pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
+        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Transact { group, messages });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = Place { node: to, shard: ShardId(0) };
-        let request = Request::Mark { level };
-        self.ask(place, Asked::Mark, &request)
+        self.ask(place, Asked::Mark, &Request::Mark { level })
     }
 
     /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
@@ -110,16 +102,14 @@ impl<P> Peers<P> {
         number: u64,
         question: SettledQuestion,
     ) -> bool {
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Settled { group, number }, &Request::Settled { group, question })
+        let request = Request::Settled { group, question };
+        self.ask(self.place_of(to, group), Asked::Settled { group, number }, &request)
     }
 
     /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
     /// whether the offer was sent.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
-        let request = Request::Offer { group, offer };
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Where { group }, &request)
+        self.ask(self.place_of(to, group), Asked::Where { group }, &Request::Offer { group, offer })
     }
 
     /// Sends a part of a snapshot. The member answers with its standing once the part is on its
@@ -143,9 +133,7 @@ impl<P> Peers<P> {
         group: RaftGroupId,
         standing: Standing,
     ) -> bool {
-        let request = Request::Standing { group, standing };
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Nothing, &request)
+        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Standing { group, standing })
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that nobody waits for is

@@ -400,6 +400,7 @@ fn addresses(reader: &mut PeerFields<'_>) -> Result<Vec<NodeAddress>, NotUnderst
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::peers::hello::tests::encoded;
 
     #[test]
     fn visits_come_back_as_they_were_and_cuts_are_errors() {
@@ -453,8 +454,7 @@ mod tests {
             NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };
         let formed = Joining::Formed { formation, nodes: vec![address] };
         for given in [Ok(formed.encode(FeatureLevel(2))), Err("no".to_string())] {
-            let mut bytes = Vec::new();
-            put_answer(&given, &mut bytes);
+            let bytes = encoded(|out| put_answer(&given, out));
             assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(String::clone)));
         }
         let untold = Joining::decode(&formed.encode(FeatureLevel::FIRST));

@@ -4,8 +4,6 @@
 //! A request begins with a byte for its kind, and `kinds` lists them all. The format of an answer
 //! depends on the request. Numbers are little-endian.
 
-use bytes::Bytes;
-
 use crate::metadata::Layout;
 use crate::replica::Members;
 use crate::shard::peers::fields::{PeerFields, PeerReads, put_text};
@@ -382,22 +380,16 @@ pub fn layout(payload: &[u8]) -> Result<Option<Layout>, NotUnderstood> {
     Layout::from_bytes(payload).map(Some).map_err(|_| NotUnderstood)
 }
 
-/// Returns `payload`, which is a slice of `frames`, without copying it.
-pub fn share(frames: &Bytes, payload: &[u8]) -> Bytes {
-    frames.slice_ref(payload)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::peers::hello::tests::hello;
+    use crate::shard::peers::hello::tests::{encoded, hello};
     use hutong_protocol::kafka::header::RequestHeader;
 
     #[test]
     fn a_hello_comes_back_as_it_was_and_unknown_requests_are_errors() {
         let request = Request::Hello(hello());
-        let mut bytes = Vec::new();
-        request.encode(&mut bytes);
+        let bytes = encoded(|out| request.encode(out));
         assert_eq!(Request::decode(&bytes), Ok(request));
         assert_eq!(Request::decode(&[]), Err(NotUnderstood));
         assert_eq!(Request::decode(&[99]), Err(NotUnderstood));
@@ -407,25 +399,21 @@ mod tests {
     fn answers_come_back_as_they_were() {
         let members = Members::formed(vec![NodeId(1), NodeId(2)]);
         for told in [None, Some(MembersTold { epoch: 7, term: Term(9), members })] {
-            let mut bytes = Vec::new();
-            put_members(told.as_ref(), &mut bytes);
+            let bytes = encoded(|out| put_members(told.as_ref(), out));
             assert_eq!(super::members(&bytes), Ok(told));
         }
         for told in [None, Some(Layout::formed(3, &[NodeId(1), NodeId(2)]))] {
-            let mut bytes = Vec::new();
-            put_layout(told.as_ref(), &mut bytes);
+            let mut bytes = encoded(|out| put_layout(told.as_ref(), out));
             assert_eq!(layout(&bytes), Ok(told));
             bytes.push(1);
             assert_eq!(layout(&bytes), Err(NotUnderstood));
         }
         for version in [None, Some(7)] {
-            let mut bytes = Vec::new();
-            put_proposed(version, &mut bytes);
+            let bytes = encoded(|out| put_proposed(version, out));
             assert_eq!(proposed(&bytes), Ok(version));
         }
         for told in [Err("no space".to_owned()), Ok(FeatureLevel(7))] {
-            let mut bytes = Vec::new();
-            put_marked(&told, &mut bytes);
+            let bytes = encoded(|out| put_marked(&told, out));
             assert_eq!(marked(&bytes), Ok(told));
         }
     }

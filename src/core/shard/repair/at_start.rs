@@ -352,7 +352,7 @@ pub fn give_held(
     Ok(())
 }
 
-fn believed(entry: &Entry<'_>) -> Believed {
+pub(crate) fn believed(entry: &Entry<'_>) -> Believed {
     Believed { end: entry.end(), term: entry.header.term, crc: entry.crc }
 }
 

@@ -13,7 +13,6 @@ use super::replace::check;
 use super::{Came, Reading, Repair, Repairs, State, limit};
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
-use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
@@ -102,11 +101,8 @@ impl<P: Page> Repair<'_, P> {
         let last = own.log.applied();
         let is_proven = match looked {
             Looked::Read { position, bytes } => {
-                let (segment, byte) = own.log.journal.locate(position);
-                let read = self.repairs.read_id(Reading::Behind { look, at });
-                let at = byte;
-                self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
-                return;
+                let reading = Reading::Behind { look, at };
+                return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Looked::Entries { .. } => true,
             Looked::End => (last.end, Some(last.crc)) == (look.place.at, look.place.previous_crc),

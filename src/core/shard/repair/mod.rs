@@ -242,11 +242,19 @@ impl Repairs {
         self.due.is_some_and(|due| due <= now)
     }
 
-    fn read_id(&mut self, reading: Reading) -> ReadId {
+    /// The read of a group's journal from a position on. Its purpose is kept until it is done.
+    fn read<P: Page>(
+        &mut self,
+        own: &RaftGroup<P>,
+        from: Position,
+        bytes: usize,
+        reading: Reading,
+    ) -> Output<P> {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
         self.reads.insert(read, reading);
-        read
+        let (segment, at) = own.log.journal.locate(from);
+        Output::ReadJournal { group: own.log.id, read, segment, at, bytes }
     }
 }
 

@@ -3,7 +3,6 @@
 use super::look::{Look, Looked};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
-use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{
     EntrySum, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
@@ -109,13 +108,11 @@ impl<P: Page> Repair<'_, P> {
 
     /// Answers the question, or reads more.
     fn answer_question(&mut self, look: Look, looked: Looked<P>, reply: ReplyTo, wanted: Wanted) {
-        let group = look.place.group;
-        let Some(own) = self.groups.get(group) else { return };
+        let Some(own) = self.groups.get(look.place.group) else { return };
         let journal = &own.log.journal;
         if let Looked::Read { position, bytes } = looked {
-            let (segment, at) = journal.locate(position);
-            let read = self.repairs.read_id(Reading::Question { look, reply, wanted });
-            return self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
+            let reading = Reading::Question { look, reply, wanted };
+            return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
         }
         if wanted != Wanted::Sums {
             return self.peers.answer(reply, |out| {

@@ -60,10 +60,8 @@ impl Repairs {
         }
         self.metrics.damaged += 1;
         let is_repairable = self.has_others && at < limit(group);
-        outputs.push_back(Output::Log {
-            level: LogLevel::Error,
-            line: told(group, at, found_by, is_repairable),
-        });
+        let line = told(group, at, found_by, is_repairable);
+        outputs.push_back(Output::Log { level: LogLevel::Error, line });
         let state = match is_repairable {
             true => State::New,
             false => State::Hopeless { until: Time::NEVER },
@@ -260,14 +258,12 @@ impl<P: Page> Repair<'_, P> {
         let is_first = damage.rounds == 0;
         self.repairs.give_up(group, at, now);
         if is_first {
-            self.tell_of_repair(
-                LogLevel::Error,
-                format!(
-                    "group {group}: no other node that can be reached has the damaged entry at \
-                     position {at}: consumers get KAFKA_STORAGE_ERROR, and the nodes are asked \
-                     again from time to time"
-                ),
+            let line = format!(
+                "group {group}: no other node that can be reached has the damaged entry at \
+                 position {at}: consumers get KAFKA_STORAGE_ERROR, and the nodes are asked \
+                 again from time to time"
             );
+            self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         }
         false
     }
@@ -298,7 +294,7 @@ impl<P: Page> Repair<'_, P> {
                     "group {group}: node {from} was asked for the damaged entry at position {at}: \
                      {why}"
                 );
-                self.tell_of_repair(LogLevel::Error, line);
+                self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             }
         }
     }
@@ -307,11 +303,10 @@ impl<P: Page> Repair<'_, P> {
     pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: Came) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let (segment, byte) = own.log.journal.locate(came.position);
-        let bytes = came.bytes.len();
+        let (position, bytes) = (came.position, came.bytes.len());
         damage.state = State::Comparing { came };
-        let read = self.repairs.read_id(Reading::Compare { group, at });
-        self.outputs.push_back(Output::ReadJournal { group, read, segment, at: byte, bytes });
+        let reading = Reading::Compare { group, at };
+        self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
     }
 
     /// `there` is what the disk has in that place, or `None` if it can't be read.
@@ -368,13 +363,11 @@ impl<P: Page> Repair<'_, P> {
         self.repairs.places.remove(&(group, at));
         self.repairs.metrics.repaired += 1;
         self.repairs.end(group, at, true);
-        self.tell_of_repair(
-            LogLevel::Warn,
-            format!(
-                "group {group}: the damaged entry in segment {segment} at position {position} is \
-                 whole again: node {node} had it"
-            ),
+        let line = format!(
+            "group {group}: the damaged entry in segment {segment} at position {position} is \
+             whole again: node {node} had it"
         );
+        self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
     }
 
     /// A read that this module asked for is done.
@@ -389,10 +382,6 @@ impl<P: Page> Repair<'_, P> {
             }
             None => {}
         }
-    }
-
-    fn tell_of_repair(&mut self, level: LogLevel, line: String) {
-        self.outputs.push_back(Output::Log { level, line });
     }
 }
 

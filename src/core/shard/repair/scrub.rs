@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::look::{Look, Looked};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
-use crate::shard::boundary::output::Output;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -190,10 +189,9 @@ impl<P: Page> Repair<'_, P> {
         let journal = &own.log.journal;
         match looked {
             Looked::Read { position, bytes } => {
-                let (group, (segment, at)) = (own.log.id, journal.locate(position));
-                let read = self.repairs.read_id(Reading::Scrub(look));
                 self.repairs.scrub.next = Time::NEVER;
-                self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
+                let read = self.repairs.read(own, position, bytes, Reading::Scrub(look));
+                self.outputs.push_back(read);
             }
             Looked::Entries { heads, end, .. } => {
                 let previous_crc = heads.last().map(|head| head.crc);

@@ -3,7 +3,6 @@
 use super::look::{Look, Looked};
 use super::{FoundBy, Reading, Repair, Repairs, limit};
 use crate::journal::page::Page;
-use crate::shard::boundary::output::Output;
 use crate::shard::peers::repair_wire::JournalPlace;
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, READ_CHUNK_BYTES, SCRUB_READ_BYTES};
 use hutong_protocol::model::ids::RaftGroupId;
@@ -53,10 +52,8 @@ impl<P: Page> Repair<'_, P> {
         let Some(own) = self.groups.get(group) else { return };
         match looked {
             Looked::Read { position, bytes } => {
-                let (segment, at) = own.log.journal.locate(position);
-                let read = self.repairs.read_id(Reading::Unreadable { look, from });
-                self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
-                return;
+                let reading = Reading::Unreadable { look, from };
+                return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Looked::Entries { heads, end, .. } if end.0 < from.0 + READ_CHUNK_BYTES as u64 => {
                 let previous_crc = heads.last().map(|head| head.crc);

@@ -37,7 +37,7 @@ pub struct CatchUps {
     damaged: Option<Position>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct CatchUp {
     state: State,
     /// The last entry that was sent, or that the member has in common with this journal.
@@ -53,9 +53,10 @@ struct CatchUp {
 }
 
 /// The state of a member that is being brought up to date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     /// It has been asked where its journal ends.
+    #[default]
     Asked,
     /// It must be asked whether it has the last entry applied here.
     Probe,
@@ -67,19 +68,6 @@ enum State {
     Damaged,
     /// What it needs could not be read. It is asked again after a while.
     Resting,
-}
-
-impl CatchUp {
-    fn asked(now: Time) -> CatchUp {
-        CatchUp {
-            state: State::Asked,
-            sent: Chain::default(),
-            applied: None,
-            reach: Reach::default(),
-            in_flight: VecDeque::new(),
-            heard: now,
-        }
-    }
 }
 
 impl CatchUps {
@@ -139,7 +127,7 @@ impl<P: Page> RaftGroup<P> {
         self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_patient(up));
         for (to, is_heard) in lagging {
             if is_heard && let Entry::Vacant(free) = self.catch_ups.members.entry(to) {
-                free.insert(CatchUp::asked(now));
+                free.insert(CatchUp { state: State::Asked, heard: now, ..CatchUp::default() });
                 work.push(CatchUpWork::Ask { to });
             }
         }

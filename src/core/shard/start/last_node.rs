@@ -46,7 +46,7 @@ pub struct LastNode<'a> {
 }
 
 /// The new state of the node as a cluster of its own.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Alone {
     /// The new files of each group. As long as those of the last one are the old ones, the whole
     /// operation can be repeated. That is group 0, or one with a loss if the node had no others.
@@ -218,17 +218,14 @@ impl Alone {
         let (topics, coordinators) = (catalog.topic_count(), catalog.layout().formed_groups);
         let emptied_coordinators =
             new.iter().copied().filter(|group| group.0 < coordinators).collect();
-        let (groups, losses, has_records) = (Vec::new(), BTreeMap::new(), false);
         Alone {
-            groups,
             gone,
-            losses,
             topics,
             emptied,
             emptied_in_part,
             coordinators,
             emptied_coordinators,
-            has_records,
+            ..Alone::default()
         }
     }
 
@@ -419,15 +416,13 @@ fn vote_file(files: Option<&GroupFiles>, last: Term) -> Vec<u8> {
 mod tests {
     use super::*;
 
+    fn committed(offset: i64) -> CommittedOffset {
+        let metadata = "kept".into();
+        CommittedOffset { offset, leader_epoch: 3, metadata, committed_at: 9, expires_at: None }
+    }
+
     #[test]
     fn offsets_behind_the_ends_of_partitions_are_brought_back_to_them() {
-        let committed = |offset| CommittedOffset {
-            offset,
-            leader_epoch: 3,
-            metadata: "kept".into(),
-            committed_at: 9,
-            expires_at: None,
-        };
         let mut store = Store::default();
         let offsets = (0..4).map(|key| (PartitionKey(key), committed(10))).collect();
         store.apply(Record::OffsetsCommitted { group: "ahead".into(), offsets });
@@ -449,14 +444,7 @@ mod tests {
     #[test]
     fn a_staged_offset_past_the_end_commits_as_the_end() {
         let (key, mut store) = (PartitionKey(1), Store::default());
-        let offset = CommittedOffset {
-            offset: 9,
-            leader_epoch: 2,
-            metadata: String::new(),
-            committed_at: 0,
-            expires_at: None,
-        };
-        let (group, offsets) = ("g".to_owned(), vec![(key, offset)]);
+        let (group, offsets) = ("g".to_owned(), vec![(key, committed(9))]);
         store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
         staged_within(&store, |_| Some(Offset(4))).into_iter().for_each(|it| store.apply(it));
         store.end_transaction(7, true);

@@ -22,7 +22,7 @@ use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
 use crate::shard::log::settled::Settled;
 use crate::shard::log::states::Stores;
-use crate::shard::repair::at_start::{Believed, DamageAtStart};
+use crate::shard::repair::at_start::{self, Believed, DamageAtStart};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
@@ -284,23 +284,17 @@ pub fn replay_group(
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
 ) -> Result<Replayed, String> {
-    let start = checkpoint_of(files)?;
-    let mut replay =
-        Replay { partitions: start.partitions, entries: VecDeque::new(), raft: vec![] };
-    let recovered = recover(node, segment_bytes, files, start.applied, source, |entry| {
-        replay.entry(entry);
-    })
-    .map_err(|error| error.to_string())?;
-    Ok(Replayed {
-        applied: start.applied,
-        catalog: start.catalog,
-        partitions: replay.partitions,
-        stores: start.stores,
-        members: start.members,
-        entries: replay.entries,
-        raft: replay.raft,
-        recovered,
-    })
+    let Checkpoint { applied, mut partitions, stores, members, catalog } = checkpoint_of(files)?;
+    let (mut entries, mut raft) = (VecDeque::new(), Vec::new());
+    let visit = |entry: &Entry<'_>| {
+        let position = entry.header.position;
+        let bytes = (entry.end().0 - position.0) as u32;
+        raft.push((entry.header.term, Descriptor { position, bytes, crc: entry.crc }));
+        entries.push_back(replay_from_disk(entry, &mut partitions));
+    };
+    let recovered = recover(node, segment_bytes, files, applied, source, visit);
+    let recovered = recovered.map_err(|error| error.to_string())?;
+    Ok(Replayed { applied, catalog, partitions, stores, members, entries, raft, recovered })
 }
 
 /// Passes each valid entry after a checkpoint to `visit`.
@@ -336,10 +330,7 @@ pub fn damage_at_start(
     let applied = checkpoint_of(files).ok()?.applied;
     let mut believed = vec![Believed { end: applied.end, term: applied.term, crc: applied.crc }];
     let segment_bytes = config.segment_bytes;
-    let visit = |entry: &Entry<'_>| {
-        let (end, term, crc) = (entry.end(), entry.header.term, entry.crc);
-        believed.push(Believed { end, term, crc });
-    };
+    let visit = |entry: &Entry<'_>| believed.push(at_start::believed(entry));
     let recovered = recover(config.node, segment_bytes, files, applied, source, visit);
     let Err(RecoverError::Damaged { later: proof, .. }) = recovered else { return None };
     let (group, segments) = (files.group, files.segments.clone());
@@ -383,36 +374,25 @@ fn notes(group: RaftGroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel
     notes.into_iter().map(|line| (LogLevel::Info, line)).collect()
 }
 
-/// Adds the journal's entries to the partitions they belong to.
-struct Replay {
-    partitions: Partitions,
-    entries: VecDeque<AppendedEntry>,
-    raft: Vec<(Term, Descriptor)>,
-}
-
-impl Replay {
-    fn entry(&mut self, entry: &Entry<'_>) {
-        let position = entry.header.position;
-        // Which partitions were deleted is only known once the catalog is.
-        let mut appended = replay(entry, &mut self.partitions, Time(0), |_| false);
-        appended.flushed_at = Some(Time(0));
-        for grown in &appended.grown {
-            // None of these records are in the cache.
-            if let Some(partition) = self.partitions.get_mut(grown.partition) {
-                partition.index.evict_before(entry.end());
-            }
+/// Adds an entry of the journal to the partitions it belongs to.
+fn replay_from_disk(entry: &Entry<'_>, partitions: &mut Partitions) -> AppendedEntry {
+    // Which partitions were deleted is only known once the catalog is.
+    let mut appended = replay(entry, partitions, Time(0), |_| false);
+    appended.flushed_at = Some(Time(0));
+    for grown in &appended.grown {
+        // None of these records are in the cache.
+        if let Some(partition) = partitions.get_mut(grown.partition) {
+            partition.index.evict_before(entry.end());
         }
-        let bytes = (entry.end().0 - position.0) as u32;
-        let place = Descriptor { position, bytes, crc: entry.crc };
-        self.raft.push((entry.header.term, place));
-        self.entries.push_back(appended);
     }
+    appended
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::journal::page::MemoryPage;
+    use crate::journal::source::NothingWritten;
     use crate::replica::Vote;
     use crate::shard::boundary::config::tests::config;
     use crate::shard::boundary::request_ids::ReplyTo;
@@ -423,20 +403,6 @@ mod tests {
     use hutong_protocol::model::ids::ConnectionId;
     use hutong_protocol::model::position::LogIndex;
 
-    struct NoFiles;
-
-    impl SegmentSource for NoFiles {
-        fn read(
-            &mut self,
-            _: RaftGroupId,
-            _: SegmentId,
-            _: u64,
-            _: &mut [u8],
-        ) -> Result<(), String> {
-            Err("there are none".into())
-        }
-    }
-
     /// A member that has lost its journal and knows of this term.
     fn emptied(term: Term) -> RaftGroup<MemoryPage> {
         let formed = vec![NodeId(0), NodeId(1), NodeId(2)];
@@ -446,7 +412,7 @@ mod tests {
         vote.extend(slot);
         let (group, checkpoint) = (RaftGroupId(0), Some(marker(RaftGroupId(0), None)));
         let files = GroupFiles { vote, checkpoint, ..GroupFiles::new(group) };
-        open_group(&config, &files, &mut NoFiles).expect("it opens").group
+        open_group(&config, &files, &mut NothingWritten).expect("it opens").group
     }
 
     #[test]

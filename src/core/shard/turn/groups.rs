@@ -47,13 +47,13 @@ impl<P: Page> Shard<P> {
     fn on_undecodable(&mut self, index: GroupIndex, entry: &Undecodable) {
         let group = self.groups.at_mut(index);
         group.withdraw();
-        let (id, replies) = (group.log.id, group.following.abandon());
+        let id = group.log.id;
         let line = format!(
             "group {id}: {entry}. It is committed, so this node takes no part in the group any \
              more. Start the node with the newest release that has run in this cluster"
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-        self.refuse_all(replies);
+        self.refuse_all(index);
         self.fail_waiting(index);
     }
 
@@ -172,9 +172,6 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.fetches.on_resigned(id, now + EARLY_CLIENTS_MAX);
-        for to in self.cluster.other_shards() {
-            let message = ShardMessage::Resigned { group: id };
-            self.outputs.push_back(Output::SendShard { to, message });
-        }
+        self.cluster.tell_shards(&ShardMessage::Resigned { group: id }, &mut self.outputs);
     }
 }

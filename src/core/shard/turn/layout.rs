@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::journal::page::Page;
-use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::journal::source::{GroupFiles, NothingWritten};
 use crate::metadata::{Command, Layout};
 use crate::replica::Members;
 use crate::replica::members::Step;
@@ -38,7 +38,7 @@ use crate::shard::replication::groups::RaftGroups;
 use crate::shard::start::open;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::nodes::groups_of_shard;
-use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
@@ -376,21 +376,6 @@ fn is_out(
     // layout, and later asks about the members again.
     let shall_not = told.epoch <= layout.epoch && !layout.holders(group).contains(&node);
     is_current && shall_not && !told.members.has(node)
-}
-
-/// The journal files of a group that was just made: there is nothing to read.
-struct NothingWritten;
-
-impl SegmentSource for NothingWritten {
-    fn read(
-        &mut self,
-        group: RaftGroupId,
-        _: SegmentId,
-        _: u64,
-        _: &mut [u8],
-    ) -> Result<(), String> {
-        Err(format!("group {group} was just made"))
-    }
 }
 
 #[cfg(test)]

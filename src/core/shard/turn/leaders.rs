@@ -29,7 +29,7 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 const LAST_WORDS: Duration = Duration::from_millis(20);
 
 /// When the leaders are next checked, and until when a stopping node waits.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leadership {
     next_balance: Time,
     hand_over_until: Option<Time>,
@@ -39,11 +39,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn new(now: Time) -> Leadership {
-        Leadership {
-            next_balance: now + BALANCE_INTERVAL,
-            hand_over_until: None,
-            lacked_controller: false,
-        }
+        Leadership { next_balance: now + BALANCE_INTERVAL, ..Leadership::default() }
     }
 
     /// Checks the leaders soon, because some group may need another one.

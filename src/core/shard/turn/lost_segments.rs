@@ -46,10 +46,8 @@ impl<P: Page> Shard<P> {
             // Only the turn of a group with Raft ends its lead, and answers the clients that wait.
             group.log.replica.give_way();
             self.turn_group(index, now);
-            let group = self.groups.at_mut(index);
-            let replies = group.following.abandon();
-            group.wants_snapshot();
-            self.refuse_all(replies);
+            self.groups.at_mut(index).wants_snapshot();
+            self.refuse_all(index);
         }
     }
 }

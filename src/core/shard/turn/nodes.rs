@@ -153,10 +153,10 @@ impl<P: Page> Shard<P> {
                 self.on_standing(from, group, standing, unasked, now.time);
             }
             PeerEvent::Offered { from, group, offer, reply } => {
-                self.on_offer(from, group, offer, reply, now);
+                self.fill_by(group, reply, now, |it| it.on_offer(from, offer, reply, now.time));
             }
             PeerEvent::Part { group, head, bytes, reply } => {
-                self.on_part(group, head, bytes, reply, now);
+                self.fill_by(group, reply, now, |it| it.on_part(head, bytes, reply, now.time));
             }
             PeerEvent::AsksMembers { group, reply } => self.holding().tell_members(group, reply),
             PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
@@ -263,8 +263,7 @@ impl<P: Page> Shard<P> {
 
     fn on_node_leaves(&mut self, id: NodeId, now: Now) {
         self.cluster.leaves(id, now.time);
-        let tell = |to| Output::SendShard { to, message: ShardMessage::Leaves { id } };
-        self.outputs.extend(self.cluster.other_shards().map(tell));
+        self.cluster.tell_shards(&ShardMessage::Leaves { id }, &mut self.outputs);
     }
 
     fn on_node_down(&mut self, id: NodeId, now: Now) {
@@ -283,10 +282,7 @@ impl<P: Page> Shard<P> {
 
     fn spread_node(&mut self, id: NodeId, node: Node) {
         self.cluster.learn_node(id, node.clone());
-        for to in self.cluster.other_shards() {
-            let message = ShardMessage::Node { id, node: node.clone() };
-            self.outputs.push_back(Output::SendShard { to, message });
-        }
+        self.cluster.tell_shards(&ShardMessage::Node { id, node }, &mut self.outputs);
     }
 
     /// Tells a node that has just connected which groups this node leads.
@@ -306,10 +302,7 @@ impl<P: Page> Shard<P> {
             if leader.node != self.cluster.node() {
                 self.fetches.on_led_elsewhere(group);
             }
-            for to in self.cluster.other_shards() {
-                let message = ShardMessage::Leads { group, leader };
-                self.outputs.push_back(Output::SendShard { to, message });
-            }
+            self.cluster.tell_shards(&ShardMessage::Leads { group, leader }, &mut self.outputs);
         }
     }
 
@@ -339,14 +332,13 @@ impl<P: Page> Shard<P> {
                 GroupWork::Trouble(trouble) => self.on_trouble(index, trouble),
                 GroupWork::Differs(why) => {
                     group.withdraw();
-                    let replies = group.following.abandon();
                     let line = format!(
                         "group {id}: the journal of this node differs from its leader's: {why}. \
                          This node takes no part in the group any more. Compare the nodes with \
                          'hutong journal verify'"
                     );
                     self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-                    self.refuse_all(replies);
+                    self.refuse_all(index);
                 }
             }
         }
@@ -356,7 +348,6 @@ impl<P: Page> Shard<P> {
     fn on_trouble(&mut self, index: GroupIndex, trouble: Trouble) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
-        let replies = group.following.abandon();
         let line = match trouble {
             Trouble::Lost { leader, acknowledged, last } => {
                 group.wants_snapshot();
@@ -381,11 +372,12 @@ impl<P: Page> Shard<P> {
             }
         };
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-        self.refuse_all(replies);
+        self.refuse_all(index);
     }
 
-    pub(super) fn refuse_all(&mut self, replies: Vec<ReplyTo>) {
-        for to in replies {
+    /// Drops the messages that a group has under way, and answers them.
+    pub(super) fn refuse_all(&mut self, index: GroupIndex) {
+        for to in self.groups.at_mut(index).following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));
         }
     }

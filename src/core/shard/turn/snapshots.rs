@@ -1,13 +1,12 @@
 //! The part of a shard's turn that deals with snapshots.
 
-use bytes::Bytes;
-
 use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::replication::snapshot_transfer::fill::FillWork;
@@ -34,40 +33,19 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// The leader of a group offers a snapshot.
-    pub(in crate::shard) fn on_offer(
-        &mut self,
-        from: NodeId,
-        group: RaftGroupId,
-        offer: Offer,
-        reply: ReplyTo,
-        now: Now,
-    ) {
-        match self.groups.index(group) {
-            Some(index) => {
-                let work = self.groups.at_mut(index).on_offer(from, offer, reply, now.time);
-                self.do_fill(index, work, now);
-            }
-            None => self.answer_standing(reply, Standing::Absent),
-        }
-    }
-
-    /// A part of a snapshot has arrived.
-    pub(in crate::shard) fn on_part(
+    /// An offer or a part of a snapshot has arrived. `take` gives it to its group.
+    pub(in crate::shard) fn fill_by(
         &mut self,
         group: RaftGroupId,
-        head: PartHead,
-        bytes: Bytes,
         reply: ReplyTo,
         now: Now,
+        take: impl FnOnce(&mut RaftGroup<P>) -> Vec<FillWork<P>>,
     ) {
-        match self.groups.index(group) {
-            Some(index) => {
-                let work = self.groups.at_mut(index).on_part(head, bytes, reply, now.time);
-                self.do_fill(index, work, now);
-            }
-            None => self.answer_standing(reply, Standing::Absent),
-        }
+        let Some(index) = self.groups.index(group) else {
+            return self.answer_standing(reply, Standing::Absent);
+        };
+        let work = take(self.groups.at_mut(index));
+        self.do_fill(index, work, now);
     }
 
     pub(in crate::shard) fn answer_standing(&mut self, to: ReplyTo, standing: Standing) {

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum};
+use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum, u32_at, u64_at};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
@@ -173,20 +173,18 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
     if bytes.len() < HEADER_BYTES + 8 || bytes[0..4] != MAGIC {
         return Err("it is not a checkpoint".into());
     }
-    let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-    let long = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-    if word(4) != checksum(&bytes[8..]) {
+    if u32_at(bytes, 4) != checksum(&bytes[8..]) {
         return Err("its checksum is wrong".into());
     }
     let applied = Chain {
-        crc: word(12),
-        index: LogIndex(long(16)),
-        term: Term(long(24)),
-        end: Position(long(32)),
+        crc: u32_at(bytes, 12),
+        index: LogIndex(u64_at(bytes, 16)),
+        term: Term(u64_at(bytes, 24)),
+        end: Position(u64_at(bytes, 32)),
     };
     let mut checkpoint = Checkpoint { applied, ..Checkpoint::before_all(Members::default()) };
     let body = Reader::new(&bytes[HEADER_BYTES..]);
-    match word(8) {
+    match u32_at(bytes, 8) {
         sections::VERSION => sections::decode(body, &mut checkpoint)?,
         untagged::VERSION => untagged::decode(body, false, &mut checkpoint)?,
         untagged::VERSION_WITH_TRANSACTIONS => untagged::decode(body, true, &mut checkpoint)?,

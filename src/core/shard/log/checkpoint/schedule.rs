@@ -10,7 +10,7 @@ use hutong_protocol::model::position::{Chain, Position};
 const PUT_OFF_PART: u64 = 8;
 
 /// The state of a group's checkpoints.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct CheckpointState {
     /// Up to where the last checkpoint covers the journal.
     pub position: Position,
@@ -29,15 +29,7 @@ pub struct CheckpointState {
 impl CheckpointState {
     /// The state after a checkpoint that covers everything before `position`.
     pub fn new(position: Position) -> CheckpointState {
-        CheckpointState {
-            position,
-            due: Position(position.0 + CHECKPOINT_JOURNAL_BYTES),
-            hurried: Position(0),
-            distance: CHECKPOINT_JOURNAL_BYTES,
-            taken: None,
-            writing: false,
-            failed: false,
-        }
+        CheckpointState { position, ..CheckpointState::default() }.every(CHECKPOINT_JOURNAL_BYTES)
     }
 
     /// Sets how many bytes of the journal lie between two checkpoints.

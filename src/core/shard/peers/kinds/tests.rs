@@ -1,5 +1,6 @@
 //! Tests that each request has the bytes that nodes of other releases know.
 
+use crate::shard::peers::hello::tests::encoded;
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
@@ -120,8 +121,7 @@ fn about_journals() -> Vec<Example> {
 fn each_request_has_the_bytes_that_other_releases_know() {
     let examples = [about_nodes(), about_groups(), about_snapshots(), about_journals()].concat();
     for (request, expected) in &examples {
-        let mut bytes = Vec::new();
-        request.encode(&mut bytes);
+        let bytes = encoded(|out| request.encode(out));
         let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(found, expected.replace(' ', ""), "{request:?}");
         assert_eq!(Request::decode(&bytes).as_ref(), Ok(request));

@@ -62,7 +62,7 @@ pub enum FillWork<P> {
 }
 
 /// The state of a group that is being filled by a snapshot.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Filling {
     stage: Stage,
     /// Whether the marker is on disk.
@@ -98,9 +98,10 @@ pub struct Filling {
 }
 
 /// What the member waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// An offer.
+    #[default]
     Waiting,
     /// The end of all reads and writes of the old journal.
     Resting,
@@ -131,40 +132,11 @@ struct Piece {
 }
 
 impl Filling {
-    fn new(stage: Stage, marked: bool, now: Time) -> Filling {
-        Filling {
-            stage,
-            marked,
-            given_up: None,
-            offered: None,
-            checkpoint: Vec::new(),
-            decoded: None,
-            last: Chain::default(),
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
-            unanswered: VecDeque::new(),
-            answers: Vec::new(),
-            leftovers: Vec::new(),
-            heard: now,
-            began: now,
-            retry: None,
-            full_since: None,
-            is_told: false,
-            published: LogIndex(0),
-        }
-    }
-
     /// The state after a start that found these segments, which no longer count. With a marker on
     /// disk they can be removed at once. Without one they stay until a snapshot is offered.
     pub fn found(leftovers: &[SegmentId], marker: Option<&[u8]>) -> Filling {
         let (leftovers, given_up) = (leftovers.to_vec(), marker.and_then(given_up));
-        Filling { leftovers, given_up, ..Filling::new(Stage::Waiting, marker.is_some(), Time(0)) }
-    }
-
-    /// The state of a member that has lost some of the entries it acknowledged. Its journal stays
-    /// until a snapshot is offered.
-    fn lost() -> Filling {
-        Filling::new(Stage::Waiting, false, Time(0))
+        Filling { leftovers, given_up, marked: marker.is_some(), ..Filling::default() }
     }
 
     /// Forgets all parts and answers them.
@@ -205,9 +177,10 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// This member has lost entries that it acknowledged. So it takes no part in the group until a
-    /// snapshot has brought them back, just like a member that has lost its whole journal.
+    /// snapshot has brought them back, just like a member that has lost its whole journal. Its
+    /// journal stays until a snapshot is offered.
     pub fn wants_snapshot(&mut self) {
-        self.filling = Some(Box::new(Filling::lost()));
+        self.filling = Some(Box::default());
     }
 
     /// The checkpoint of the snapshot that is arriving, once it is complete.
@@ -278,8 +251,7 @@ impl<P: Page> RaftGroup<P> {
             );
             work.push(FillWork::Note(LogLevel::Info, line));
         }
-        let begin = || Box::new(Filling::new(Stage::Resting, false, now));
-        let filling = self.filling.get_or_insert_with(begin);
+        let filling = self.filling.get_or_insert_default();
         filling.drop_parts();
         if filling.stage != Stage::Marking {
             filling.stage = Stage::Resting;
