@@ -1,6 +1,7 @@
 //! Identifies who waits for an answer. Most code only passes these request ids on.
 
 use hutong_protocol::duplex::Serial;
+use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::{ConnectionId, ShardId};
 
 /// A request that needs a response.
@@ -9,6 +10,28 @@ pub struct RequestId {
     pub connection: ConnectionId,
     /// The number of the request on its connection.
     pub sequence: u64,
+}
+
+/// All that is needed to answer a client's request. Handlers pass it on, and keep it while the
+/// request waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Ticket {
+    pub id: RequestId,
+    pub header: RequestHeader,
+}
+
+impl Ticket {
+    /// The connection on which the request came.
+    #[inline]
+    pub fn connection(&self) -> ConnectionId {
+        self.id.connection
+    }
+
+    /// The version of the request, and so of its response.
+    #[inline]
+    pub fn version(&self) -> i16 {
+        self.header.api_version
+    }
 }
 
 /// A request of another node or of a tool that needs an answer.

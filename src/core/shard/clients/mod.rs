@@ -44,8 +44,6 @@
 //! - `waitlist`: the requests that wait for the leaders of consumer groups or transactions
 //! - `random`: the shard's only source of randomness
 
-use kafka_protocol::protocol::StrBytes;
-
 pub mod access;
 pub mod admin;
 pub mod connections;
@@ -56,8 +54,3 @@ pub mod producer_ids;
 pub mod random;
 pub mod transactions;
 mod waitlist;
-
-/// A name or a message for a response.
-fn text(text: &(impl ToString + ?Sized)) -> StrBytes {
-    StrBytes::from_string(text.to_string())
-}

@@ -12,14 +12,13 @@ use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 use crate::journal::page::Page;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::PRODUCER_IDS_PER_BLOCK;
 use hutong_protocol::model::time::Time;
 
@@ -33,7 +32,7 @@ pub(crate) struct ProducerIds {
     next: i64,
     left: u32,
     /// The waiting requests with their deadlines, oldest first.
-    waiting: VecDeque<(Time, RequestId, RequestHeader)>,
+    waiting: VecDeque<(Time, Ticket)>,
     asked: bool,
     /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
@@ -69,19 +68,18 @@ impl ProducerIds {
     pub(crate) fn on_request<P: Page>(
         &mut self,
         now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         rights: Rights<'_>,
         connections: &mut Connections<P>,
     ) {
         let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
         if let Err(code) = allowed {
-            return connections.respond(request_id, &header, &refusal(code));
+            return connections.respond(ticket, &refusal(code));
         }
         // A producer that sends its id wants a new epoch for it (KIP-360). A new id with epoch 0 is
         // just as good, and nobody has to remember which producer had which id.
-        connections.hold(request_id);
-        self.waiting.push_back((now + BLOCK_WAIT_MAX, request_id, header));
+        connections.hold(ticket.id);
+        self.waiting.push_back((now + BLOCK_WAIT_MAX, ticket));
     }
 
     /// Gives ids to the waiting producers, and requests more when they run out.
@@ -94,13 +92,13 @@ impl ProducerIds {
         outputs: &mut VecDeque<Output<P>>,
     ) {
         while self.has_one()
-            && let Some((_, request_id, header)) = self.waiting.pop_front()
+            && let Some((_, ticket)) = self.waiting.pop_front()
             && let Some(id) = self.take()
         {
             let response = InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0);
-            connections.respond(request_id, &header, &response);
+            connections.respond(ticket, &response);
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
             (self.asked, self.wanted) = (true, false);
@@ -131,18 +129,18 @@ impl ProducerIds {
     }
 
     fn refuse_all<P: Page>(&mut self, code: ErrorCode, connections: &mut Connections<P>) {
-        for (_, request_id, header) in self.waiting.drain(..) {
-            connections.respond(request_id, &header, &refusal(code));
+        for (_, ticket) in self.waiting.drain(..) {
+            connections.respond(ticket, &refusal(code));
         }
     }
 
     /// Tells the requests that have waited too long to try again.
     pub fn expire<P: Page>(&mut self, now: Time, connections: &mut Connections<P>) {
         while self.next_deadline().is_some_and(|until| until <= now)
-            && let Some((_, request_id, header)) = self.waiting.pop_front()
+            && let Some((_, ticket)) = self.waiting.pop_front()
         {
             let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
-            connections.respond(request_id, &header, &refusal(code));
+            connections.respond(ticket, &refusal(code));
         }
     }
 

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::replicated::Caller;
-use crate::shard::boundary::request_ids::RequestId;
-use hutong_protocol::kafka::header::RequestHeader;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
 /// A request that waits for the leaders of one or more groups.
 #[derive(Debug)]
 pub(crate) struct Waiting<Reply> {
-    pub request_id: RequestId,
-    pub header: RequestHeader,
+    pub ticket: Ticket,
     /// The response that is sent once nothing is missing.
     pub reply: Reply,
     /// The groups that it waits for. A group is listed once for each missing answer.

@@ -75,8 +75,9 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn admin(&mut self) -> Admin<'_, P> {
+    pub(crate) fn admin(&mut self, now: Now) -> Admin<'_, P> {
         Admin {
+            now,
             config: &self.config,
             control: &mut self.control,
             cluster: &self.cluster,

@@ -57,7 +57,7 @@ impl<P: Page> Shard<P> {
             Input::DirectoryMarked { level, result } => {
                 self.upgrade().on_directory_marked(level, result)
             }
-            Input::DiskMeasured { space } => self.admin().disk_measured(space),
+            Input::DiskMeasured { space } => self.admin(now).disk_measured(space),
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
             }
@@ -96,9 +96,9 @@ impl<P: Page> Shard<P> {
                 self.cluster.learn_node(id, node);
             }
             ShardMessage::AskQuorum { request, groups } => {
-                self.admin().tell_quorum(from, request, &groups, now);
+                self.admin(now).tell_quorum(from, request, &groups);
             }
-            ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
+            ShardMessage::Quorum { request, told } => self.admin(now).on_quorum(request, &told),
             ShardMessage::HasTransactions => self.cluster.has_transactions = true,
             ShardMessage::MustLinger => self.cluster.must_linger = true,
             ShardMessage::Leaves { id } => self.cluster.leaves(id, now.time),

@@ -8,8 +8,7 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::access::rights::Asker;
+use crate::shard::boundary::request_ids::{RequestId, Ticket};
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::Taken;
 use crate::shard::clients::transactions::Attempt;
@@ -158,8 +157,8 @@ impl<P: Page> Shard<P> {
                 Ok(Taken::Done) => (),
                 Ok(Taken::Transactional) => {
                     let frame = &read.slice(frame);
-                    let attempt = Attempt { request_id, header, frame, resumed: None };
-                    self.on_transactional_produce(now, attempt);
+                    let ticket = Ticket { id: request_id, header };
+                    self.on_transactional_produce(now, Attempt { ticket, frame, resumed: None });
                 }
                 Err(why) => self.refuse(now, request_id, why),
             };
@@ -168,19 +167,20 @@ impl<P: Page> Shard<P> {
             self.connections.traffic.request(api, frame.len());
         }
         let frame = &read.slice(frame);
-        self.on_other_request(now, Attempt { request_id, header, frame, resumed: None });
+        let ticket = Ticket { id: request_id, header };
+        self.on_other_request(now, Attempt { ticket, frame, resumed: None });
     }
 
     /// Handles a request of any API but Produce.
     pub(super) fn on_other_request(&mut self, now: Now, attempt: Attempt<'_>) {
-        let Attempt { request_id, header, frame, .. } = attempt;
+        let Attempt { ticket, frame, .. } = attempt;
+        let Ticket { id: request_id, header } = ticket;
         match decode_request(&header, frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
-                let connection = request_id.connection;
-                self.sessions.asker = Some(Asker { connection, api: header.api_key });
-                self.on_behalf_of(connection, now, |shard| {
-                    shard.dispatch(now, attempt, request);
+                self.sessions.asker = Some(ticket.into());
+                self.on_behalf_of(ticket.connection(), now, |it| {
+                    it.dispatch(now, attempt, request)
                 });
                 self.sessions.asker = None;
                 if seeks && self.serving.is_cut_off(now.time) {
@@ -193,7 +193,7 @@ impl<P: Page> Shard<P> {
                 // Only this API can still get a response, because every client understands its
                 // version 0.
                 let response = api_versions_response(header.api_version, 0, None);
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Err(why) => self.refuse(now, request_id, why),
         }

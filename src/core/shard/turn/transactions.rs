@@ -32,14 +32,14 @@ impl<P: Page> Shard<P> {
         self.transacting(now).append() || resumes || self.producer_ids.wants_block()
     }
 
-    fn resume(&mut self, Parked { request_id, header, frame, refusals }: Parked, now: Now) {
-        if self.state != State::Serving || !self.connections.is_open(request_id.connection) {
+    fn resume(&mut self, Parked { ticket, frame, refusals }: Parked, now: Now) {
+        if self.state != State::Serving || !self.connections.is_open(ticket.connection()) {
             return;
         }
-        self.connections.release(request_id);
-        self.sessions.enter(request_id.connection, &self.control.catalog, now.time);
-        let attempt = Attempt { request_id, header, frame: &frame, resumed: Some(&refusals) };
-        match header.api_key {
+        self.connections.release(ticket.id);
+        self.sessions.enter(ticket.connection(), &self.control.catalog, now.time);
+        let attempt = Attempt { ticket, frame: &frame, resumed: Some(&refusals) };
+        match ticket.header.api_key {
             PRODUCE_KEY => self.on_transactional_produce(now, attempt),
             _ => self.on_other_request(now, attempt),
         }
@@ -48,13 +48,13 @@ impl<P: Page> Shard<P> {
     /// Handles a Produce request that names a transactional id.
     #[inline(never)]
     pub(super) fn on_transactional_produce(&mut self, now: Now, attempt: Attempt<'_>) {
-        let Attempt { request_id, header, frame, resumed } = attempt;
+        let Attempt { ticket, frame, resumed } = attempt;
         if !self.transacting(now).enrol_records(attempt) {
             return;
         }
         let mut produce = Produce { refusals: resumed.unwrap_or_default(), ..self.produce() };
-        if let Err(why) = produce.on_enrolled(now, request_id, header, frame) {
-            self.refuse(now, request_id, why);
+        if let Err(why) = produce.on_enrolled(now, ticket.id, ticket.header, frame) {
+            self.refuse(now, ticket.id, why);
         }
     }
 
@@ -62,22 +62,22 @@ impl<P: Page> Shard<P> {
     pub(super) fn on_transactional_offsets(
         &mut self,
         now: Now,
-        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
+        attempt @ Attempt { ticket, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
     ) {
-        if protocol_of(&header) == Protocol::V1
+        if protocol_of(&ticket.header) == Protocol::V1
             && !std::mem::replace(&mut self.cluster.must_linger, true)
         {
             let tell = |to| Output::SendShard { to, message: ShardMessage::MustLinger };
             self.outputs.extend(self.cluster.other_shards().map(tell));
         }
-        let admitted = match self.coordination(now).may_stage(header.api_version, request) {
+        let admitted = match self.coordination(now).may_stage(ticket.version(), request) {
             Ok(group) => match self.transacting(now).enrol_offsets(attempt, request, group) {
                 Some(number) => number.map(|number| (group, number)),
                 None => return,
             },
             Err(code) => Err(code),
         };
-        self.coordination(now).stage_offsets(request_id, header, request, admitted);
+        self.coordination(now).stage_offsets(ticket, request, admitted);
     }
 }

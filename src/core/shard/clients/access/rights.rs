@@ -10,6 +10,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{Client, Sessions, needs};
 use crate::metadata::access::Access;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ACL_NAME_BYTES_MAX, DENIALS_PER_TURN_MAX};
 use hutong_protocol::model::ids::ConnectionId;
@@ -20,6 +21,12 @@ use hutong_protocol::security::acl::{CLUSTER_NAME, Operation, Question, Resource
 pub struct Asker {
     pub connection: ConnectionId,
     pub api: i16,
+}
+
+impl From<Ticket> for Asker {
+    fn from(ticket: Ticket) -> Asker {
+        Asker { connection: ticket.connection(), api: ticket.header.api_key }
+    }
 }
 
 /// Something that a client wasn't allowed to do.
@@ -183,13 +190,8 @@ impl<'a> Rights<'a> {
             && denials.len() < DENIALS_PER_TURN_MAX
         {
             let Client { principal, host, .. } = &**client;
-            let why = match self.access.acls.denial(Question {
-                principal,
-                host,
-                operation,
-                kind,
-                name,
-            }) {
+            let question = Question { principal, host, operation, kind, name };
+            let why = match self.access.acls.denial(question) {
                 Some(acl) => format!("it lacks the right, because the ACL '{acl}' denies it"),
                 None => "it lacks the right, because no ACL allows it".to_owned(),
             };

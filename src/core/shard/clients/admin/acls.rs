@@ -18,13 +18,11 @@ use kafka_protocol::protocol::StrBytes;
 use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::metadata::access::AccessChange;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::admin::{Admin, CONFIG_TIMEOUT, Response, text};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, Response, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{
     Acl, AclFilter, Operation, Pattern, Permission, ResourceKind,
 };
@@ -64,12 +62,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Answers a DescribeAcls request.
-    pub(crate) fn describe_acls(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeAclsRequest,
-    ) {
+    pub(crate) fn describe_acls(&mut self, ticket: Ticket, request: &DescribeAclsRequest) {
         let mut response = DescribeAclsResponse::default().with_error_message(None);
         match self.may_use_acls().and(filter_of!(request)) {
             Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
@@ -78,17 +71,11 @@ impl<P: Page> Admin<'_, P> {
                 response.resources = by_resource(acls.filter(|acl| filter.matches(acl)));
             }
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Handles a CreateAcls request. All its valid ACLs are one command.
-    pub fn create_acls(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &CreateAclsRequest,
-    ) {
+    pub fn create_acls(&mut self, ticket: Ticket, request: &CreateAclsRequest) {
         let allowed = self.may_use_acls();
         let (mut acls, level) = (Vec::new(), self.control.catalog.level());
         let results = request.creations.iter().map(|creation| {
@@ -102,17 +89,11 @@ impl<P: Page> Admin<'_, P> {
         let response = CreateAclsResponse::default().with_results(results.collect());
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::CreateAcls(acls)));
         let response = Response::CreateAcls(response);
-        self.run(request_id, header, now + CONFIG_TIMEOUT, response, vec![command], false);
+        self.run(ticket, self.config_deadline(), response, vec![command], false);
     }
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.
-    pub(crate) fn delete_acls(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DeleteAclsRequest,
-    ) {
+    pub(crate) fn delete_acls(&mut self, ticket: Ticket, request: &DeleteAclsRequest) {
         let allowed = self.may_use_acls();
         let all = &self.control.catalog.access().acls;
         let mut acls = BTreeSet::new();
@@ -143,7 +124,7 @@ impl<P: Page> Admin<'_, P> {
         let acls: Vec<Acl> = acls.into_iter().cloned().collect();
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::DeleteAcls(acls)));
         let response = Response::DeleteAcls(response);
-        self.run(request_id, header, now + CONFIG_TIMEOUT, response, vec![command], false);
+        self.run(ticket, self.config_deadline(), response, vec![command], false);
     }
 }
 

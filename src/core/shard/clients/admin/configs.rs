@@ -22,13 +22,9 @@ use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
     DescribedConfig, Topic, TopicConfig, default_of_all,
 };
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::admin::{
-    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text,
-};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::time::Time;
 use hutong_protocol::security::names::PeerSecurity;
 
 /// Kafka's numbers for the types of resources.
@@ -39,14 +35,12 @@ const GROUP: i8 = 32;
 /// Kafka's number for the operation that sets a value.
 const SET: i8 = 0;
 
+/// The name of a setting and its change, unless that is invalid.
+type Change = Result<(String, ConfigChange), Refusal>;
+
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeConfigs request.
-    pub fn describe_configs(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeConfigsRequest,
-    ) {
+    pub fn describe_configs(&mut self, ticket: Ticket, request: &DescribeConfigsRequest) {
         // Each resource is described only once, so that a small request can't get a huge response.
         let mut told = BTreeSet::new();
         let once = request
@@ -74,7 +68,7 @@ impl<P: Page> Admin<'_, P> {
             }
         });
         let response = DescribeConfigsResponse::default().with_results(results.collect());
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Checks the request's right on a resource. That comes before anything is looked at.
@@ -139,84 +133,67 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults.
-    pub fn alter_configs(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &AlterConfigsRequest,
-    ) {
-        let mut results = Vec::new();
-        let mut commands = Vec::new();
-        let resources = each_once(&request.resources, |resource| {
-            (resource.resource_type, resource.resource_name.as_str())
+    pub fn alter_configs(&mut self, ticket: Ticket, request: &AlterConfigsRequest) {
+        let resources = request.resources.iter().map(|it| {
+            let changes =
+                it.configs.iter().map(|it| config_change(SET, &it.name, it.value.as_deref()));
+            (it.resource_type, &it.resource_name, changes)
         });
-        for (resource, again) in resources {
-            let changes = resource.configs.iter().map(|config| {
-                let change = config_change(SET, &config.name, config.value.as_deref())?;
-                Ok((config.name.to_string(), change))
-            });
-            let name = &resource.resource_name;
-            // A single broker has no settings of its own, so there is nothing to replace.
-            let replace_all = resource.resource_type != BROKER || name.is_empty();
-            let command = match again {
-                true => Err(named_twice()),
-                false => self.alter_command(resource.resource_type, name, changes, replace_all),
-            };
-            let (command, code, message) = split(command);
-            results.push(
-                AlterConfigsResourceResponse::default()
-                    .with_resource_type(resource.resource_type)
-                    .with_resource_name(name.clone())
-                    .with_error_code(code.code())
-                    .with_error_message(message),
-            );
-            commands.push(command);
-        }
-        let response = AlterConfigsResponse::default().with_responses(results);
-        let response = Response::AlterConfigs(response);
-        let deadline = now + CONFIG_TIMEOUT;
-        self.run(request_id, header, deadline, response, commands, request.validate_only);
+        let (results, commands) = self.alter_all(resources, true);
+        let response =
+            Response::AlterConfigs(AlterConfigsResponse::default().with_responses(results));
+        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
     }
 
     /// Handles an IncrementalAlterConfigs request.
     pub(crate) fn incremental_alter_configs(
         &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &IncrementalAlterConfigsRequest,
     ) {
-        let mut results = Vec::new();
-        let mut commands = Vec::new();
-        let resources = each_once(&request.resources, |resource| {
-            (resource.resource_type, resource.resource_name.as_str())
+        let resources = request.resources.iter().map(|it| {
+            let changes = it
+                .configs
+                .iter()
+                .map(|it| config_change(it.config_operation, &it.name, it.value.as_deref()));
+            (it.resource_type, &it.resource_name, changes)
         });
-        for (resource, again) in resources {
-            let changes = resource.configs.iter().map(|config| {
-                let value = config.value.as_deref();
-                let change = config_change(config.config_operation, &config.name, value)?;
-                Ok((config.name.to_string(), change))
-            });
-            let name = &resource.resource_name;
-            let command = match again {
-                true => Err(named_twice()),
-                false => self.alter_command(resource.resource_type, name, changes, false),
-            };
-            let (command, code, message) = split(command);
-            results.push(
-                incremental::AlterConfigsResourceResponse::default()
-                    .with_resource_type(resource.resource_type)
-                    .with_resource_name(name.clone())
-                    .with_error_code(code.code())
-                    .with_error_message(message),
-            );
-            commands.push(command);
-        }
-        let response = IncrementalAlterConfigsResponse::default().with_responses(results);
+        let (results, commands) = self.alter_all(resources, false);
+        let results = results.into_iter().map(|it| {
+            incremental::AlterConfigsResourceResponse::default()
+                .with_resource_type(it.resource_type)
+                .with_resource_name(it.resource_name)
+                .with_error_code(it.error_code)
+                .with_error_message(it.error_message)
+        });
+        let response = IncrementalAlterConfigsResponse::default().with_responses(results.collect());
         let response = Response::IncrementalAlterConfigs(response);
-        let deadline = now + CONFIG_TIMEOUT;
-        self.run(request_id, header, deadline, response, commands, request.validate_only);
+        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
+    }
+
+    /// The result so far and the command for each resource, which is given as its kind, its name
+    /// and its changes.
+    fn alter_all<'a>(
+        &mut self,
+        resources: impl Iterator<Item = (i8, &'a StrBytes, impl Iterator<Item = Change>)>,
+        replaces: bool,
+    ) -> (Vec<AlterConfigsResourceResponse>, Vec<Option<Command>>) {
+        let resources = each_once(resources, |&(kind, name, _)| (kind, name.as_str()));
+        let parts = resources.into_iter().map(|((kind, name, changes), again)| {
+            // A single broker has no settings of its own, so there is nothing to replace.
+            let replace_all = replaces && (kind != BROKER || name.is_empty());
+            let (command, code, message) = split(match again {
+                true => Err(named_twice()),
+                false => self.alter_command(kind, name, changes, replace_all),
+            });
+            let result = AlterConfigsResourceResponse::default()
+                .with_resource_type(kind)
+                .with_resource_name(name.clone())
+                .with_error_code(code.code())
+                .with_error_message(message);
+            (result, command)
+        });
+        parts.unzip()
     }
 
     /// The command that makes these changes. `None` if they change nothing.
@@ -224,7 +201,7 @@ impl<P: Page> Admin<'_, P> {
         &mut self,
         kind: i8,
         name: &str,
-        changes: impl Iterator<Item = Result<(String, ConfigChange), Refusal>>,
+        changes: impl Iterator<Item = Change>,
         replace_all: bool,
     ) -> Result<Option<Command>, Refusal> {
         self.may_use(kind, name)?;
@@ -327,10 +304,10 @@ pub(super) fn no_value(name: &str) -> String {
     format!("Null value not supported for configuration {name:?}: give it a value or leave it out")
 }
 
-fn config_change(operation: i8, name: &str, value: Option<&str>) -> Result<ConfigChange, Refusal> {
+fn config_change(operation: i8, name: &str, value: Option<&str>) -> Change {
     let missing = || (ErrorCode::INVALID_REQUEST, no_value(name));
     let value = value.map(str::to_owned);
-    match operation {
+    let change = match operation {
         SET => value.map(ConfigChange::Set).ok_or_else(missing),
         1 => Ok(ConfigChange::Delete),
         2 => value.map(ConfigChange::Append).ok_or_else(missing),
@@ -339,7 +316,8 @@ fn config_change(operation: i8, name: &str, value: Option<&str>) -> Result<Confi
             let why = format!("there is no config operation {operation}: 0 to 3 are known");
             Err((ErrorCode::INVALID_REQUEST, why))
         }
-    }
+    };
+    Ok((name.to_owned(), change?))
 }
 
 fn unknown_kind(kind: i8) -> Refusal {

@@ -14,13 +14,12 @@ use kafka_protocol::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
     MetadataResponse, TopicName,
 };
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::kafka::api::{
@@ -30,7 +29,6 @@ use hutong_protocol::kafka::authorized_operations::{
     CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
@@ -58,36 +56,26 @@ struct Asker {
 
 impl<P: Page> Admin<'_, P> {
     /// Answers an ApiVersions request.
-    pub fn api_versions(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &ApiVersionsRequest,
-    ) {
-        let named = header.api_version < SOFTWARE_NAME_FROM
+    pub fn api_versions(&mut self, ticket: Ticket, request: &ApiVersionsRequest) {
+        let named = ticket.version() < SOFTWARE_NAME_FROM
             || (is_valid_software_name(&request.client_software_name)
                 && is_valid_software_name(&request.client_software_version));
         let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
         let level = self.control.has_catalog().then(|| self.control.catalog.level().0);
-        let mut response = api_versions_response(header.api_version, error.code(), level);
+        let mut response = api_versions_response(ticket.version(), error.code(), level);
         if level.is_some() {
             let catalog = &self.control.catalog;
             let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
             add_transaction_version(&mut response, version, epoch);
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Answers a Metadata request. If a missing topic may be created automatically, its creation
     /// has begun by then.
-    pub fn metadata(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: MetadataRequest,
-    ) {
-        let version = header.api_version;
-        let listener = self.connections.listener(request_id.connection);
+    pub fn metadata(&mut self, ticket: Ticket, request: MetadataRequest) {
+        let version = ticket.version();
+        let listener = self.connections.listener(ticket.connection());
         let unreached = match version {
             LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
             _ => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -115,9 +103,7 @@ impl<P: Page> Admin<'_, P> {
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
-                        Ok(name) => {
-                            self.metadata_by_name(request_id.connection, name, create, asker)
-                        }
+                        Ok(name) => self.metadata_by_name(ticket.connection(), name, create, asker),
                         Err(id) => self.metadata_by_id(id, version, asker),
                     });
                 described.collect()
@@ -133,18 +119,18 @@ impl<P: Page> Admin<'_, P> {
         let brokers = self.cluster.brokers_at(listener, at).map(|broker| {
             MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id))
-                .with_host(StrBytes::from_string(broker.host.to_string()))
+                .with_host(text(broker.host))
                 .with_port(broker.port)
         });
         let response = MetadataResponse::default()
             .with_brokers(brokers.collect())
-            .with_cluster_id(Some(StrBytes::from_string(self.cluster.id().to_string())))
+            .with_cluster_id(Some(text(&self.cluster.id().to_string())))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
             )
             .with_topics(topics);
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// The topics that the client may know of.
@@ -221,7 +207,7 @@ impl<P: Page> Admin<'_, P> {
                 .with_offline_replicas(offline)
         });
         MetadataResponseTopic::default()
-            .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
+            .with_name(Some(TopicName(text(&topic.name))))
             .with_topic_id(Uuid::from_bytes(topic.id.0))
             .with_partitions(partitions.collect())
     }
@@ -254,24 +240,19 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Answers a DescribeCluster request.
-    pub(crate) fn describe_cluster(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeClusterRequest,
-    ) {
+    pub(crate) fn describe_cluster(&mut self, ticket: Ticket, request: &DescribeClusterRequest) {
         /// Kafka's number for brokers. 2 would mean Kafka's separate controllers.
         const BROKERS: i8 = 1;
-        let listener = self.connections.listener(request_id.connection);
+        let listener = self.connections.listener(ticket.connection());
         let mut response = DescribeClusterResponse::default()
-            .with_cluster_id(StrBytes::from_string(self.cluster.id().to_string()))
+            .with_cluster_id(text(&self.cluster.id().to_string()))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
             );
-        if header.api_version >= 1 && request.endpoint_type != BROKERS {
+        if ticket.version() >= 1 && request.endpoint_type != BROKERS {
             response.error_code = ErrorCode::UNSUPPORTED_ENDPOINT_TYPE.code();
-            response.error_message = Some(text(&"only brokers can be described"));
+            response.error_message = Some(text("only brokers can be described"));
             response.endpoint_type = request.endpoint_type;
         } else {
             // Kafka calls a broker "fenced" if it is known but can't be reached.
@@ -281,20 +262,19 @@ impl<P: Page> Admin<'_, P> {
                 brokers.filter(|(_, is_up)| *is_up || fenced_too).map(|(broker, is_up)| {
                     DescribeClusterBroker::default()
                         .with_broker_id(BrokerId(broker.id))
-                        .with_host(StrBytes::from_string(broker.host.to_string()))
+                        .with_host(text(broker.host))
                         .with_port(broker.port)
                         .with_is_fenced(!is_up)
                 });
             response.brokers = brokers.collect();
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Answers a DescribeTopicPartitions request with as many partitions as fit.
     pub(crate) fn describe_topic_partitions(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &DescribeTopicPartitionsRequest,
     ) {
         let mut names: Vec<String> = match request.topics.as_slice() {
@@ -309,7 +289,7 @@ impl<P: Page> Admin<'_, P> {
             let resumes = names.first().is_some_and(|name| name.as_str() == &**cursor.topic_name);
             from = if resumes { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
         }
-        let listener = self.connections.listener(request_id.connection);
+        let listener = self.connections.listener(ticket.connection());
         let asker = Asker { listener, unreached: ErrorCode::LISTENER_NOT_FOUND };
         let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
         let mut room = asked.min(DESCRIBED_PARTITIONS_MAX);
@@ -328,7 +308,7 @@ impl<P: Page> Admin<'_, P> {
                 break;
             }
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn topic_partitions(
@@ -341,7 +321,7 @@ impl<P: Page> Admin<'_, P> {
         // This request can't say whether it wants the authorized operations, so the response always
         // has them.
         let described = DescribeTopicPartitionsResponseTopic::default()
-            .with_name(Some(TopicName(StrBytes::from_string(name.to_string()))))
+            .with_name(Some(TopicName(text(name))))
             .with_topic_authorized_operations(self.topic_operations(name));
         if let Err(code) = self.rights().topic(name) {
             return (described.with_error_code(code.code()), None);
@@ -374,7 +354,5 @@ impl<P: Page> Admin<'_, P> {
 }
 
 fn cursor(topic: &str, partition: i32) -> Cursor {
-    Cursor::default()
-        .with_topic_name(TopicName(StrBytes::from_string(topic.to_string())))
-        .with_partition_index(partition)
+    Cursor::default().with_topic_name(TopicName(text(topic))).with_partition_index(partition)
 }

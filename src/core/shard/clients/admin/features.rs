@@ -10,17 +10,13 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, Command};
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::admin::{
-    Admin, Refusal, Response, deadline_after, each_once, named_twice, text,
-};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::peers::Peers;
 use hutong_protocol::kafka::api::{GROUP_VERSION, LEVEL_FEATURE, TRANSACTION_VERSION};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::time::Time;
 
 /// The first version that has no result for each feature: the first error stands for all.
 const ONE_RESULT_FROM: i16 = 2;
@@ -39,14 +35,12 @@ impl<P: Page> Admin<'_, P> {
     /// raised, and who waits for it.
     pub(crate) fn update_features(
         &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &UpdateFeaturesRequest,
     ) -> Option<(FeatureLevel, CommandWaiter)> {
         if let Err(code) = self.rights().cluster() {
             let response = UpdateFeaturesResponse::default().with_error_code(code.code());
-            self.connections.respond(request_id, &header, &response);
+            self.connections.respond(ticket, &response);
             return None;
         }
         let asked = each_once(&request.feature_updates, |update| update.feature.as_str());
@@ -85,9 +79,9 @@ impl<P: Page> Admin<'_, P> {
         }
         let response = UpdateFeaturesResponse::default().with_results(results);
         let response = Response::UpdateFeatures(response.with_error_message(None));
-        let deadline = deadline_after(now, request.timeout_ms);
+        let deadline = self.deadline_after(request.timeout_ms);
         let (requests, connections) = (&mut *self.requests, &mut *self.connections);
-        let id = requests.begin(request_id, header, deadline, response, wanted.len(), connections);
+        let id = requests.begin(ticket, deadline, response, wanted.len(), connections);
         requests.answer_if_complete(id, connections);
         let mut raise = None;
         for (part, step) in wanted {

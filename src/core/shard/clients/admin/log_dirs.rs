@@ -6,47 +6,40 @@ use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::admin::Admin;
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 
 impl<P: Page> Admin<'_, P> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
-    pub(crate) fn describe_log_dirs(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: DescribeLogDirsRequest,
-    ) {
+    pub(crate) fn describe_log_dirs(&mut self, ticket: Ticket, request: DescribeLogDirsRequest) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeLogDirsResponse::default().with_error_code(code.code());
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         }
-        self.connections.hold(request_id);
+        self.connections.hold(ticket.id);
         let waiting = &mut self.requests.log_dirs;
         if waiting.is_empty() {
             self.outputs.push_back(Output::MeasureDisk);
         }
-        waiting.push((request_id, header, request));
+        waiting.push((ticket, request));
     }
 
     /// Answers all requests that wait for the size of the disk. `space` is `None` if the system
     /// doesn't know it.
     pub(crate) fn disk_measured(&mut self, space: Option<DiskSpace>) {
-        for (request_id, header, request) in std::mem::take(&mut self.requests.log_dirs) {
+        for (ticket, request) in std::mem::take(&mut self.requests.log_dirs) {
             let mut result = self.log_dir(&request);
             if let Some(DiskSpace { total, free }) = space {
                 result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
                 result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
             }
             let response = DescribeLogDirsResponse::default().with_results(vec![result]);
-            self.connections.respond(request_id, &header, &response);
+            self.connections.respond(ticket, &response);
         }
     }
 
@@ -77,12 +70,12 @@ impl<P: Page> Admin<'_, P> {
             });
             let partitions: Vec<_> = partitions.collect();
             if !partitions.is_empty() {
-                let name = TopicName(StrBytes::from_string(topic.name.to_string()));
+                let name = TopicName(text(&topic.name));
                 let described = DescribeLogDirsTopic::default().with_name(name);
                 topics.push(described.with_partitions(partitions));
             }
         }
-        let directory = StrBytes::from_string(self.config.data_directory.clone());
+        let directory = text(&self.config.data_directory);
         let is_full = self.groups.iter().any(|group| group.log.suffers_from_full_disk());
         let code = if is_full { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE };
         DescribeLogDirsResult::default()

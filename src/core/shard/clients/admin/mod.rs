@@ -26,22 +26,21 @@ use crate::metadata::access::AccessFault;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::access::rights::{Allowed, Rights};
 use crate::shard::clients::admin::quorum::QuorumRequests;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
-use crate::shard::clients::text;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::text;
 use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Now, Time};
 
 pub mod acls;
 pub mod configs;
@@ -57,6 +56,7 @@ pub mod users;
 
 /// The parts of the shard that admin handlers need.
 pub struct Admin<'a, P> {
+    pub now: Now,
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
@@ -83,14 +83,13 @@ pub struct AdminRequests {
     logged: BTreeSet<&'static str>,
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
-    log_dirs: Vec<(RequestId, RequestHeader, DescribeLogDirsRequest)>,
+    log_dirs: Vec<(Ticket, DescribeLogDirsRequest)>,
     quorum: QuorumRequests,
 }
 
 #[derive(Debug)]
 struct AdminRequest {
-    request_id: RequestId,
-    header: RequestHeader,
+    ticket: Ticket,
     deadline: Time,
     /// It is filled in part by part. Parts that aren't done yet have the error REQUEST_TIMED_OUT.
     response: Response,
@@ -121,15 +120,14 @@ impl AdminRequests {
     /// `answer_if_complete` to send the response.
     fn begin<P>(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         deadline: Time,
         response: Response,
         missing: usize,
         connections: &mut Connections<P>,
     ) -> usize {
-        connections.hold(request_id);
-        let request = AdminRequest { request_id, header, deadline, response, missing };
+        connections.hold(ticket.id);
+        let request = AdminRequest { ticket, deadline, response, missing };
         let id = self.next;
         self.next += 1;
         self.requests.insert(id, request);
@@ -204,26 +202,22 @@ impl AdminRequests {
 
     fn finish<P>(&mut self, id: usize, connections: &mut Connections<P>) {
         let Some(request) = self.requests.remove(&id) else { return };
-        let AdminRequest { request_id, header, deadline, response, .. } = request;
+        let AdminRequest { ticket, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
         match &response {
-            Response::CreateTopics(response) => connections.respond(request_id, &header, response),
-            Response::DeleteTopics(response) => connections.respond(request_id, &header, response),
-            Response::CreatePartitions(response) => {
-                connections.respond(request_id, &header, response)
-            }
-            Response::AlterConfigs(response) => connections.respond(request_id, &header, response),
-            Response::IncrementalAlterConfigs(response) => {
-                connections.respond(request_id, &header, response);
-            }
-            Response::DeleteRecords(response) => connections.respond(request_id, &header, response),
-            Response::CreateAcls(response) => connections.respond(request_id, &header, response),
-            Response::DeleteAcls(response) => connections.respond(request_id, &header, response),
-            Response::AlterUsers(response) => connections.respond(request_id, &header, response),
-            Response::AlterQuotas(response) => connections.respond(request_id, &header, response),
+            Response::CreateTopics(response) => connections.respond(ticket, response),
+            Response::DeleteTopics(response) => connections.respond(ticket, response),
+            Response::CreatePartitions(response) => connections.respond(ticket, response),
+            Response::AlterConfigs(response) => connections.respond(ticket, response),
+            Response::IncrementalAlterConfigs(response) => connections.respond(ticket, response),
+            Response::DeleteRecords(response) => connections.respond(ticket, response),
+            Response::CreateAcls(response) => connections.respond(ticket, response),
+            Response::DeleteAcls(response) => connections.respond(ticket, response),
+            Response::AlterUsers(response) => connections.respond(ticket, response),
+            Response::AlterQuotas(response) => connections.respond(ticket, response),
             Response::UpdateFeatures(response) => {
-                let response = features::in_version(response, header.api_version);
-                connections.respond(request_id, &header, &response);
+                let response = features::in_version(response, ticket.version());
+                connections.respond(ticket, &response);
             }
         }
     }
@@ -248,20 +242,19 @@ impl<P: Page> Admin<'_, P> {
     /// part that has already been refused.
     fn run(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         deadline: Time,
         mut response: Response,
         commands: Vec<Option<Command>>,
         validate_only: bool,
     ) {
-        let may_refuse = quotas::knows_quota_error(&response, header.api_version);
+        let may_refuse = quotas::knows_quota_error(&response, ticket.version());
         let mut proposed = Vec::new();
         for (part, command) in commands.into_iter().enumerate() {
             let Some(command) = command else { continue };
             let mut checked = self.control.catalog.check(&command);
             if checked.is_ok() && !validate_only {
-                checked = self.spend_partitions(request_id.connection, &command, may_refuse);
+                checked = self.spend_partitions(ticket.connection(), &command, may_refuse);
             }
             if checked.is_ok() && !validate_only {
                 proposed.push((part, command));
@@ -269,10 +262,10 @@ impl<P: Page> Admin<'_, P> {
                 response.fill(part, &checked);
             }
         }
-        self.tell_throttle(request_id.connection, &mut response);
+        self.tell_throttle(ticket.connection(), &mut response);
         let missing = proposed.len();
         let requests = &mut *self.requests;
-        let id = requests.begin(request_id, header, deadline, response, missing, self.connections);
+        let id = requests.begin(ticket, deadline, response, missing, self.connections);
         for (part, command) in proposed {
             let waiter = CommandWaiter::Admin { request: id, part };
             self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
@@ -285,6 +278,16 @@ impl<P> Admin<'_, P> {
     /// The rights of the request that is being handled.
     fn rights(&self) -> Rights<'_> {
         self.sessions.rights(&self.control.catalog)
+    }
+
+    /// The deadline of a request that names its timeout.
+    fn deadline_after(&self, timeout_ms: i32) -> Time {
+        self.now.time + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
+    }
+
+    /// The deadline of a request that names none.
+    fn config_deadline(&self) -> Time {
+        self.now.time + CONFIG_TIMEOUT
     }
 
     /// Turns a denial into the refusal of a part.
@@ -305,42 +308,26 @@ impl<P> Admin<'_, P> {
     }
 }
 
+/// The error code and message of a part. Many responses have the same fields for them.
+macro_rules! error_of {
+    ($part:expr) => {{
+        let part = &mut $part;
+        (&mut part.error_code, &mut part.error_message)
+    }};
+}
+
 impl Response {
     /// Fills in the result of a part's command, or of its check.
     fn fill<T>(&mut self, part: usize, result: &Result<T, CatalogError>) {
         let (code, message) = match self {
-            Response::CreateTopics(response) => {
-                let topic = &mut response.topics[part];
-                (&mut topic.error_code, &mut topic.error_message)
-            }
-            Response::DeleteTopics(response) => {
-                let topic = &mut response.responses[part];
-                (&mut topic.error_code, &mut topic.error_message)
-            }
-            Response::CreatePartitions(response) => {
-                let topic = &mut response.results[part];
-                (&mut topic.error_code, &mut topic.error_message)
-            }
-            Response::AlterConfigs(response) => {
-                let resource = &mut response.responses[part];
-                (&mut resource.error_code, &mut resource.error_message)
-            }
-            Response::IncrementalAlterConfigs(response) => {
-                let resource = &mut response.responses[part];
-                (&mut resource.error_code, &mut resource.error_message)
-            }
-            Response::UpdateFeatures(response) => {
-                let feature = &mut response.results[part];
-                (&mut feature.error_code, &mut feature.error_message)
-            }
-            Response::AlterUsers(response) => {
-                let user = &mut response.results[part];
-                (&mut user.error_code, &mut user.error_message)
-            }
-            Response::AlterQuotas(response) => {
-                let entry = &mut response.entries[part];
-                (&mut entry.error_code, &mut entry.error_message)
-            }
+            Response::CreateTopics(response) => error_of!(response.topics[part]),
+            Response::DeleteTopics(response) => error_of!(response.responses[part]),
+            Response::CreatePartitions(response) => error_of!(response.results[part]),
+            Response::AlterConfigs(response) => error_of!(response.responses[part]),
+            Response::IncrementalAlterConfigs(response) => error_of!(response.responses[part]),
+            Response::UpdateFeatures(response) => error_of!(response.results[part]),
+            Response::AlterUsers(response) => error_of!(response.results[part]),
+            Response::AlterQuotas(response) => error_of!(response.entries[part]),
             Response::CreateAcls(response) => {
                 return acls::fill_created(response, &outcome(result));
             }
@@ -406,7 +393,7 @@ fn split(
 fn outcome<T>(result: &Result<T, CatalogError>) -> (i16, Option<StrBytes>) {
     match result {
         Ok(_) => (ErrorCode::NONE.code(), None),
-        Err(error) => (error_code(error).code(), Some(text(error))),
+        Err(error) => (error_code(error).code(), Some(text(&error.to_string()))),
     }
 }
 
@@ -440,8 +427,4 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
             AccessFault::Full => ErrorCode::POLICY_VIOLATION,
         },
     }
-}
-
-fn deadline_after(now: Time, timeout_ms: i32) -> Time {
-    now + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }

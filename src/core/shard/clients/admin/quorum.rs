@@ -17,19 +17,16 @@ use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
-use kafka_protocol::protocol::StrBytes;
 
 use crate::journal::page::Page;
 use crate::replica::status::Member;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::admin::Admin;
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, text};
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId, shard_of_group};
-use hutong_protocol::model::time::Now;
 
 /// The topic whose partitions stand for the groups.
 const GROUPS_TOPIC: &str = "__cluster_metadata";
@@ -50,8 +47,7 @@ pub(crate) struct QuorumRequests {
 
 #[derive(Debug)]
 struct QuorumRequest {
-    request_id: RequestId,
-    header: RequestHeader,
+    ticket: Ticket,
     topics: Vec<TopicData>,
     /// How many shards haven't replied yet.
     missing: usize,
@@ -59,28 +55,22 @@ struct QuorumRequest {
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeQuorum request, either at once or when other shards have replied.
-    pub(crate) fn describe_quorum(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeQuorumRequest,
-    ) {
+    pub(crate) fn describe_quorum(&mut self, ticket: Ticket, request: &DescribeQuorumRequest) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeQuorumResponse::default().with_error_code(code.code());
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         }
         let mut elsewhere = BTreeMap::<ShardId, BTreeSet<RaftGroupId>>::new();
         let topics = request.topics.iter().map(|asked| {
             let is_named = !asked.partitions.is_empty();
             let partitions = self.asked_groups(asked).into_iter();
             let described = partitions.map(|number| match (&**asked.topic_name, is_named) {
-                (GROUPS_TOPIC, false) => self.describe_if_led(number, now),
+                (GROUPS_TOPIC, false) => self.describe_if_led(number),
                 (GROUPS_TOPIC, true) => {
                     if let Some((shard, group)) = self.place_elsewhere(number) {
                         elsewhere.entry(shard).or_default().insert(group);
                     }
-                    self.describe_known(number, now)
+                    self.describe_known(number)
                 }
                 _ => failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             });
@@ -90,12 +80,12 @@ impl<P: Page> Admin<'_, P> {
         });
         let topics: Vec<TopicData> = topics.collect();
         if elsewhere.is_empty() {
-            return self.answer_quorum(request_id, &header, topics);
+            return self.answer_quorum(ticket, topics);
         }
-        self.connections.hold(request_id);
+        self.connections.hold(ticket.id);
         let request = self.requests.quorum.next;
         self.requests.quorum.next += 1;
-        let waiting = QuorumRequest { request_id, header, topics, missing: elsewhere.len() };
+        let waiting = QuorumRequest { ticket, topics, missing: elsewhere.len() };
         self.requests.quorum.waiting.insert(request, waiting);
         for (to, groups) in elsewhere {
             let message = ShardMessage::AskQuorum { request, groups: groups.into_iter().collect() };
@@ -104,14 +94,8 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Another shard of this node asks what this shard knows about its groups.
-    pub(crate) fn tell_quorum(
-        &mut self,
-        to: ShardId,
-        request: u64,
-        groups: &[RaftGroupId],
-        now: Now,
-    ) {
-        let told = groups.iter().map(|group| self.describe_known(group.0 as i32, now)).collect();
+    pub(crate) fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[RaftGroupId]) {
+        let told = groups.iter().map(|group| self.describe_known(group.0 as i32)).collect();
         let message = ShardMessage::Quorum { request, told };
         self.outputs.push_back(Output::SendShard { to, message });
     }
@@ -129,27 +113,19 @@ impl<P: Page> Admin<'_, P> {
         }
         waiting.missing -= 1;
         if waiting.missing == 0
-            && let Some(QuorumRequest { request_id, header, topics, .. }) =
-                requests.remove(&request)
+            && let Some(QuorumRequest { ticket, topics, .. }) = requests.remove(&request)
         {
-            self.answer_quorum(request_id, &header, topics);
+            self.answer_quorum(ticket, topics);
         }
     }
-}
 
-impl<P: Page> Admin<'_, P> {
-    fn answer_quorum(
-        &mut self,
-        request_id: RequestId,
-        header: &RequestHeader,
-        topics: Vec<TopicData>,
-    ) {
+    fn answer_quorum(&mut self, ticket: Ticket, topics: Vec<TopicData>) {
         let mut response = DescribeQuorumResponse::default();
-        if header.api_version >= NODES_FROM {
-            let listener = self.connections.listener(request_id.connection);
+        if ticket.version() >= NODES_FROM {
+            let listener = self.connections.listener(ticket.connection());
             response.nodes = self.nodes_of(&topics, listener);
         }
-        self.connections.respond(request_id, header, &response.with_topics(topics));
+        self.connections.respond(ticket, &response.with_topics(topics));
     }
 
     /// The groups that a request asks for. Each is described only once, so that a small request
@@ -179,12 +155,12 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Describes a group if this shard leads it. Otherwise only names its leader.
-    fn describe_if_led(&self, number: i32, now: Now) -> PartitionData {
+    fn describe_if_led(&self, number: i32) -> PartitionData {
         let Some(id) = self.group_of(number) else {
             return failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         };
         if let Some(group) = self.groups.get(id).filter(|group| group.log.is_serving()) {
-            return self.describe_led(number, group, now);
+            return self.describe_led(number, group);
         }
         let unserved = failed(number, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         match self.cluster.other_leader(id) {
@@ -197,8 +173,8 @@ impl<P: Page> Admin<'_, P> {
 
     /// Everything that this shard knows about a group, whichever node leads it. If no leader is
     /// known, there is an error, and clients ask again.
-    fn describe_known(&self, number: i32, now: Now) -> PartitionData {
-        let described = self.describe_if_led(number, now);
+    fn describe_known(&self, number: i32) -> PartitionData {
+        let described = self.describe_if_led(number);
         let is_led_elsewhere = described.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.code()
             && described.leader_id.0 >= 0;
         let Some(id) = self.group_of(number).filter(|_| is_led_elsewhere) else {
@@ -228,7 +204,7 @@ impl<P: Page> Admin<'_, P> {
             .with_observers(learners.iter().map(state).collect())
     }
 
-    fn describe_led(&self, number: i32, group: &RaftGroup<P>, now: Now) -> PartitionData {
+    fn describe_led(&self, number: i32, group: &RaftGroup<P>) -> PartitionData {
         let last = group.log.replica.last_index().0 as i64;
         let mut described = PartitionData::default()
             .with_partition_index(number)
@@ -241,8 +217,8 @@ impl<P: Page> Admin<'_, P> {
                     .replica_state(group.log.id, member.node)
                     .with_log_end_offset(last)
                     .with_last_fetch_timestamp(UNKNOWN)
-                    .with_last_caught_up_timestamp(now.wallclock.0),
-                false => self.describe_member(group.log.id, member, last, now),
+                    .with_last_caught_up_timestamp(self.now.wallclock.0),
+                false => self.describe_member(group.log.id, member, last),
             };
             if let Some(progress) = group.snapshot_progress(member.node) {
                 progress.add_to(&mut state);
@@ -258,17 +234,11 @@ impl<P: Page> Admin<'_, P> {
 
     /// Describes another member of a group that this shard leads. If the member has all entries, it
     /// was caught up when it was last heard. If not, nobody knows when it last was.
-    fn describe_member(
-        &self,
-        group: RaftGroupId,
-        member: Member,
-        last: i64,
-        now: Now,
-    ) -> ReplicaState {
+    fn describe_member(&self, group: RaftGroupId, member: Member, last: i64) -> ReplicaState {
         let matched = member.matched.map_or(UNKNOWN, |index| index.0 as i64);
         let heard = self.peers.last_heard(member.node);
-        let ago = heard.map(|heard| now.time.since(heard).as_millis() as i64);
-        let heard = ago.map_or(UNKNOWN, |ago| now.wallclock.0 - ago);
+        let ago = heard.map(|heard| self.now.time.since(heard).as_millis() as i64);
+        let heard = ago.map_or(UNKNOWN, |ago| self.now.wallclock.0 - ago);
         self.replica_state(group, member.node)
             .with_log_end_offset(matched)
             .with_last_fetch_timestamp(heard)
@@ -289,8 +259,8 @@ impl<P: Page> Admin<'_, P> {
         let name = self.cluster.listener_name(listener);
         let nodes = brokers.filter(|broker| named.contains(&broker.id)).map(|broker| {
             let listener = Listener::default()
-                .with_name(StrBytes::from_string(name.to_string()))
-                .with_host(StrBytes::from_string(broker.host.to_string()))
+                .with_name(text(name))
+                .with_host(text(broker.host))
                 .with_port(broker.port as u16);
             Node::default().with_node_id(BrokerId(broker.id)).with_listeners(vec![listener])
         });

@@ -14,15 +14,13 @@ use crate::metadata::access::quota::{
     ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
 };
 use crate::metadata::{CatalogError, Command};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{
-    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text, within_limit,
+    Admin, Refusal, Response, each_once, named_twice, split, text, within_limit,
 };
 use crate::shard::clients::connections::throttle_ms;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::ConnectionId;
-use hutong_protocol::model::time::Time;
 
 /// Kafka's numbers for the ways in which a filter matches a name.
 const EXACT: i8 = 0;
@@ -36,8 +34,7 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeClientQuotas request.
     pub(crate) fn describe_quotas(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &DescribeClientQuotasRequest,
     ) {
         let response = DescribeClientQuotasResponse::default().with_error_message(None);
@@ -48,7 +45,7 @@ impl<P: Page> Admin<'_, P> {
                     quotas.filter(|(entity, _)| matches(entity)).map(|(entity, rates)| {
                         let values = rates.iter().map(|(key, rate)| {
                             described::ValueData::default()
-                                .with_key(text(&key.name()))
+                                .with_key(text(key.name()))
                                 .with_value(rate.0)
                         });
                         describe_entity(entity).with_values(values.collect())
@@ -59,17 +56,11 @@ impl<P: Page> Admin<'_, P> {
                 response.with_error_code(code.code()).with_error_message(Some(text(&why)))
             }
         };
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Handles an AlterClientQuotas request. Each entity is one command.
-    pub(crate) fn alter_quotas(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &AlterClientQuotasRequest,
-    ) {
+    pub(crate) fn alter_quotas(&mut self, ticket: Ticket, request: &AlterClientQuotasRequest) {
         let count = request.entries.len();
         let allowed = self.allowed(self.rights().cluster()).and(within_limit(count));
         let entries = each_once(&request.entries, |entry| {
@@ -97,14 +88,7 @@ impl<P: Page> Admin<'_, P> {
             );
         }
         let response = Response::AlterQuotas(response);
-        self.run(
-            request_id,
-            header,
-            now + CONFIG_TIMEOUT,
-            response,
-            commands,
-            request.validate_only,
-        );
+        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
     }
 
     /// Spends a client's quota for the partitions that a valid command creates or deletes. If the

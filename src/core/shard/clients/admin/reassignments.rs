@@ -4,15 +4,14 @@
 
 use kafka_protocol::messages::ListPartitionReassignmentsResponse;
 
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::Admin;
-use hutong_protocol::kafka::header::RequestHeader;
 
 impl<P> Admin<'_, P> {
     /// Answers a ListPartitionReassignments request.
-    pub(crate) fn list_reassignments(&mut self, request_id: RequestId, header: RequestHeader) {
+    pub(crate) fn list_reassignments(&mut self, ticket: Ticket) {
         let code = self.rights().cluster().err().unwrap_or_default();
         let none = ListPartitionReassignmentsResponse::default().with_error_code(code.code());
-        self.connections.respond(request_id, &header, &none);
+        self.connections.respond(ticket, &none);
     }
 }

@@ -9,15 +9,13 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::{LogStartRequest, RequestId};
-use crate::shard::clients::admin::{Admin, Response, deadline_after, each_once, named_twice};
+use crate::shard::boundary::request_ids::{LogStartRequest, Ticket};
+use crate::shard::clients::admin::{Admin, Response, each_once, named_twice};
 use crate::shard::clients::fetch::place;
 use crate::shard::log::entry::ControlItem;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::time::Time;
 
 /// Stands for the high watermark, so that all records before it are deleted.
 const TO_HIGH_WATERMARK: i64 = -1;
@@ -28,13 +26,7 @@ const OWN_TIME: Duration = Duration::from_secs(5);
 
 impl<P: Page> Admin<'_, P> {
     /// Handles a DeleteRecords request.
-    pub fn delete_records(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: DeleteRecordsRequest,
-    ) {
+    pub fn delete_records(&mut self, ticket: Ticket, request: DeleteRecordsRequest) {
         let mut moves: Vec<(usize, RaftGroupId, PartitionKey, Offset)> = Vec::new();
         let mut part = 0;
         let mut topics = Vec::new();
@@ -70,15 +62,15 @@ impl<P: Page> Admin<'_, P> {
         }
         let response = DeleteRecordsResponse::default().with_topics(topics);
         let response = Response::DeleteRecords(response);
-        let mut deadline = deadline_after(now, request.timeout_ms);
+        let mut deadline = self.deadline_after(request.timeout_ms);
         let is_alone =
             |id| self.groups.get(id).is_some_and(|it| it.log.replica.members().len() == 1);
         if moves.iter().all(|(_, group, ..)| is_alone(*group)) {
-            deadline = deadline.max(now + OWN_TIME);
+            deadline = deadline.max(self.now.time + OWN_TIME);
         }
         let requests = &mut *self.requests;
         let missing = moves.len();
-        let id = requests.begin(request_id, header, deadline, response, missing, self.connections);
+        let id = requests.begin(ticket, deadline, response, missing, self.connections);
         for (part, group, key, offset) in moves {
             let group = self.groups.get_mut(group).expect("it was just seen");
             let request = Some(LogStartRequest { request: id, part });

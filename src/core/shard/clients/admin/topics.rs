@@ -19,15 +19,13 @@ use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::configs::{no_value, source_number};
 use crate::shard::clients::admin::{
-    Admin, Refusal, Response, deadline_after, each_once, named_twice, outcome, text,
+    Admin, Refusal, Response, each_once, named_twice, outcome, text,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of CreateTopics whose response has the topic's settings.
@@ -37,13 +35,7 @@ const DELETE_BY_ID_FROM: i16 = 6;
 
 impl<P: Page> Admin<'_, P> {
     /// Handles a CreateTopics request.
-    pub fn create_topics(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: CreateTopicsRequest,
-    ) {
+    pub fn create_topics(&mut self, ticket: Ticket, request: CreateTopicsRequest) {
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for (topic, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
@@ -64,7 +56,7 @@ impl<P: Page> Admin<'_, P> {
                     let all = self.control.catalog.for_all_topics();
                     describe_created(&mut result, &command, copies as i16, all);
                     let rights = self.rights().for_api(ApiKey::DescribeConfigs);
-                    if header.api_version >= CREATED_SETTINGS_FROM
+                    if ticket.version() >= CREATED_SETTINGS_FROM
                         && !rights.has(ResourceKind::Topic, &topic.name)
                     {
                         result.configs = Some(Vec::new());
@@ -84,8 +76,8 @@ impl<P: Page> Admin<'_, P> {
         }
         let response = CreateTopicsResponse::default().with_topics(results);
         let response = Response::CreateTopics(response);
-        let deadline = deadline_after(now, request.timeout_ms);
-        self.run(request_id, header, deadline, response, commands, request.validate_only);
+        let deadline = self.deadline_after(request.timeout_ms);
+        self.run(ticket, deadline, response, commands, request.validate_only);
     }
 
     fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
@@ -193,15 +185,9 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles a DeleteTopics request.
-    pub fn delete_topics(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: DeleteTopicsRequest,
-    ) {
+    pub fn delete_topics(&mut self, ticket: Ticket, request: DeleteTopicsRequest) {
         let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
-        let wanted: Vec<(Option<TopicName>, TopicId)> = if header.api_version >= DELETE_BY_ID_FROM {
+        let wanted: Vec<(Option<TopicName>, TopicId)> = if ticket.version() >= DELETE_BY_ID_FROM {
             let states = request.topics.iter();
             states.map(|t| (t.name.clone(), TopicId(*t.topic_id.as_bytes()))).collect()
         } else {
@@ -236,9 +222,7 @@ impl<P: Page> Admin<'_, P> {
                 (None, None) => (ErrorCode::UNKNOWN_TOPIC_ID, None),
             };
             let id = topic.map_or(id, |topic| topic.id);
-            let name = topic
-                .map(|topic| TopicName(StrBytes::from_string(topic.name.to_string())))
-                .or(name);
+            let name = topic.map(|topic| TopicName(text(&topic.name))).or(name);
             results.push(
                 DeletableTopicResult::default()
                     .with_name(name)
@@ -251,18 +235,12 @@ impl<P: Page> Admin<'_, P> {
         }
         let response = DeleteTopicsResponse::default().with_responses(results);
         let response = Response::DeleteTopics(response);
-        let deadline = deadline_after(now, request.timeout_ms);
-        self.run(request_id, header, deadline, response, commands, false);
+        let deadline = self.deadline_after(request.timeout_ms);
+        self.run(ticket, deadline, response, commands, false);
     }
 
     /// Handles a CreatePartitions request.
-    pub fn create_partitions(
-        &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: CreatePartitionsRequest,
-    ) {
+    pub fn create_partitions(&mut self, ticket: Ticket, request: CreatePartitionsRequest) {
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for (wanted, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
@@ -295,8 +273,8 @@ impl<P: Page> Admin<'_, P> {
         }
         let response = CreatePartitionsResponse::default().with_results(results);
         let response = Response::CreatePartitions(response);
-        let deadline = deadline_after(now, request.timeout_ms);
-        self.run(request_id, header, deadline, response, commands, request.validate_only);
+        let deadline = self.deadline_after(request.timeout_ms);
+        self.run(ticket, deadline, response, commands, request.validate_only);
     }
 }
 

@@ -15,13 +15,11 @@ use kafka_protocol::messages::{
 use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{
-    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, split, text, within_limit,
+    Admin, Refusal, Response, each_once, split, text, within_limit,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::time::Time;
 use hutong_protocol::security::scram::{Credential, Hash};
 use hutong_protocol::security::secret::Secret;
 
@@ -32,14 +30,13 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
     pub(crate) fn describe_users(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &DescribeUserScramCredentialsRequest,
     ) {
         let mut response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
         if let Err((code, why)) = self.allowed(self.rights().cluster()) {
             (response.error_code, response.error_message) = (code.code(), Some(text(&why)));
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         }
         let users = &self.control.catalog.access().users;
         let names = match request.users.as_deref().unwrap_or_default() {
@@ -47,7 +44,7 @@ impl<P: Page> Admin<'_, P> {
             named => each_once(named.iter().map(|user| user.name.as_str()), |name| *name),
         };
         let results = names.into_iter().map(|(name, again)| {
-            let result = DescribeUserScramCredentialsResult::default().with_user(text(&name));
+            let result = DescribeUserScramCredentialsResult::default().with_user(text(name));
             let (code, why) = match users.get(name) {
                 _ if again => (ErrorCode::DUPLICATE_RESOURCE, "The user is named twice."),
                 None => (ErrorCode::RESOURCE_NOT_FOUND, "There is no such user."),
@@ -60,18 +57,16 @@ impl<P: Page> Admin<'_, P> {
                     return result.with_error_message(None).with_credential_infos(infos.collect());
                 }
             };
-            result.with_error_code(code.code()).with_error_message(Some(text(&why)))
+            result.with_error_code(code.code()).with_error_message(Some(text(why)))
         });
         response.results = results.collect();
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Handles an AlterUserScramCredentials request. Each user is one command.
     pub(crate) fn alter_users(
         &mut self,
-        now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &AlterUserScramCredentialsRequest,
     ) {
         let mut users = BTreeMap::<_, Asked<'_>>::new();
@@ -97,7 +92,7 @@ impl<P: Page> Admin<'_, P> {
             );
         }
         let response = Response::AlterUsers(response);
-        self.run(request_id, header, now + CONFIG_TIMEOUT, response, commands, false);
+        self.run(ticket, self.config_deadline(), response, commands, false);
     }
 
     fn user_command(&mut self, name: &str, (delete, set): Asked<'_>) -> Result<Command, Refusal> {

@@ -18,13 +18,12 @@ use rustc_hash::FxHashMap;
 use slab::Slab;
 
 use crate::shard::boundary::output::{Output, ResponseSlice};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::{RequestId, Ticket};
 use crate::shard::counters::{Traffic, durations};
 use hutong_protocol::kafka::api::{
     FETCH_INDEX, PRODUCE_INDEX, SASL_AUTHENTICATE_INDEX, api_index, encode_response,
 };
 use hutong_protocol::kafka::frame::frame_at;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::response_errors::ErrorCodes;
 use hutong_protocol::limits::CONNECTION_UNSENT_BYTES_MAX;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
@@ -420,12 +419,11 @@ impl<P> Connections<P> {
     /// connection is closed then, so that the client doesn't wait for a response.
     pub fn respond<M: Encodable + HeaderVersion + ErrorCodes>(
         &mut self,
-        request_id: RequestId,
-        header: &RequestHeader,
+        Ticket { id: request_id, header }: Ticket,
         response: &M,
     ) {
         let mut bytes = Vec::new();
-        match encode_response(&mut bytes, header, response) {
+        match encode_response(&mut bytes, &header, response) {
             Ok(()) => {
                 let api = api_index(header.api_key).expect("what isn't offered isn't answered");
                 self.traffic.errors_of(api, response);

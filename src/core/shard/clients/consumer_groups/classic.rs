@@ -1,7 +1,5 @@
 //! The requests JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
@@ -11,12 +9,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Coordination, Reply, code_of, code_of_result};
+use super::{Coordination, Reply, code_of, code_of_result, millis};
 use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{
     CLASSIC_PROTOCOLS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MEMBER_STRING_BYTES_MAX,
 };
@@ -41,8 +38,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles a JoinGroup request.
     pub(crate) fn join_group(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         client_id: &str,
         request: JoinGroupRequest,
     ) {
@@ -55,21 +51,20 @@ impl<P: Page> Coordination<'_, P> {
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
             Err(code) => {
-                let response = join_refused(header.api_version, code, request.member_id);
-                return self.connections.respond(request_id, &header, &response);
+                let response = join_refused(ticket.version(), code, request.member_id);
+                return self.connections.respond(ticket, &response);
             }
         };
-        self.connections.hold(request_id);
-        let caller = self.wait(request_id, header, Reply::Join, vec![raft_group]);
-        let mut join = self.word_join(caller, &header, client_id, request);
-        join.client_host = self.connections.host(request_id.connection).to_string();
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::Join, vec![raft_group]);
+        let join = self.word_join(caller, ticket, client_id, request);
         self.with_env(raft_group, |coordinator, context, env| coordinator.join(context, env, join));
     }
 
     fn word_join(
         &mut self,
         caller: Caller,
-        header: &RequestHeader,
+        ticket: Ticket,
         client_id: &str,
         request: JoinGroupRequest,
     ) -> Join {
@@ -79,7 +74,7 @@ impl<P: Page> Coordination<'_, P> {
         let name = cut(name, MEMBER_STRING_BYTES_MAX - ID_SUFFIX_BYTES);
         let new_member_id = format!("{name}-{random}");
         let session_timeout = millis(request.session_timeout_ms);
-        let own_timeout = header.api_version >= REBALANCE_TIMEOUT_FROM;
+        let own_timeout = ticket.version() >= REBALANCE_TIMEOUT_FROM;
         let protocols = request.protocols.iter();
         Join {
             caller,
@@ -87,7 +82,7 @@ impl<P: Page> Coordination<'_, P> {
             member_id: request.member_id.to_string(),
             instance_id,
             client_id: cut(client_id, MEMBER_STRING_BYTES_MAX).to_owned(),
-            client_host: String::new(),
+            client_host: self.connections.host(ticket.connection()).to_string(),
             session_timeout,
             rebalance_timeout: if own_timeout {
                 millis(request.rebalance_timeout_ms)
@@ -100,35 +95,28 @@ impl<P: Page> Coordination<'_, P> {
             protocols: protocols
                 .map(|p| (p.name.to_string(), Bytes::copy_from_slice(&p.metadata)))
                 .collect(),
-            takes_id_first: header.api_version >= JOIN_ID_FIRST_FROM,
-            skips_assignment: header.api_version >= SKIP_ASSIGNMENT_FROM,
+            takes_id_first: ticket.version() >= JOIN_ID_FIRST_FROM,
+            skips_assignment: ticket.version() >= SKIP_ASSIGNMENT_FROM,
             new_member_id,
         }
     }
 
     /// Handles a SyncGroup request.
-    pub(crate) fn sync_group(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: SyncGroupRequest,
-    ) {
+    pub(crate) fn sync_group(&mut self, ticket: Ticket, request: SyncGroupRequest) {
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
         let raft_group = match self.route_named(&request.group_id) {
             // Kafka checks this first, too.
-            _ if header.api_version >= SYNC_PROTOCOL_FROM && !names_protocol => {
+            _ if ticket.version() >= SYNC_PROTOCOL_FROM && !names_protocol => {
                 Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
             }
             routed => routed.and_then(|_| self.route_recorded(&request.group_id)),
         };
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
-            Err(code) => {
-                return self.connections.respond(request_id, &header, &sync_refused(code));
-            }
+            Err(code) => return self.connections.respond(ticket, &sync_refused(code)),
         };
-        self.connections.hold(request_id);
-        let caller = self.wait(request_id, header, Reply::Sync, vec![raft_group]);
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::Sync, vec![raft_group]);
         let assignments = request.assignments.iter();
         let sync = Sync {
             caller,
@@ -148,12 +136,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Answers a Heartbeat request.
-    pub fn heartbeat(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &HeartbeatRequest,
-    ) {
+    pub fn heartbeat(&mut self, ticket: Ticket, request: &HeartbeatRequest) {
         let code = match self.route_named(&request.group_id) {
             Ok(raft_group) => {
                 let member = MemberRef {
@@ -170,25 +153,20 @@ impl<P: Page> Coordination<'_, P> {
             Err(code) => code,
         };
         let response = HeartbeatResponse::default().with_error_code(code.code());
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// Handles a LeaveGroup request.
-    pub(crate) fn leave_group(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &LeaveGroupRequest,
-    ) {
+    pub(crate) fn leave_group(&mut self, ticket: Ticket, request: &LeaveGroupRequest) {
         let raft_group = match self.route_named(&request.group_id) {
             Ok(raft_group) => raft_group,
             Err(code) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                return self.connections.respond(request_id, &header, &response);
+                return self.connections.respond(ticket, &response);
             }
         };
         let mut response = LeaveGroupResponse::default();
-        let leaving: Vec<(&str, Option<&str>)> = if header.api_version < MANY_LEAVE_FROM {
+        let leaving: Vec<(&str, Option<&str>)> = if ticket.version() < MANY_LEAVE_FROM {
             vec![(request.member_id.as_str(), None)]
         } else {
             let told = request.members.iter().map(|member| {
@@ -200,8 +178,8 @@ impl<P: Page> Coordination<'_, P> {
             let all = request.members.iter();
             all.map(|m| (m.member_id.as_str(), m.group_instance_id.as_deref())).collect()
         };
-        self.connections.hold(request_id);
-        let caller = self.wait(request_id, header, Reply::Leave(response), vec![raft_group]);
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::Leave(response), vec![raft_group]);
         self.with_env(raft_group, |coordinator, context, env| {
             coordinator.leave(context, env, caller, &request.group_id, &leaving);
         });
@@ -290,8 +268,4 @@ pub(super) fn sync_refused(code: ErrorCode) -> SyncGroupResponse {
 
 fn owned(text: &Option<StrBytes>) -> Option<String> {
     text.as_deref().map(str::to_owned)
-}
-
-fn millis(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

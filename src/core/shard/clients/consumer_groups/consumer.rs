@@ -18,9 +18,8 @@ use crate::coordinator::modern::{
     DescribedMember, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions, TopicPartition,
 };
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
 /// The first version in which members choose their own ids.
@@ -34,8 +33,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_heartbeat(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         client_id: &str,
         request: &ConsumerGroupHeartbeatRequest,
     ) {
@@ -50,20 +48,18 @@ impl<P: Page> Coordination<'_, P> {
         });
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
-            Err(code) => {
-                return self.connections.respond(request_id, &header, &refused(code, None));
-            }
+            Err(code) => return self.connections.respond(ticket, &refused(code, None)),
         };
         let drawn;
         let mut member_id = request.member_id.as_str();
-        if member_id.is_empty() && joins && header.api_version < OWN_ID_FROM {
+        if member_id.is_empty() && joins && ticket.version() < OWN_ID_FROM {
             drawn = Uuid::from_bytes(self.random.uuid()).to_string();
             member_id = &drawn;
         }
-        let host = self.connections.host(request_id.connection);
+        let host = self.connections.host(ticket.connection());
         let beat = word_heartbeat(member_id, client_id, &host, request);
-        self.connections.hold(request_id);
-        let caller = self.wait(request_id, header, Reply::Heartbeat, vec![raft_group]);
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::Heartbeat, vec![raft_group]);
         self.with_env(raft_group, |coordinator, context, env| {
             coordinator.consumer_heartbeat(context, env, caller, &request.group_id, &beat);
         });
@@ -72,8 +68,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers a ConsumerGroupDescribe request from the recorded state.
     pub(crate) fn describe_consumer_groups(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &ConsumerGroupDescribeRequest,
     ) {
         let wants_operations = request.include_authorized_operations;
@@ -82,12 +77,12 @@ impl<P: Page> Coordination<'_, P> {
                 .with_group_id(id.clone())
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             match self.route_named(id) {
-                Ok(raft_group) => self.describe_consumer(header.api_version, raft_group, described),
+                Ok(raft_group) => self.describe_consumer(ticket.version(), raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = ConsumerGroupDescribeResponse::default().with_groups(groups.collect());
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn describe_consumer(

@@ -16,9 +16,8 @@ use crate::coordinator::classic::{ClassicGroup, State};
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
@@ -34,12 +33,7 @@ const DEAD: &str = "Dead";
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers a DescribeGroups request.
-    pub(crate) fn describe_groups(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeGroupsRequest,
-    ) {
+    pub(crate) fn describe_groups(&mut self, ticket: Ticket, request: &DescribeGroupsRequest) {
         let wants_operations = request.include_authorized_operations;
         let groups = request.groups.iter().map(|id| {
             let described = DescribedGroup::default()
@@ -47,12 +41,12 @@ impl<P: Page> Coordination<'_, P> {
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             // An empty id is accepted, too, because old simple consumers have no other.
             match self.route(id) {
-                Ok(raft_group) => self.describe(header.api_version, raft_group, described),
+                Ok(raft_group) => self.describe(ticket.version(), raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = DescribeGroupsResponse::default().with_groups(groups.collect());
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn describe(
@@ -85,12 +79,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Answers a ListGroups request with the groups that this shard coordinates.
-    pub(crate) fn list_groups(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &ListGroupsRequest,
-    ) {
+    pub(crate) fn list_groups(&mut self, ticket: Ticket, request: &ListGroupsRequest) {
         let passes = |filter: &[StrBytes], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
@@ -100,7 +89,7 @@ impl<P: Page> Coordination<'_, P> {
                 // Without these groups, the list would look complete although it isn't.
                 let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code();
                 let response = ListGroupsResponse::default().with_error_code(code);
-                return self.connections.respond(request_id, &header, &response);
+                return self.connections.respond(ticket, &response);
             }
             let listed = self.listed(group.log.id).into_iter();
             groups.extend(
@@ -112,10 +101,10 @@ impl<P: Page> Coordination<'_, P> {
                         let mut listed = ListedGroup::default()
                             .with_group_id(ConsumerGroupId(text(id)))
                             .with_protocol_type(text(told.protocol_type));
-                        if header.api_version >= STATES_FROM {
+                        if ticket.version() >= STATES_FROM {
                             listed.group_state = StrBytes::from_static_str(told.state);
                         }
-                        if header.api_version >= TYPES_FROM {
+                        if ticket.version() >= TYPES_FROM {
                             listed.group_type = StrBytes::from_static_str(told.group_type);
                         }
                         listed
@@ -123,7 +112,7 @@ impl<P: Page> Coordination<'_, P> {
             );
         }
         let response = ListGroupsResponse::default().with_groups(groups);
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// The consumer groups of one coordinator.
@@ -146,19 +135,14 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Handles a DeleteGroups request.
-    pub(crate) fn delete_groups(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DeleteGroupsRequest,
-    ) {
+    pub(crate) fn delete_groups(&mut self, ticket: Ticket, request: &DeleteGroupsRequest) {
         // Clients discard a response that has two entries for one group.
         let mut named = BTreeSet::new();
         let mut request = request.clone();
         request.groups_names.retain(|id| named.insert(id.clone()));
-        self.connections.hold(request_id);
+        self.connections.hold(ticket.id);
         let reply = Reply::DeleteGroups(DeleteGroupsResponse::default());
-        let caller = self.wait(request_id, header, reply, Vec::new());
+        let caller = self.wait(ticket, reply, Vec::new());
         let mut missing = Vec::new();
         let mut results = Vec::new();
         for id in &request.groups_names {
@@ -180,7 +164,7 @@ impl<P: Page> Coordination<'_, P> {
         let Some(waiting) = self.state.waitlist.requests.get_mut(&caller) else { return };
         if missing.is_empty() {
             self.state.waitlist.requests.remove(&caller);
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         }
         waiting.missing = missing;
         waiting.reply = Reply::DeleteGroups(response);

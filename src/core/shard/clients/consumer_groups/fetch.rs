@@ -16,10 +16,8 @@ use uuid::Uuid;
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::access::rights::Asker;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -30,17 +28,12 @@ const GROUP_ERROR_FROM: i16 = 2;
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers an OffsetFetch request from the recorded state.
-    pub(super) fn answer_fetch(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &OffsetFetchRequest,
-    ) {
+    pub(super) fn answer_fetch(&mut self, ticket: Ticket, request: &OffsetFetchRequest) {
         // The request may have waited, so the shard may be working for another client by now.
-        let own = self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
+        let own = self.rights.of(ticket.into());
         let other = std::mem::replace(&mut self.rights, own);
-        let by_id = header.api_version >= TOPIC_IDS_FROM;
-        let response = if header.api_version >= MANY_GROUPS_FROM {
+        let by_id = ticket.version() >= TOPIC_IDS_FROM;
+        let response = if ticket.version() >= MANY_GROUPS_FROM {
             let groups = request.groups.iter().map(|group| {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
@@ -48,22 +41,18 @@ impl<P: Page> Coordination<'_, P> {
                 match self.stored(&group.group_id, member, epoch) {
                     Ok(stored) => {
                         let asked = group.topics.as_deref();
-                        answer.with_topics(self.topics(
-                            by_id,
-                            request.require_stable,
-                            stored,
-                            asked,
-                        ))
+                        let stable = request.require_stable;
+                        answer.with_topics(self.topics(by_id, stable, stored, asked))
                     }
                     Err(code) => answer.with_error_code(code.code()),
                 }
             });
             OffsetFetchResponse::default().with_groups(groups.collect())
         } else {
-            self.fetch_of_one(header.api_version, request)
+            self.fetch_of_one(ticket.version(), request)
         };
         self.rights = other;
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     /// The response to older versions. They use other types for the same content.

@@ -7,9 +7,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Coordination, text};
 use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::ListenerId;
 
 /// The first version whose request names many keys.
@@ -19,15 +18,10 @@ const TRANSACTION: i8 = 1;
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers a FindCoordinator request. Every shard can do that.
-    pub fn find_coordinator(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &FindCoordinatorRequest,
-    ) {
-        let listener = self.connections.listener(request_id.connection);
+    pub fn find_coordinator(&mut self, ticket: Ticket, request: &FindCoordinatorRequest) {
+        let listener = self.connections.listener(ticket.connection());
         let mut response = FindCoordinatorResponse::default();
-        if header.api_version >= MANY_KEYS_FROM {
+        if ticket.version() >= MANY_KEYS_FROM {
             let keys = request.coordinator_keys.iter();
             let found = keys.map(|key| self.find(request.key_type, key, listener));
             response.coordinators = found.collect();
@@ -39,7 +33,7 @@ impl<P: Page> Coordination<'_, P> {
             response.host = found.host;
             response.port = found.port;
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn find(&self, key_type: i8, key: &StrBytes, listener: ListenerId) -> Coordinator {

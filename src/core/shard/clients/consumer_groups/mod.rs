@@ -20,11 +20,10 @@ use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings}
 use crate::coordinator::modern::{Assignor, Env, Settings};
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, ConsumerGroupConfig};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
-use crate::shard::clients::text;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
 use crate::shard::log::retention::RETENTION_INTERVAL;
@@ -32,7 +31,7 @@ use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::text;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
@@ -210,14 +209,8 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Lets a request wait for the coordinators of these groups.
-    fn wait(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        reply: Reply,
-        missing: Vec<RaftGroupId>,
-    ) -> Caller {
-        self.state.waitlist.add(Waiting { request_id, header, reply, missing, until: Time::NEVER })
+    fn wait(&mut self, ticket: Ticket, reply: Reply, missing: Vec<RaftGroupId>) -> Caller {
+        self.state.waitlist.add(Waiting { ticket, reply, missing, until: Time::NEVER })
     }
 
     /// Notes that a batch of a coordinator's records has been applied.
@@ -242,83 +235,68 @@ impl<P: Page> Coordination<'_, P> {
             return;
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
-        let Waiting { request_id, header, reply, .. } = waiting;
+        let Waiting { ticket, reply, .. } = waiting;
+        let (version, clients) = (ticket.version(), &mut *self.connections);
         match (reply, answer) {
             (Reply::Join, Answer::Join(joined)) => {
-                let response = classic::join_response(header.api_version, joined);
-                self.connections.respond(request_id, &header, &response);
+                clients.respond(ticket, &classic::join_response(version, joined))
             }
             (Reply::Sync, Answer::Sync(synced)) => {
-                self.connections.respond(request_id, &header, &classic::sync_response(synced));
+                clients.respond(ticket, &classic::sync_response(synced))
             }
             (Reply::Heartbeat, Answer::Heartbeat(beaten)) => {
-                self.connections.respond(request_id, &header, &consumer::response(beaten));
+                clients.respond(ticket, &consumer::response(beaten))
             }
             (Reply::Leave(response), Answer::Left(left)) => {
-                let response = classic::left_response(header.api_version, response, &left);
-                self.connections.respond(request_id, &header, &response);
+                clients.respond(ticket, &classic::left_response(version, response, &left))
             }
-            (Reply::Commit(response), Answer::Done) => {
-                self.connections.respond(request_id, &header, &response);
-            }
-            (Reply::Stage(response), Answer::Done) => {
-                self.connections.respond(request_id, &header, &response);
-            }
-            (Reply::DeleteGroups(response), Answer::Done) => {
-                self.connections.respond(request_id, &header, &response);
-            }
-            (Reply::DeleteOffsets(response), Answer::Done) => {
-                self.connections.respond(request_id, &header, &response);
-            }
-            (Reply::Fetch(request), Answer::Done) => {
-                self.answer_fetch(request_id, header, &request)
-            }
+            (Reply::Commit(response), Answer::Done) => clients.respond(ticket, &response),
+            (Reply::Stage(response), Answer::Done) => clients.respond(ticket, &response),
+            (Reply::DeleteGroups(response), Answer::Done) => clients.respond(ticket, &response),
+            (Reply::DeleteOffsets(response), Answer::Done) => clients.respond(ticket, &response),
+            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(ticket, &request),
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
 
     /// Answers a request whose coordinator no longer exists.
     fn refuse(&mut self, waiting: Waiting<Reply>, code: ErrorCode) {
-        let Waiting { request_id, header, reply, .. } = waiting;
+        let Waiting { ticket, reply, .. } = waiting;
         match reply {
             Reply::Join => {
-                let response = classic::join_refused(header.api_version, code, StrBytes::default());
-                self.connections.respond(request_id, &header, &response);
+                let response = classic::join_refused(ticket.version(), code, StrBytes::default());
+                self.connections.respond(ticket, &response);
             }
-            Reply::Sync => {
-                self.connections.respond(request_id, &header, &classic::sync_refused(code));
-            }
-            Reply::Heartbeat => {
-                self.connections.respond(request_id, &header, &consumer::refused(code, None));
-            }
+            Reply::Sync => self.connections.respond(ticket, &classic::sync_refused(code)),
+            Reply::Heartbeat => self.connections.respond(ticket, &consumer::refused(code, None)),
             Reply::Leave(_) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::Commit(mut response) => {
                 for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
                 {
                     partition.error_code = code.code();
                 }
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::Stage(response) => {
-                let response = staging::refused(header.api_version, response, code);
-                self.connections.respond(request_id, &header, &response);
+                let response = staging::refused(ticket.version(), response, code);
+                self.connections.respond(ticket, &response);
             }
             Reply::DeleteGroups(mut response) => {
                 for result in response.results.iter_mut().filter(|result| result.error_code == 0) {
                     result.error_code = code.code();
                 }
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::DeleteOffsets(_) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             // The response has the groups that this shard still coordinates, and an error for the
             // others.
-            Reply::Fetch(request) => self.answer_fetch(request_id, header, &request),
+            Reply::Fetch(request) => self.answer_fetch(ticket, &request),
         }
     }
 }
@@ -327,12 +305,16 @@ fn group_of<P: Page>(groups: &RaftGroups<P>, raft_group: RaftGroupId) -> &RaftGr
     groups.get(raft_group).expect("coordinators go with their groups")
 }
 
+/// A negative number counts as 0.
+fn millis(ms: impl TryInto<u64>) -> Duration {
+    Duration::from_millis(ms.try_into().unwrap_or(0))
+}
+
 fn group_settings(
     config: &ConsumerGroupConfig,
     delay_ms: u32,
     memory: &MemorySizes,
 ) -> GroupSettings {
-    let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     GroupSettings {
         initial_rebalance_delay: millis(
             config.initial_rebalance_delay_ms.unwrap_or(delay_ms.into()),
@@ -348,7 +330,6 @@ fn group_settings(
 }
 
 fn modern_settings(config: &ConsumerGroupConfig) -> Settings {
-    let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     let allows = |way: &str| [way, "bidirectional"].contains(&config.consumer_migration);
     Settings {
         session_timeout: millis(config.consumer_session_timeout_ms),

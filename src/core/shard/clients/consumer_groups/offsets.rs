@@ -25,27 +25,19 @@ use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::journal::page::Page;
 use crate::metadata::Topic;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::limits::{
     COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
 };
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 
-/// `Ok`, or one error for all partitions of a request.
-type Refused = Result<(), ErrorCode>;
-
 impl<P: Page> Coordination<'_, P> {
     /// Handles an OffsetCommit request.
-    pub(crate) fn commit_offsets(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &OffsetCommitRequest,
-    ) {
-        let by_id = header.api_version >= TOPIC_IDS_FROM;
+    pub(crate) fn commit_offsets(&mut self, ticket: Ticket, request: &OffsetCommitRequest) {
+        let by_id = ticket.version() >= TOPIC_IDS_FROM;
         let allowed = self.rights.group(&request.group_id);
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
@@ -74,18 +66,21 @@ impl<P: Page> Coordination<'_, P> {
         });
         let mut response = OffsetCommitResponse::default().with_topics(topics.collect());
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
-        let refused = match allowed.and_then(|()| self.may_commit(header.api_version, request)) {
-            Ok(_) if offsets.is_empty() => Ok(()),
+        match allowed.and_then(|()| self.may_commit(ticket.version(), request)) {
+            Ok(_) if offsets.is_empty() => {}
             Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
-                Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
+                refuse_commit(&mut response, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
             }
             Ok(raft_group) => {
-                return self.commit(request_id, header, request, raft_group, offsets, response);
+                let caller = self.wait(ticket, Reply::Commit(response), vec![raft_group]);
+                let group = request.group_id.to_string();
+                return self.record_offsets(ticket, raft_group, caller, |it, context| {
+                    it.commit(context, caller, group, offsets)
+                });
             }
-            Err(code) => Err(code),
-        };
-        refuse_commit(&mut response, refused);
-        self.connections.respond(request_id, &header, &response);
+            Err(code) => refuse_commit(&mut response, code),
+        }
+        self.connections.respond(ticket, &response);
     }
 
     fn may_commit(
@@ -108,26 +103,10 @@ impl<P: Page> Coordination<'_, P> {
         Ok(raft_group)
     }
 
-    fn commit(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &OffsetCommitRequest,
-        raft_group: RaftGroupId,
-        offsets: Vec<(PartitionKey, CommittedOffset)>,
-        response: OffsetCommitResponse,
-    ) {
-        let caller = self.wait(request_id, header, Reply::Commit(response), vec![raft_group]);
-        let group = request.group_id.to_string();
-        self.record_offsets(request_id, raft_group, caller, |coordinator, context| {
-            coordinator.commit(context, caller, group, offsets)
-        });
-    }
-
     /// Lets a coordinator record the offsets of a waiting request, or refuse them.
     pub(super) fn record_offsets(
         &mut self,
-        request_id: RequestId,
+        ticket: Ticket,
         raft_group: RaftGroupId,
         caller: Caller,
         record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
@@ -140,7 +119,7 @@ impl<P: Page> Coordination<'_, P> {
             // Many commits of one connection can be in progress at the same time, but not without
             // limit.
             Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => {
-                self.connections.hold(request_id)
+                self.connections.hold(ticket.id)
             }
             Ok(()) => {}
             Err(fault) => {
@@ -181,15 +160,10 @@ impl<P: Page> Coordination<'_, P> {
 
     /// Handles an OffsetFetch request. The response waits until all earlier decisions have been
     /// recorded. So it includes everything that was committed before, on any connection.
-    pub fn fetch_offsets(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: OffsetFetchRequest,
-    ) {
+    pub fn fetch_offsets(&mut self, ticket: Ticket, request: OffsetFetchRequest) {
         let mut groups: BTreeSet<&str> =
             request.groups.iter().map(|g| g.group_id.as_str()).collect();
-        if header.api_version < super::fetch::MANY_GROUPS_FROM {
+        if ticket.version() < super::fetch::MANY_GROUPS_FROM {
             groups.insert(&request.group_id);
         }
         let raft_groups: BTreeSet<RaftGroupId> =
@@ -203,22 +177,17 @@ impl<P: Page> Coordination<'_, P> {
         let missing: Vec<RaftGroupId> =
             raft_groups.into_iter().filter(|raft_group| !drained(raft_group)).collect();
         if missing.is_empty() {
-            return self.answer_fetch(request_id, header, &request);
+            return self.answer_fetch(ticket, &request);
         }
-        self.connections.hold(request_id);
-        let caller = self.wait(request_id, header, Reply::Fetch(request), missing.clone());
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::Fetch(request), missing.clone());
         for raft_group in missing {
             self.with(raft_group, |coordinator, _| coordinator.answer_when_drained(caller));
         }
     }
 
     /// Handles an OffsetDelete request.
-    pub fn delete_offsets(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &OffsetDeleteRequest,
-    ) {
+    pub fn delete_offsets(&mut self, ticket: Ticket, request: &OffsetDeleteRequest) {
         let named = self.route_named(&request.group_id);
         let routed = named.and_then(|_| self.route_recorded(&request.group_id));
         let subscribed =
@@ -227,7 +196,7 @@ impl<P: Page> Coordination<'_, P> {
             (Ok(raft_group), Ok(subscribed)) => (raft_group, subscribed),
             (Err(code), _) | (_, Err(code)) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                return self.connections.respond(request_id, &header, &response);
+                return self.connections.respond(ticket, &response);
             }
         };
         let mut keys = Vec::new();
@@ -254,11 +223,10 @@ impl<P: Page> Coordination<'_, P> {
         });
         let response = OffsetDeleteResponse::default().with_topics(topics.collect());
         if keys.is_empty() {
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         }
-        self.connections.hold(request_id);
-        let caller =
-            self.wait(request_id, header, Reply::DeleteOffsets(response), vec![raft_group]);
+        self.connections.hold(ticket.id);
+        let caller = self.wait(ticket, Reply::DeleteOffsets(response), vec![raft_group]);
         let group = request.group_id.to_string();
         self.with(raft_group, |coordinator, _| coordinator.delete_offsets(caller, group, keys));
     }
@@ -266,6 +234,7 @@ impl<P: Page> Coordination<'_, P> {
     /// The topics that a group's members subscribe to.
     fn subscribed(&self, raft_group: RaftGroupId, id: &str) -> Result<Subscribed<'_>, ErrorCode> {
         let coordinator = self.coordinator(raft_group).ok_or(ErrorCode::NOT_COORDINATOR)?;
+        let store = &group_of(self.groups, raft_group).log.stores.consumer_groups;
         match coordinator.group(id) {
             Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state())),
             Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
@@ -275,17 +244,8 @@ impl<P: Page> Coordination<'_, P> {
                     Err(ErrorCode::NON_EMPTY_GROUP)
                 }
             }
-            Some(_) => Ok(Subscribed::To(BTreeSet::new())),
-            None if group_of(self.groups, raft_group)
-                .log
-                .stores
-                .consumer_groups
-                .group(id)
-                .is_some() =>
-            {
-                Ok(Subscribed::To(BTreeSet::new()))
-            }
-            None => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            None if store.group(id).is_none() => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            _ => Ok(Subscribed::To(BTreeSet::new())),
         }
     }
 }
@@ -331,13 +291,10 @@ pub(super) fn checked_metadata(metadata: Option<&str>) -> Result<String, ErrorCo
 }
 
 fn partition_of(topic: &Topic, number: i32) -> Result<PartitionKey, ErrorCode> {
-    let number = usize::try_from(number).ok();
-    let placement = number.and_then(|number| topic.partitions.get(number));
-    placement.map(|placement| placement.key).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    place(topic, number).map(|placement| placement.key).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
-fn refuse_commit(response: &mut OffsetCommitResponse, refused: Refused) {
-    let Err(code) = refused else { return };
+fn refuse_commit(response: &mut OffsetCommitResponse, code: ErrorCode) {
     let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for partition in partitions.filter(|partition| partition.error_code == 0) {
         partition.error_code = code.code();

@@ -14,10 +14,8 @@ use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
 use crate::coordinator::{CommittedOffset, Record};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::access::rights::Asker;
+use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
@@ -64,33 +62,32 @@ impl<P: Page> Coordination<'_, P> {
     /// the Raft group and the number of the producer's open transaction, or the request's error.
     pub(crate) fn stage_offsets(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &TxnOffsetCommitRequest,
         admitted: Result<(RaftGroupId, u64), ErrorCode>,
     ) {
         // The request may have waited. By now the shard may be working for another client, and the
         // member's partitions may have a new owner that has already fetched their offsets.
-        let own = self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
+        let own = self.rights.of(ticket.into());
         let other = std::mem::replace(&mut self.rights, own);
         let admitted =
-            admitted.and_then(|it| self.may_stage(header.api_version, request).and(Ok(it)));
-        let allowed = admitted.map(drop).map_err(|code| in_version(code, header.api_version));
+            admitted.and_then(|it| self.may_stage(ticket.version(), request).and(Ok(it)));
+        let allowed = admitted.map(drop).map_err(|code| in_version(code, ticket.version()));
         let (response, offsets) = self.offsets_to_stage(request, allowed);
         self.rights = other;
         let Some((raft_group, number)) = admitted.ok().filter(|_| !offsets.is_empty()) else {
-            return self.connections.respond(request_id, &header, &response);
+            return self.connections.respond(ticket, &response);
         };
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
         if metadata_bytes > COMMIT_METADATA_BYTES_MAX {
             let code = ErrorCode::INVALID_COMMIT_OFFSET_SIZE;
-            let response = refused(header.api_version, response, code);
-            return self.connections.respond(request_id, &header, &response);
+            let response = refused(ticket.version(), response, code);
+            return self.connections.respond(ticket, &response);
         }
         let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
         let record = Record::OffsetsStaged { group, producer_id, number, offsets };
-        let caller = self.wait(request_id, header, Reply::Stage(response), vec![raft_group]);
-        self.record_offsets(request_id, raft_group, caller, |it, context| {
+        let caller = self.wait(ticket, Reply::Stage(response), vec![raft_group]);
+        self.record_offsets(ticket, raft_group, caller, |it, context| {
             it.stage(context, caller, record)
         });
     }

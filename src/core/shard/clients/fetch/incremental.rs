@@ -8,7 +8,7 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::clients::fetch::session::FetchSession;
@@ -17,7 +17,6 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, FIRST_SESSION_EPOCH, NO_SESSION, NO_SESSION_EPOCH, next_session_epoch,
 };
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
@@ -38,8 +37,7 @@ impl<P: Page> Fetches<P> {
     pub(super) fn route(
         &mut self,
         now: Time,
-        request_id: RequestId,
-        header: &RequestHeader,
+        ticket: Ticket,
         request: &FetchRequest,
         is_throttled: bool,
         context: &FetchContext<'_, P>,
@@ -48,8 +46,8 @@ impl<P: Page> Fetches<P> {
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return Route::Alone;
         }
-        let owner = context.sessions.client(request_id.connection).map_or("", |it| &it.principal);
-        let by_id = header.api_version >= FETCH_TOPIC_IDS_FROM;
+        let owner = context.sessions.client(ticket.connection()).map_or("", |it| &it.principal);
+        let by_id = ticket.version() >= FETCH_TOPIC_IDS_FROM;
         let slots = context.catalog.broker_config().fetch_session_slots();
         // No topic has a longer name, and a session would have to keep it.
         let has_names = request.topics.iter().all(|it| it.topic.len() <= TOPIC_NAME_BYTES_MAX);
@@ -94,7 +92,7 @@ impl<P: Page> Fetches<P> {
             return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         session.epoch = next_session_epoch(epoch);
-        session.check_again(request_id.connection, request, context, &mut cache.sleepers);
+        session.check_again(ticket.connection(), request, context, &mut cache.sleepers);
         let id = session.id;
         cache.put(session, now);
         Route::Session(id)

@@ -7,13 +7,12 @@ use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::journal::page::Page;
 use crate::metadata::{PartitionPlacement, Topic};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 use hutong_protocol::model::position::Offset;
@@ -22,8 +21,7 @@ use hutong_protocol::model::time::Time;
 /// A request that reads partitions.
 #[derive(Debug)]
 pub struct Job<P> {
-    pub request_id: RequestId,
-    pub header: RequestHeader,
+    pub ticket: Ticket,
     pub purpose: Purpose,
     pub progress: Progress<P>,
     /// Whether the request waits until more records are committed.
@@ -142,20 +140,14 @@ impl<P: Page> FetchPartition<P> {
 
 impl<P: Page> Job<P> {
     /// A job that doesn't wait for records yet.
-    pub fn new(
-        request_id: RequestId,
-        header: RequestHeader,
-        purpose: Purpose,
-        progress: Progress<P>,
-    ) -> Job<P> {
-        Job { request_id, header, purpose, progress, parked: false }
+    pub fn new(ticket: Ticket, purpose: Purpose, progress: Progress<P>) -> Job<P> {
+        Job { ticket, purpose, progress, parked: false }
     }
 
     /// The job of a Fetch request, still without partitions.
     pub(crate) fn of_fetch(
         now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &FetchRequest,
         context: &FetchContext<'_, P>,
     ) -> Job<P> {
@@ -165,7 +157,7 @@ impl<P: Page> Job<P> {
         let crowded = context.connections.unsent_bytes() > context.memory.unsent;
         let allowed =
             if crowded { FETCH_RESPONSE_BYTES_SHORT } else { context.memory.fetch_response };
-        let allowed = allowed.min(context.quotas.fetch_bytes_max(request_id.connection));
+        let allowed = allowed.min(context.quotas.fetch_bytes_max(ticket.connection()));
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let purpose = Purpose::Fetch(Fetch {
@@ -181,12 +173,12 @@ impl<P: Page> Job<P> {
             // One batch always fits.
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
         };
-        Job::new(request_id, header, purpose, Progress::new(Vec::new(), Some(budget)))
+        Job::new(ticket, purpose, Progress::new(Vec::new(), Some(budget)))
     }
 
     /// Adds the partitions that its request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_, P>) {
-        let by_id = self.header.api_version >= FETCH_TOPIC_IDS_FROM;
+        let by_id = self.ticket.version() >= FETCH_TOPIC_IDS_FROM;
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
             let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));

@@ -21,7 +21,7 @@ use crate::dense::Manifest;
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
@@ -29,7 +29,6 @@ use crate::shard::clients::fetch::progress::{FetchPartition, readable_end};
 use crate::shard::clients::fetch::reader::Goal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::LOOKUP_BYTES_MAX;
 use hutong_protocol::model::position::{Offset, Term};
@@ -81,8 +80,7 @@ enum Found {
 /// Answers a ListOffsets request, either at once or after reading batches.
 pub(crate) fn on_list_offsets<P: Page>(
     now: Time,
-    request_id: RequestId,
-    header: RequestHeader,
+    ticket: Ticket,
     request: &ListOffsetsRequest,
     fetches: &mut Fetches<P>,
     context: &mut FetchContext<'_, P>,
@@ -106,7 +104,7 @@ pub(crate) fn on_list_offsets<P: Page>(
             match found {
                 Found::Offset(offset, epoch) => {
                     answer.offset = offset.0;
-                    name_epoch(&mut answer, &header, epoch.0 as i32);
+                    name_epoch(&mut answer, ticket.version(), epoch.0 as i32);
                 }
                 Found::Nothing => {}
                 Found::Error(error) => answer.error_code = error.code(),
@@ -127,16 +125,16 @@ pub(crate) fn on_list_offsets<P: Page>(
     let response = ListOffsetsResponse::default().with_topics(topics);
     let list = ListOffsets { response, lookups };
     if places.is_empty() {
-        list.answer::<P>(request_id, &header, &[], context.connections);
+        list.answer::<P>(ticket, &[], context.connections);
     } else {
-        fetches.on_list_offsets(now, request_id, header, list, places, context);
+        fetches.on_list_offsets(now, ticket, list, places, context);
     }
 }
 
 /// Adds the leader epoch of the offset. After a change of leaders, the consumer uses it to ask
 /// whether the records that it has read still exist.
-fn name_epoch(answer: &mut ListOffsetsPartitionResponse, header: &RequestHeader, epoch: i32) {
-    if header.api_version >= LEADER_EPOCH_FROM {
+fn name_epoch(answer: &mut ListOffsetsPartitionResponse, version: i16, epoch: i32) {
+    if version >= LEADER_EPOCH_FROM {
         answer.leader_epoch = epoch;
     }
 }
@@ -156,13 +154,8 @@ fn find<P: Page>(
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            find_in(
-                partition,
-                &group.log.settled.manifest,
-                group.log.replica.term(),
-                wanted.timestamp,
-                end,
-            )
+            let (manifest, term) = (&group.log.settled.manifest, group.log.replica.term());
+            find_in(partition, manifest, term, wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
@@ -237,8 +230,7 @@ impl ListOffsets {
     /// Fills in the results of the lookups, and sends the response.
     pub fn answer<P: Page>(
         mut self,
-        request_id: RequestId,
-        header: &RequestHeader,
+        ticket: Ticket,
         found: &[FetchPartition<P>],
         connections: &mut Connections<P>,
     ) {
@@ -254,10 +246,10 @@ impl ListOffsets {
             {
                 answer.offset = offset;
                 answer.timestamp = timestamp;
-                name_epoch(answer, header, epoch);
+                name_epoch(answer, ticket.version(), epoch);
             }
         }
-        connections.respond(request_id, header, &self.response);
+        connections.respond(ticket, &self.response);
     }
 }
 
@@ -321,8 +313,7 @@ fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64,
 
 /// Answers an OffsetForLeaderEpoch request.
 pub(crate) fn on_leader_epoch<P: Page>(
-    request_id: RequestId,
-    header: RequestHeader,
+    ticket: Ticket,
     request: &OffsetForLeaderEpochRequest,
     context: &mut FetchContext<'_, P>,
 ) {
@@ -361,5 +352,5 @@ pub(crate) fn on_leader_epoch<P: Page>(
         );
     }
     let response = OffsetForLeaderEpochResponse::default().with_topics(topics);
-    context.connections.respond(request_id, &header, &response);
+    context.connections.respond(ticket, &response);
 }

@@ -56,7 +56,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
-            self.parked_of.insert(job.request_id.connection, id);
+            self.parked_of.insert(job.ticket.connection(), id);
         }
         if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
@@ -112,7 +112,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.remove(&(fetch.deadline, id));
-            self.parked_of.remove(&job.request_id.connection);
+            self.parked_of.remove(&job.ticket.connection());
         }
     }
 
@@ -237,7 +237,7 @@ impl<P: Page> Fetches<P> {
 mod tests {
     use super::*;
     use crate::journal::page::MemoryPage;
-    use crate::shard::boundary::request_ids::RequestId;
+    use crate::shard::boundary::request_ids::{RequestId, Ticket};
     use crate::shard::clients::fetch::job::{Fetch, Job};
     use crate::shard::clients::fetch::progress::{Asked, Budget, Progress};
     use hutong_protocol::kafka::header::RequestHeader;
@@ -256,7 +256,8 @@ mod tests {
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
         let budget = Budget { bytes_max: 1, bytes_min: 1 };
         let progress = Progress::new((0..count).map(part).collect(), Some(budget));
-        let id = fetches.jobs.insert(Job::new(request_id, header, Purpose::Fetch(fetch), progress));
+        let ticket = Ticket { id: request_id, header };
+        let id = fetches.jobs.insert(Job::new(ticket, Purpose::Fetch(fetch), progress));
         fetches.park(id, Time(0));
     }
 

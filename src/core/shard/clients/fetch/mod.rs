@@ -32,7 +32,7 @@ use crate::metadata::PartitionPlacement;
 use crate::metadata::access::quota::QuotaKey;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::incremental::Route;
@@ -47,7 +47,6 @@ use crate::shard::counters::FetchMetrics;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::NO_SESSION;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadId};
 use hutong_protocol::model::position::{Offset, Position};
@@ -120,30 +119,29 @@ impl<P: Page> Fetches<P> {
     pub(crate) fn on_fetch(
         &mut self,
         now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: &FetchRequest,
         context: &mut FetchContext<'_, P>,
     ) {
-        context.connections.hold(request_id);
-        let is_throttled = context.quotas.must_wait_to_fetch(request_id.connection, now);
+        context.connections.hold(ticket.id);
+        let is_throttled = context.quotas.must_wait_to_fetch(ticket.connection(), now);
         if is_throttled {
             let key = QuotaKey::FetchedBytes;
-            context.quotas.throttle(request_id.connection, key, now, context.connections);
+            context.quotas.throttle(ticket.connection(), key, now, context.connections);
         }
-        let route = self.route(now, request_id, &header, request, is_throttled, context);
+        let route = self.route(now, ticket, request, is_throttled, context);
         self.end_detached(now);
         let session_id = match route {
             Route::Alone => NO_SESSION,
             Route::Session(id) => id,
             Route::Empty(code) => {
-                return answer_empty(request_id, &header, code, NO_SESSION, context);
+                return answer_empty(ticket, code, NO_SESSION, context);
             }
         };
         if is_throttled {
-            return answer_empty(request_id, &header, ErrorCode::NONE, session_id, context);
+            return answer_empty(ticket, ErrorCode::NONE, session_id, context);
         }
-        let id = self.jobs.insert(Job::of_fetch(now, request_id, header, request, context));
+        let id = self.jobs.insert(Job::of_fetch(now, ticket, request, context));
         match session_id {
             NO_SESSION => self.jobs[id].add_request(request, context),
             _ => self.attach(id, session_id, request, context),
@@ -155,18 +153,17 @@ impl<P: Page> Fetches<P> {
     pub(crate) fn on_list_offsets(
         &mut self,
         now: Time,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         request: ListOffsets,
         lookups: Vec<(PartitionPlacement, Goal, Offset)>,
         context: &mut FetchContext<'_, P>,
     ) {
-        context.connections.hold(request_id);
+        context.connections.hold(ticket.id);
         let of_lookup =
             |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
         let progress = Progress::new(lookups.into_iter().map(of_lookup).collect(), None);
         let purpose = Purpose::ListOffsets(request);
-        let job = Job::new(request_id, header, purpose, progress);
+        let job = Job::new(ticket, purpose, progress);
         let id = self.jobs.insert(job);
         self.run(id, now, context);
     }
@@ -288,7 +285,7 @@ impl<P: Page> Fetches<P> {
             let short = job.progress.bytes_short();
             let failed = job.progress.parts.iter().any(|part| !part.error.is_none());
             // If the client has disconnected during the read, nothing would ever end its long poll.
-            let open = context.connections.is_open(job.request_id.connection);
+            let open = context.connections.is_open(job.ticket.connection());
             if short > 0 && !failed && open && now < fetch.deadline {
                 fetch.missing = long_poll::missing(short, &job.progress.parts, context);
                 return self.park(id, now);
@@ -296,21 +293,21 @@ impl<P: Page> Fetches<P> {
         }
         let mut job = self.jobs.remove(id);
         if let Err(code) = self.keep_news(id, &mut job, context) {
-            return answer_empty(job.request_id, &job.header, code, NO_SESSION, context);
+            return answer_empty(job.ticket, code, NO_SESSION, context);
         }
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
                 self.count(&job, context);
-                let (connection, key) = (job.request_id.connection, QuotaKey::FetchedBytes);
+                let (connection, key) = (job.ticket.connection(), QuotaKey::FetchedBytes);
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);
                 }
                 let response = fetch_response(&job, fetch, context);
-                context.connections.answer_parts(job.request_id, response);
+                context.connections.answer_parts(job.ticket.id, response);
             }
             Purpose::ListOffsets(request) => {
                 let found = &job.progress.parts;
-                request.answer(job.request_id, &job.header, found, context.connections);
+                request.answer(job.ticket, found, context.connections);
             }
         }
     }

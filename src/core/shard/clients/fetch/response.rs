@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::ResponseSlice;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::FetchContext;
 use crate::shard::clients::fetch::job::{Fetch, Job, Named};
 use crate::shard::clients::fetch::progress::FetchPartition;
@@ -12,25 +12,23 @@ use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 
 /// Answers a fetch without any partition.
 pub(crate) fn answer_empty<P>(
-    request_id: RequestId,
-    header: &RequestHeader,
+    ticket: Ticket,
     code: ErrorCode,
     session_id: i32,
     context: &mut FetchContext<'_, P>,
 ) {
-    let (version, correlation_id) = (header.api_version, header.correlation_id);
-    let throttle_ms = context.connections.throttle_ms(request_id.connection);
+    let (version, correlation_id) = (ticket.version(), ticket.header.correlation_id);
+    let throttle_ms = context.connections.throttle_ms(ticket.connection());
     let encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
     context.connections.traffic.error(FETCH_INDEX, code);
     context
         .connections
-        .answer_parts(request_id, vec![ResponseSlice::Bytes(encoder.finish(&[]).bytes.into())]);
+        .answer_parts(ticket.id, vec![ResponseSlice::Bytes(encoder.finish(&[]).bytes.into())]);
 }
 
 /// The response to a finished job.
@@ -39,14 +37,14 @@ pub fn fetch_response<P: Page>(
     fetch: &Fetch,
     context: &FetchContext<'_, P>,
 ) -> Vec<ResponseSlice<P>> {
-    let (version, correlation_id) = (job.header.api_version, job.header.correlation_id);
+    let (version, correlation_id) = (job.ticket.version(), job.ticket.header.correlation_id);
     let topics = fetch.topics.len();
     let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
-    let throttle_ms = context.connections.throttle_ms(job.request_id.connection);
+    let throttle_ms = context.connections.throttle_ms(job.ticket.connection());
     let mut encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
-    let listener = context.connections.listener(job.request_id.connection);
+    let listener = context.connections.listener(job.ticket.connection());
     let mut rest = job.progress.parts.iter();
     for (named, count) in &fetch.topics {
         match named {

@@ -14,7 +14,7 @@ use super::Transacting;
 use super::codes::code_of;
 use super::waiting::{Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::transactions::Producer;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -52,12 +52,7 @@ impl Aborting {
 
 impl<P: Page> Transacting<'_, P> {
     /// Handles a WriteTxnMarkers request.
-    pub fn abort(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &WriteTxnMarkersRequest,
-    ) {
+    pub fn abort(&mut self, ticket: Ticket, request: &WriteTxnMarkersRequest) {
         let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());
         for marker in &request.markers {
             let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
@@ -66,8 +61,9 @@ impl<P: Page> Transacting<'_, P> {
             let allowed = allowed.and(is_abort.ok_or(ErrorCode::INVALID_REQUEST));
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|number| {
-                    let asked = allowed
-                        .and_then(|()| self.abort_in(&topic.name, *number, producer, &header));
+                    let asked = allowed.and_then(|()| {
+                        self.abort_in(&topic.name, *number, producer, &ticket.header)
+                    });
                     aborting.asked.push(asked.map(|group| (group, producer.id)));
                     WritableTxnMarkerPartitionResult::default().with_partition_index(*number)
                 });
@@ -81,7 +77,7 @@ impl<P: Page> Transacting<'_, P> {
         aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
         let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.wait_or_respond(Waiting { request_id, header, reply, missing, until });
+        self.wait_or_respond(Waiting { ticket, reply, missing, until });
     }
 
     fn abort_in(

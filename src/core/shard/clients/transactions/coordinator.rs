@@ -15,11 +15,11 @@ use super::Transacting;
 use super::codes::protocol_of;
 use super::waiting::{Attempt, Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::fetch::place;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
@@ -40,7 +40,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
         &mut self,
-        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
+        attempt @ Attempt { ticket, .. }: Attempt<'_>,
         id: &str,
         request: &InitProducerIdRequest,
     ) {
@@ -55,7 +55,7 @@ impl<P: Page> Transacting<'_, P> {
         });
         let coordinator = match routed {
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(request_id, header, Reply::Init, Err(code)),
+            Err(code) => return self.respond(ticket, Reply::Init, Err(code)),
         };
         let Some(caller) = self.wait_with_id(attempt, Reply::Init, coordinator, id) else {
             return;
@@ -68,39 +68,29 @@ impl<P: Page> Transacting<'_, P> {
     }
 
     /// Handles an EndTxn request.
-    pub fn end(
-        &mut self,
-        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
-        request: &EndTxnRequest,
-    ) {
-        let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&header));
+    pub fn end(&mut self, attempt @ Attempt { ticket, .. }: Attempt<'_>, request: &EndTxnRequest) {
+        let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&ticket.header));
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let coordinator = match self.route_recorded(id, Some(producer)) {
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(request_id, header, Reply::End, Err(code)),
+            Err(code) => return self.respond(ticket, Reply::End, Err(code)),
         };
-        if protocol == Protocol::V1 && self.shuts_out(request_id, coordinator, id, producer) {
+        if protocol == Protocol::V1 && self.shuts_out(ticket, coordinator, id, producer) {
             return;
         }
-        if header.api_version < REPEATS_END_FROM && self.watches(attempt, coordinator, id, producer)
-        {
+        if ticket.version() < REPEATS_END_FROM && self.watches(attempt, coordinator, id, producer) {
             return;
         }
         let Some(caller) = self.wait_with_id(attempt, Reply::End, coordinator, id) else {
             return;
         };
-        let (connection, commit) = (request_id.connection, request.committed);
+        let (connection, commit) = (ticket.connection(), request.committed);
         let end = EndRequest { id, producer, connection, commit, protocol };
         self.with(coordinator, |leader, context| leader.end(caller, end, context));
     }
 
     /// Handles an AddPartitionsToTxn request. If one partition is refused, none is added.
-    pub fn add_partitions(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &AddPartitionsToTxnRequest,
-    ) {
+    pub fn add_partitions(&mut self, ticket: Ticket, request: &AddPartitionsToTxnRequest) {
         let id = request.v3_and_below_transactional_id.as_str();
         let routed = self.route_recorded(id, None);
         let (mut coordinator, mut parts) = (routed, BTreeSet::new());
@@ -124,16 +114,11 @@ impl<P: Page> Transacting<'_, P> {
         let epoch = request.v3_and_below_producer_epoch;
         let producer = Producer { id: request.v3_and_below_producer_id.0, epoch };
         let (reply, added) = (Reply::AddPartitions(response), Added { id, producer, parts });
-        self.add(request_id, header, reply, coordinator, added);
+        self.add(ticket, reply, coordinator, added);
     }
 
     /// Handles an AddOffsetsToTxn request.
-    pub fn add_offsets(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &AddOffsetsToTxnRequest,
-    ) {
+    pub fn add_offsets(&mut self, ticket: Ticket, request: &AddOffsetsToTxnRequest) {
         let id = request.transactional_id.as_str();
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let coordinator = self.route_recorded(id, None);
@@ -141,28 +126,27 @@ impl<P: Page> Transacting<'_, P> {
             .and_then(|coordinator| self.rights.group(&request.group_id).map(|()| coordinator));
         let group = self.catalog.coordinator_of(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
-        self.add(request_id, header, Reply::AddOffsets, coordinator, Added { id, producer, parts });
+        self.add(ticket, Reply::AddOffsets, coordinator, Added { id, producer, parts });
     }
 
     fn add(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         reply: Reply,
         coordinator: Result<RaftGroupId, ErrorCode>,
         Added { id, producer, parts }: Added<'_>,
     ) {
         let coordinator = match coordinator {
-            Ok(coordinator) if self.shuts_out(request_id, coordinator, id, producer) => return,
+            Ok(coordinator) if self.shuts_out(ticket, coordinator, id, producer) => return,
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(request_id, header, reply, Err(code)),
+            Err(code) => return self.respond(ticket, reply, Err(code)),
         };
         let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
-        let caller = self.wait_for(coordinator, request_id, header, reply);
+        let caller = self.wait_for(coordinator, ticket, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
         self.with(coordinator, |leader, context| {
-            leader.add(caller, request_id.connection, &enrolment, groups, context.now)
+            leader.add(caller, ticket.connection(), &enrolment, groups, context.now)
         });
     }
 
@@ -173,7 +157,7 @@ impl<P: Page> Transacting<'_, P> {
         number: i32,
     ) -> Result<(RaftGroupId, PartitionKey), ErrorCode> {
         let topic = self.catalog.topic(topic.as_bytes());
-        let found = topic.and_then(|it| it.partitions.get(usize::try_from(number).ok()?));
+        let found = topic.and_then(|topic| place(topic, number));
         found.map(|it| (it.group, it.key)).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
@@ -197,12 +181,12 @@ impl<P: Page> Transacting<'_, P> {
     /// Closes the connection of a late request. Returns whether it was late.
     fn shuts_out(
         &mut self,
-        request_id: RequestId,
+        ticket: Ticket,
         coordinator: RaftGroupId,
         id: &str,
         producer: Producer,
     ) -> bool {
-        let connection = request_id.connection;
+        let connection = ticket.connection();
         let is_late =
             self.leader(coordinator).is_some_and(|it| it.is_late(id, producer, connection));
         if is_late {
@@ -216,12 +200,12 @@ impl<P: Page> Transacting<'_, P> {
     /// whether the request waits.
     fn watches(
         &mut self,
-        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
+        Attempt { ticket, frame, resumed }: Attempt<'_>,
         coordinator: RaftGroupId,
         id: &str,
         producer: Producer,
     ) -> bool {
-        let (connection, has_waited) = (request_id.connection, resumed.is_some());
+        let (connection, has_waited) = (ticket.connection(), resumed.is_some());
         let Some(leader) =
             self.leader(coordinator).filter(|it| it.doubts(id, producer, connection))
         else {
@@ -232,27 +216,21 @@ impl<P: Page> Transacting<'_, P> {
             return false;
         }
         let (reply, until) = (Reply::Watch(frame.clone()), self.now.time.after_ms(CLOSE_WAIT_MS));
-        let waiting = Waiting { request_id, header, reply, missing: vec![coordinator], until };
+        let waiting = Waiting { ticket, reply, missing: vec![coordinator], until };
         self.state.wait(waiting, self.connections);
         true
     }
 
-    fn wait_for(
-        &mut self,
-        coordinator: RaftGroupId,
-        request_id: RequestId,
-        header: RequestHeader,
-        reply: Reply,
-    ) -> Caller {
+    fn wait_for(&mut self, coordinator: RaftGroupId, ticket: Ticket, reply: Reply) -> Caller {
         let (missing, until) = (vec![coordinator], self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.state.wait(Waiting { request_id, header, reply, missing, until }, self.connections)
+        self.state.wait(Waiting { ticket, reply, missing, until }, self.connections)
     }
 
     /// Like `wait_for`, unless the request needs a new producer id and none is at hand. Then it is
     /// parked, and refused if that doesn't help.
     fn wait_with_id(
         &mut self,
-        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
+        Attempt { ticket, frame, resumed }: Attempt<'_>,
         reply: Reply,
         coordinator: RaftGroupId,
         id: &str,
@@ -261,15 +239,15 @@ impl<P: Page> Transacting<'_, P> {
         let needs_one =
             self.leader(coordinator).is_some_and(|it| it.needs_producer_id(id, is_init));
         if !needs_one || self.producer_ids.has_one() {
-            return Some(self.wait_for(coordinator, request_id, header, reply));
+            return Some(self.wait_for(coordinator, ticket, reply));
         }
         self.producer_ids.want_block();
         if resumed.is_some() {
-            self.respond(request_id, header, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+            self.respond(ticket, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());
             let (missing, until) = (Vec::new(), self.now.time + BLOCK_WAIT_MAX);
-            let waiting = Waiting { request_id, header, reply, missing, until };
+            let waiting = Waiting { ticket, reply, missing, until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);
         }

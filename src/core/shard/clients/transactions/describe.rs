@@ -18,11 +18,10 @@ use crate::coordinator::modern::pattern::Pattern;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::producers::NO_MARKER;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::access::rights::{Asker, Rights};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::access::rights::Rights;
 use crate::transactions::{Part, Phase, StoredId};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::PartitionKey;
 
 /// How long a description waits for the partitions of other groups. Then it leaves them out.
@@ -72,10 +71,9 @@ impl Describing {
         mut self,
         catalog: &Catalog,
         rights: Rights<'_>,
-        request_id: RequestId,
-        header: &RequestHeader,
+        ticket: Ticket,
     ) -> DescribeTransactionsResponse {
-        let rights = rights.of(Asker { connection: request_id.connection, api: header.api_key });
+        let rights = rights.of(ticket.into());
         for state in self.states.iter_mut().filter(|state| state.error_code == 0) {
             let keys = self.partitions.remove(&state.producer_id.0).unwrap_or_default();
             let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -94,12 +92,7 @@ impl Describing {
 
 impl<P: Page> Transacting<'_, P> {
     /// Answers a ListTransactions request, for the coordinators that this shard leads.
-    pub fn list(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &ListTransactionsRequest,
-    ) {
+    pub fn list(&mut self, ticket: Ticket, request: &ListTransactionsRequest) {
         let mut response = ListTransactionsResponse::default();
         let unknown = request.state_filters.iter().filter(|name| !STATES.contains(&name.as_str()));
         response.unknown_state_filters = unknown.cloned().collect();
@@ -107,7 +100,7 @@ impl<P: Page> Transacting<'_, P> {
             Ok(listed) => response.transaction_states = listed,
             Err(code) => response.error_code = code.code(),
         }
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn listed(&self, request: &ListTransactionsRequest) -> Result<Vec<Listed>, ErrorCode> {
@@ -140,12 +133,7 @@ impl<P: Page> Transacting<'_, P> {
     }
 
     /// Handles a DescribeTransactions request. An id that is named twice is described once.
-    pub fn describe(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeTransactionsRequest,
-    ) {
+    pub fn describe(&mut self, ticket: Ticket, request: &DescribeTransactionsRequest) {
         let (mut describing, mut missing) = (Describing::default(), Vec::new());
         let (caller, mut seen) = (self.state.waitlist.next_caller(), BTreeSet::new());
         for id in request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())) {
@@ -168,16 +156,11 @@ impl<P: Page> Transacting<'_, P> {
         }
         let (reply, until) =
             (Reply::Describe(describing), self.now.time.after_ms(DESCRIBE_WAIT_MS));
-        self.wait_or_respond(Waiting { request_id, header, reply, missing, until });
+        self.wait_or_respond(Waiting { ticket, reply, missing, until });
     }
 
     /// Answers a DescribeProducers request. A partition that is named twice is described once.
-    pub fn describe_producers(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        request: &DescribeProducersRequest,
-    ) {
+    pub fn describe_producers(&mut self, ticket: Ticket, request: &DescribeProducersRequest) {
         let mut seen: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         let topics = request.topics.iter().map(|topic| {
             let allowed = self.rights.topic(&topic.name);
@@ -194,7 +177,7 @@ impl<P: Page> Transacting<'_, P> {
             response.with_partitions(partitions.collect())
         });
         let response = DescribeProducersResponse::default().with_topics(topics.collect());
-        self.connections.respond(request_id, &header, &response);
+        self.connections.respond(ticket, &response);
     }
 
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {

@@ -9,7 +9,6 @@ use super::Transacting;
 use super::codes::{code_of, protocol_of};
 use super::waiting::{Attempt, Refusals, Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::produce::find_topic;
 use crate::shard::log::Log;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
@@ -51,10 +50,9 @@ impl<P: Page> Transacting<'_, P> {
     /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
     /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
     pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {
-        let Attempt { request_id, header, frame, .. } = attempt;
-        let Ok(request) = ProduceRequest::decode(&header, frame) else { return true };
-        let rights =
-            self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
+        let Attempt { ticket, frame, .. } = attempt;
+        let Ok(request) = ProduceRequest::decode(&ticket.header, frame) else { return true };
+        let rights = self.rights.of(ticket.into());
         let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
         let Some(id) = id.filter(|id| rights.has(ResourceKind::TransactionalId, id)) else {
             return true;
@@ -79,7 +77,7 @@ impl<P: Page> Transacting<'_, P> {
     /// of the transaction, or `None` if the request is parked.
     pub(crate) fn enrol_offsets(
         &mut self,
-        attempt @ Attempt { header, resumed, .. }: Attempt<'_>,
+        attempt @ Attempt { ticket, resumed, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
         group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
@@ -89,15 +87,15 @@ impl<P: Page> Transacting<'_, P> {
         if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
         }
-        let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
+        let enrolment = Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
         let log = &mut self.groups.get_mut(group).expect("it coordinates the offsets").log;
         let admitted = admitted(log, &enrolment, resumed.unwrap_or_default(), self.now.time);
-        Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &header)))
+        Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &ticket.header)))
     }
 
     fn enrol(
         &mut self,
-        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
+        Attempt { ticket, frame, resumed }: Attempt<'_>,
         id: &str,
         producer: Producer,
         parts: &Parts,
@@ -111,7 +109,8 @@ impl<P: Page> Transacting<'_, P> {
         let (caller, until) = (self.state.waitlist.next_caller(), now.time.after_ms(wait_ms));
         let mut missing = Vec::new();
         for (group, parts) in parts {
-            let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
+            let enrolment =
+                Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
                 !group.log.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
             });
@@ -126,7 +125,7 @@ impl<P: Page> Transacting<'_, P> {
             return true;
         }
         let reply = Reply::Resume(frame.clone(), Vec::new());
-        self.state.wait(Waiting { request_id, header, reply, missing, until }, self.connections);
+        self.state.wait(Waiting { ticket, reply, missing, until }, self.connections);
         false
     }
 }

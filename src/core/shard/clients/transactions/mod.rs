@@ -10,12 +10,12 @@ use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::producer_ids::ProducerIds;
-use crate::shard::clients::text;
 use crate::shard::cluster::Cluster;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Context, Leader};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::text;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Now;
@@ -61,16 +61,11 @@ impl<P: Page> Transacting<'_, P> {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         let coordinator = self.catalog.coordinator_of(id);
-        match self.leader(coordinator).is_some() {
-            true => Ok(coordinator),
-            false
-                if self
-                    .groups
-                    .get(coordinator)
-                    .is_some_and(|group| group.log.replica.is_leader()) =>
-            {
-                Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
-            }
+        if self.leader(coordinator).is_some() {
+            return Ok(coordinator);
+        }
+        match self.groups.get(coordinator).is_some_and(|group| group.log.replica.is_leader()) {
+            true => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
             false => Err(ErrorCode::NOT_COORDINATOR),
         }
     }

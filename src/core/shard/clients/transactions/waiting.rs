@@ -11,7 +11,7 @@ use super::abort::Aborting;
 use super::codes::code_of;
 use super::describe::Describing;
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::waitlist::{self, Waitlist};
 use crate::shard::cluster::Cluster;
@@ -19,7 +19,6 @@ use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Answer, Caller, Fault, Leader, Producer};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
@@ -48,8 +47,7 @@ pub(super) enum Hop {
 /// A request that is handled again from its start.
 #[derive(Debug)]
 pub struct Parked {
-    pub request_id: RequestId,
-    pub header: RequestHeader,
+    pub ticket: Ticket,
     pub frame: Bytes,
     pub refusals: Vec<(RaftGroupId, Fault)>,
 }
@@ -60,8 +58,7 @@ pub type Refusals = [(RaftGroupId, Fault)];
 /// One attempt to handle a request. A parked request gets a second one, and no third.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
-    pub request_id: RequestId,
-    pub header: RequestHeader,
+    pub ticket: Ticket,
     pub frame: &'a Bytes,
     /// The result of its wait. `None` at the first attempt.
     pub resumed: Option<&'a Refusals>,
@@ -109,7 +106,7 @@ impl Transactions {
             Reply::Abort(_) | Reply::Describe(_) | Reply::Resume(..) => false,
         };
         if !is_small || self.waitlist.requests.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
-            connections.hold(waiting.request_id);
+            connections.hold(waiting.ticket.id);
         }
         self.waitlist.add(waiting)
     }
@@ -129,13 +126,13 @@ impl<P: Page> Transacting<'_, P> {
     /// Takes the answer of a group's leader, and responds if it was the last one.
     pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };
-        let mut result = Err(code_of(Fault::Busy, &waiting.header));
+        let mut result = Err(code_of(Fault::Busy, &waiting.ticket.header));
         match (&mut waiting.reply, answer) {
             (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
             (Reply::Describe(it), Answer::Partitions(producer, keys)) => it.add(producer, keys),
             (Reply::Abort(it), Answer::Done(producer)) => it.done(group, producer.id),
             (_, Answer::Done(producer)) => result = Ok(producer),
-            (_, Answer::Refused(fault)) => result = Err(code_of(fault, &waiting.header)),
+            (_, Answer::Refused(fault)) => result = Err(code_of(fault, &waiting.ticket.header)),
             (_, Answer::Partitions(..)) => {}
         }
         if waiting.missing.is_empty() {
@@ -146,8 +143,8 @@ impl<P: Page> Transacting<'_, P> {
     /// Answers the requests whose time is up or whose leader has gone, and resumes those that have
     /// waited for producer ids.
     pub(super) fn end_waits(&mut self) {
-        for Waiting { request_id, header, reply, .. } in self.state.waitlist.take_orphans() {
-            self.respond(request_id, header, reply, Err(ErrorCode::NOT_COORDINATOR));
+        for Waiting { ticket, reply, .. } in self.state.waitlist.take_orphans() {
+            self.respond(ticket, reply, Err(ErrorCode::NOT_COORDINATOR));
         }
         if !self.state.without_id.is_empty() && self.producer_ids.has_one() {
             for caller in std::mem::take(&mut self.state.without_id) {
@@ -159,24 +156,22 @@ impl<P: Page> Transacting<'_, P> {
             let Transactions { waitlist, without_id, .. } = self.state;
             without_id.retain(|caller| waitlist.requests.contains_key(caller));
         }
-        for Waiting { request_id, header, reply, .. } in late {
-            self.respond(request_id, header, reply, Err(code_of(Fault::Busy, &header)));
+        for Waiting { ticket, reply, .. } in late {
+            self.respond(ticket, reply, Err(code_of(Fault::Busy, &ticket.header)));
         }
     }
 
     fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
-        if let Some(Waiting { request_id, header, reply, .. }) =
-            self.state.waitlist.requests.remove(&caller)
-        {
-            self.respond(request_id, header, reply, result);
+        if let Some(Waiting { ticket, reply, .. }) = self.state.waitlist.requests.remove(&caller) {
+            self.respond(ticket, reply, result);
         }
     }
 
     /// Waits for the missing answers, or responds at once if there are none.
     pub(super) fn wait_or_respond(&mut self, waiting: Waiting) {
         if waiting.missing.is_empty() {
-            let Waiting { request_id, header, reply, .. } = waiting;
-            return self.respond(request_id, header, reply, Err(code_of(Fault::Busy, &header)));
+            let Waiting { ticket, reply, .. } = waiting;
+            return self.respond(ticket, reply, Err(code_of(Fault::Busy, &ticket.header)));
         }
         self.state.wait(waiting, self.connections);
     }
@@ -184,8 +179,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Sends a response. `result` is for all parts of it that have no result of their own.
     pub(super) fn respond(
         &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
+        ticket: Ticket,
         reply: Reply,
         result: Result<Producer, ErrorCode>,
     ) {
@@ -195,24 +189,19 @@ impl<P: Page> Transacting<'_, P> {
             Reply::Init => {
                 let response = InitProducerIdResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::Watch(frame) if result != Err(ErrorCode::NOT_COORDINATOR) => {
-                self.state.resumable.push(Parked {
-                    request_id,
-                    header,
-                    frame,
-                    refusals: Vec::new(),
-                });
+                self.state.resumable.push(Parked { ticket, frame, refusals: Vec::new() });
             }
             Reply::End | Reply::Watch(_) => {
                 let response = EndTxnResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::AddOffsets => {
                 let response = AddOffsetsToTxnResponse::default().with_error_code(code);
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
             Reply::AddPartitions(mut response) => {
                 let topics = response.results_by_topic_v3_and_below.iter_mut();
@@ -220,15 +209,15 @@ impl<P: Page> Transacting<'_, P> {
                 for partition in partitions.filter(|it| it.partition_error_code == 0) {
                     partition.partition_error_code = code;
                 }
-                self.connections.respond(request_id, &header, &response);
+                self.connections.respond(ticket, &response);
             }
-            Reply::Abort(it) => self.connections.respond(request_id, &header, &it.response(code)),
+            Reply::Abort(it) => self.connections.respond(ticket, &it.response(code)),
             Reply::Describe(it) => {
-                let response = it.response(self.catalog, self.rights, request_id, &header);
-                self.connections.respond(request_id, &header, &response);
+                let response = it.response(self.catalog, self.rights, ticket);
+                self.connections.respond(ticket, &response);
             }
             Reply::Resume(frame, refusals) => {
-                self.state.resumable.push(Parked { request_id, header, frame, refusals });
+                self.state.resumable.push(Parked { ticket, frame, refusals });
             }
         }
     }
