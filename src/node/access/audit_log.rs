@@ -241,6 +241,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use hutong_testkit::TempDir;
 
     fn login(principal: &str) -> Box<AuditEvent> {
         Box::new(AuditEvent {
@@ -256,14 +257,14 @@ mod tests {
     }
 
     /// The lines of a log whose writer only begins after `fill`.
-    fn lines_after(name: &str, fill: impl FnOnce(&AuditLog, &mut Writer)) -> Vec<Value> {
-        let path = std::env::temp_dir().join(format!("hutong-audit-{name}-{}", std::process::id()));
+    fn lines_after(fill: impl FnOnce(&AuditLog, &mut Writer)) -> Vec<Value> {
+        let dir = TempDir::default();
+        let path = dir.join("file");
         let (log, mut writer) = AuditLog::new(AuditTarget::File(path.clone()), NodeId(1)).unwrap();
         fill(&log, &mut writer);
         drop(log);
         writer.run();
         let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::remove_file(path).unwrap();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
@@ -278,7 +279,7 @@ mod tests {
 
     #[test]
     fn lines_beyond_the_queue_are_counted_and_told() {
-        let lines = lines_after("full", |log, _| {
+        let lines = lines_after(|log, _| {
             (0..AUDIT_EVENTS_MAX + 5).for_each(|_| log.write(login("User:a")));
             assert_eq!(log.lost(), 5);
         });
@@ -290,7 +291,7 @@ mod tests {
     #[test]
     fn lines_that_the_file_refuses_are_counted() {
         let mut shared = Arc::default();
-        let lines = lines_after("refused", |log, writer| {
+        let lines = lines_after(|log, writer| {
             let AuditTarget::File(path) = &writer.target else { panic!("it is a file") };
             writer.file = File::open(path).unwrap();
             shared = log.shared.clone();
@@ -301,7 +302,7 @@ mod tests {
 
     #[test]
     fn the_old_file_is_kept_if_no_new_one_can_be_opened() {
-        let lines = lines_after("kept", |log, writer| {
+        let lines = lines_after(|log, writer| {
             writer.target = AuditTarget::File(std::env::temp_dir());
             log.reopen();
             log.write(login("User:a"));

@@ -11,19 +11,19 @@ use hutong_core::dense::{Block, Class, Directory, Manifest};
 use hutong_core::journal::page::align_up;
 use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
+use hutong_testkit::TempDir;
 
 const KEY: PartitionKey = PartitionKey(7);
 
 /// The directories of a node and of its copy.
 struct Dirs {
-    top: PathBuf,
+    top: TempDir,
     target: Target,
 }
 
 impl Dirs {
-    fn new(name: &str) -> (Dirs, DenseCopy) {
-        let name = format!("hutong-dense-copy-{name}-{}", std::process::id());
-        let top = std::env::temp_dir().join(name);
+    fn new() -> (Dirs, DenseCopy) {
+        let top = TempDir::default();
         let from = top.join("data");
         fs::create_dir_all(group_dir(&from, GROUP)).unwrap();
         let target = Target::make(&from, 4096, &top.join("copy")).unwrap();
@@ -64,19 +64,13 @@ impl Dirs {
     }
 }
 
-impl Drop for Dirs {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.top);
-    }
-}
-
 fn catch_up(copy: &mut DenseCopy) -> usize {
     copy.catch_up(&mut Pace::new(None, &mut |_| ())).unwrap() as usize
 }
 
 #[test]
 fn the_copy_has_the_files_of_the_moment_at_which_they_were_held() {
-    let (dirs, mut copy) = Dirs::new("held");
+    let (dirs, mut copy) = Dirs::new();
     let (first, _) = dirs.settle(1, &[100, 5000]);
     assert_eq!(catch_up(&mut copy), first.len());
     let (second, _) = dirs.settle(2, &[200]);
@@ -93,7 +87,7 @@ fn the_copy_has_the_files_of_the_moment_at_which_they_were_held() {
 
 #[test]
 fn a_file_may_go_before_its_turn_and_a_number_may_come_again() {
-    let (dirs, mut copy) = Dirs::new("again");
+    let (dirs, mut copy) = Dirs::new();
     let (first, _) = dirs.settle(1, &[9000]);
     dirs.settle(2, &[100]);
     copy.catch_up(&mut Pace::new(None, &mut |_| drop(fs::remove_file(dirs.path(2))))).unwrap();
@@ -108,7 +102,7 @@ fn a_file_may_go_before_its_turn_and_a_number_may_come_again() {
 fn rot_is_found_in_just_its_block_wherever_the_reads_end() {
     let sizes = [(1 << 20) - 4, 0, 10, 2_500_000, 700_000, 1];
     for rotten in 0..sizes.len() {
-        let (dirs, mut copy) = Dirs::new("rot");
+        let (dirs, mut copy) = Dirs::new();
         let (mut content, directory) = dirs.settle(1, &sizes);
         let (_, block) = directory.blocks[rotten];
         content[(block.at + u64::from(block.bytes / 2)) as usize] ^= 1;
@@ -124,7 +118,7 @@ fn rot_is_found_in_just_its_block_wherever_the_reads_end() {
 
 #[test]
 fn a_damaged_footer_is_whole_in_the_copy() {
-    let (dirs, mut copy) = Dirs::new("footer");
+    let (dirs, mut copy) = Dirs::new();
     let (whole, _) = dirs.settle(1, &[100]);
     let mut content = whole.clone();
     content[whole.len() - 1] ^= 1;

@@ -21,6 +21,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, SegmentId}
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
+use hutong_testkit::TempDir;
 
 const SEGMENT_BYTES: u64 = 32 << 10;
 const GROUP: RaftGroupId = RaftGroupId(3);
@@ -28,7 +29,7 @@ const NODE: NodeId = NodeId(5);
 
 /// One journal in files, with entries of one block each.
 struct Running {
-    top: PathBuf,
+    top: TempDir,
     journal: Journal<MemoryPage>,
     term: Term,
     /// The last entry.
@@ -39,8 +40,9 @@ struct Running {
 }
 
 impl Running {
-    fn start(name: &str) -> Running {
-        let top = std::env::temp_dir().join(format!("hutong-copy-{name}-{}", std::process::id()));
+    /// A journal that has this many entries.
+    fn with(entries: u64) -> Running {
+        let top = TempDir::default();
         fs::create_dir_all(group_dir(&top.join("data"), GROUP)).unwrap();
         let segments = Segments::new(SEGMENT_BYTES, SegmentId(0), SegmentId(0));
         let tail = JournalTail { append: Position(0), last_crc: 0 };
@@ -49,6 +51,7 @@ impl Running {
         let (term, last) = (Term(1), Chain::default());
         let mut running = Running { top, journal, term, last, is_late: false, late: Vec::new() };
         running.carry();
+        running.append(entries);
         running
     }
 
@@ -64,6 +67,11 @@ impl Running {
             self.last = Chain { index, term, crc: appended.crc, end: appended.end };
             self.carry();
         }
+    }
+
+    fn trim(&mut self, position: u64) {
+        self.journal.trim(Position(position));
+        self.carry();
     }
 
     /// Writes a checkpoint of all entries.
@@ -160,21 +168,14 @@ fn facts() -> DirFacts {
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.top);
-    }
-}
-
 fn go_on(copy: &mut JournalCopy, until: Option<u64>) -> bool {
     copy.go_on(until.map(LogIndex), &mut Pace::new(None, &mut |_| ())).unwrap()
 }
 
 #[test]
 fn a_journal_is_copied_to_its_end_or_to_an_entry_and_on_from_there() {
-    let mut node = Running::start("end");
     // Seven to a segment.
-    node.append(17);
+    let mut node = Running::with(17);
     let (_target, mut copy) = node.copy();
     assert!(go_on(&mut copy, None));
     assert_eq!((node.copied(), copy.bytes()), (vec![0, 1, 2], 17 * 4096));
@@ -188,17 +189,14 @@ fn a_journal_is_copied_to_its_end_or_to_an_entry_and_on_from_there() {
 
 #[test]
 fn what_was_let_go_of_before_it_was_copied_is_left_out() {
-    let mut node = Running::start("trimmed");
-    node.append(10);
+    let mut node = Running::with(10);
     let (_target, mut copy) = node.copy();
     go_on(&mut copy, None);
     node.append(30);
     // Only what was copied goes: the copy may keep it.
-    node.journal.trim(Position(SEGMENT_BYTES));
-    node.carry();
+    node.trim(SEGMENT_BYTES);
     assert!(!go_on(&mut copy, Some(12)));
-    node.journal.trim(Position(4 * SEGMENT_BYTES));
-    node.carry();
+    node.trim(4 * SEGMENT_BYTES);
     assert!(go_on(&mut copy, None), "the checkpoint is to be copied again");
     assert_eq!((node.copied(), copy.bytes()), (vec![4, 5], 12 * 4096));
     node.append(1);
@@ -208,13 +206,11 @@ fn what_was_let_go_of_before_it_was_copied_is_left_out() {
 
 #[test]
 fn a_copy_that_the_node_keeps_overtaking_ends_and_says_so() {
-    let mut node = Running::start("overtaken");
-    node.append(10);
+    let mut node = Running::with(10);
     let (_target, mut copy) = node.copy();
     let mut with_each_read = |_| {
         node.append(14);
-        node.journal.trim(Position(node.last.end.0 - 4096));
-        node.carry();
+        node.trim(node.last.end.0 - 4096);
     };
     let why = copy.go_on(None, &mut Pace::new(None, &mut with_each_read)).unwrap_err().to_string();
     assert!(why.contains("lets go of its journal faster than it can be copied"), "{why}");
@@ -222,12 +218,10 @@ fn a_copy_that_the_node_keeps_overtaking_ends_and_says_so() {
 
 #[test]
 fn a_journal_of_which_no_entry_is_left_is_copied() {
-    let mut node = Running::start("empty");
-    // They fill the first segment.
-    node.append(7);
+    // Seven entries fill the first segment.
+    let mut node = Running::with(7);
     node.save();
-    node.journal.trim(Position(SEGMENT_BYTES));
-    node.carry();
+    node.trim(SEGMENT_BYTES);
     let (_target, mut copy) = node.copy();
     copy.patience = Duration::from_millis(1);
     assert!(go_on(&mut copy, Some(7)));
@@ -240,8 +234,7 @@ fn a_journal_of_which_no_entry_is_left_is_copied() {
 
 #[test]
 fn an_entry_that_comes_while_it_is_looked_for_is_no_damage() {
-    let mut node = Running::start("late");
-    node.append(3);
+    let mut node = Running::with(3);
     node.is_late = true;
     node.append(1);
     let late = std::mem::take(&mut node.late);
@@ -261,8 +254,7 @@ fn an_entry_that_comes_while_it_is_looked_for_is_no_damage() {
 
 #[test]
 fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
-    let mut node = Running::start("damaged");
-    node.append(20);
+    let node = Running::with(20);
     let (_target, mut copy) = node.copy();
     copy.patience = Duration::from_millis(1);
     // The third of the second segment.
@@ -274,8 +266,7 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
 
 #[test]
 fn damage_in_the_last_entry_is_not_taken_for_the_end() {
-    let mut node = Running::start("last");
-    node.append(5);
+    let node = Running::with(5);
     let (_target, mut copy) = node.copy();
     copy.patience = Duration::from_millis(1);
     let file = File::options().write(true).open(node.path("data", 0)).unwrap();
@@ -293,8 +284,7 @@ fn damage_in_the_last_entry_is_not_taken_for_the_end() {
 
 #[test]
 fn a_backup_with_entries_that_were_replaced_meanwhile_is_none() {
-    let mut node = Running::start("replaced");
-    node.append(8);
+    let mut node = Running::with(8);
     let (before, mut asked) = (node.last, 0);
     node.append(2);
     let why = node.back_up(|node| {
@@ -315,8 +305,7 @@ fn a_backup_with_entries_that_were_replaced_meanwhile_is_none() {
 
 #[test]
 fn a_group_that_moves_to_other_nodes_during_a_backup_is_left_out() {
-    let mut node = Running::start("moved");
-    node.append(10);
+    let mut node = Running::with(10);
     let mut asked = 0;
     let copied = node.back_up(|node| {
         asked += 1;

@@ -15,17 +15,16 @@ impl FromStr for ByteSize {
     fn from_str(text: &str) -> Result<ByteSize, String> {
         let text = text.trim();
         let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+        let wrong = || format!("{text:?} is not a size; write it as 128MiB or 1GiB");
         let shift = match text[digits..].trim().to_ascii_lowercase().as_str() {
             "" | "b" => 0,
             "k" | "kb" | "kib" => 10,
             "m" | "mb" | "mib" => 20,
             "g" | "gb" | "gib" => 30,
             "t" | "tb" | "tib" => 40,
-            _ => return Err(format!("{text:?} is not a size; write it as 128MiB or 1GiB")),
+            _ => return Err(wrong()),
         };
-        let number: u64 = text[..digits]
-            .parse()
-            .map_err(|_| format!("{text:?} is not a size; write it as 128MiB or 1GiB"))?;
+        let number: u64 = text[..digits].parse().map_err(|_| wrong())?;
         number
             .checked_mul(1 << shift)
             .map(ByteSize)

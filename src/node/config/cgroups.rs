@@ -114,9 +114,8 @@ fn read(folder: &Path, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
-
     use super::*;
+    use hutong_testkit::TempDir;
 
     const V2: &str = "30 23 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
     const HYBRID: &str = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
@@ -128,10 +127,7 @@ mod tests {
 
     /// The limits in a tree with these files below `/cg`.
     fn limits(groups: &str, mounts: &str, files: &[(&str, &str)]) -> (Option<u64>, Option<f64>) {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("hutong-cgroups-{}-{number}", std::process::id());
-        let root = std::env::temp_dir().join(name);
+        let root = TempDir::default();
         let write = |path: PathBuf, text: &str| {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, format!("{text}\n")).unwrap();
@@ -140,7 +136,6 @@ mod tests {
         write(root.join("proc/self/mountinfo"), mounts);
         files.iter().for_each(|(path, text)| write(root.join("cg").join(path), text));
         let limits = ContainerLimits::below(&root);
-        fs::remove_dir_all(&root).unwrap();
         (limits.memory, limits.cpus)
     }
 

@@ -182,6 +182,7 @@ mod tests {
 
     use super::super::Config;
     use super::*;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn settings_have_either_spelling_and_options_beat_them() {
@@ -215,8 +216,8 @@ mod tests {
 
     #[test]
     fn a_mistake_is_told_with_its_line() {
-        let name = format!("hutong-config-{}.toml", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let dir = TempDir::default();
+        let path = dir.join("file");
         for (line, parts) in [
             ("shrads = 1", ["shrads", "shards"]),
             ("journal-sync = \"maybe\"", ["journal-sync", "maybe"]),
@@ -235,6 +236,5 @@ mod tests {
             assert!(said.starts_with(&place), "{said}");
             assert!(parts.iter().all(|part| said.contains(part)), "{said}");
         }
-        std::fs::remove_file(&path).unwrap();
     }
 }

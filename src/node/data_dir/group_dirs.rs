@@ -67,12 +67,11 @@ pub fn remove(data_dir: &Path, group: RaftGroupId, checkpoint: &[u8]) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn a_group_comes_and_goes_and_its_vote_stays() {
-        let name = format!("hutong-group-dirs-{}", std::process::id());
-        let data_dir = std::env::temp_dir().join(name);
-        fs::create_dir_all(&data_dir).unwrap();
+        let data_dir = TempDir::default();
         let group = RaftGroupId(7);
         let files = create(&data_dir, group, b"checkpoint").unwrap();
         assert_eq!(files.checkpoint.as_deref(), Some(&b"checkpoint"[..]));
@@ -89,6 +88,5 @@ mod tests {
         assert_eq!((files.vote[0], files.segments.len()), (7, 0));
         assert_eq!(files.checkpoint.as_deref(), Some(&b"gone"[..]), "it isn't as if it was new");
         assert!(!dir.join(GONE).exists());
-        fs::remove_dir_all(&data_dir).unwrap();
     }
 }

@@ -99,6 +99,7 @@ pub(crate) fn where_to_look(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn nodes_are_looked_for_where_they_were_and_then_where_they_are_said_to_be() {
@@ -123,9 +124,7 @@ mod tests {
 
     #[test]
     fn nodes_come_back_as_they_were_and_damage_is_told() {
-        let name = format!("hutong-known-{}-{}", std::process::id(), line!());
-        let dir = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = TempDir::default();
         assert_eq!(read(&dir).unwrap(), None);
         let address = |node: u32, directory| NodeAddress {
             node: NodeId(node),
@@ -138,6 +137,5 @@ mod tests {
         assert_eq!(read(&dir).unwrap(), Some(nodes));
         std::fs::write(dir.join(NAME), b"[{").unwrap();
         assert!(read(&dir).unwrap_err().to_string().contains("--peers"));
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -345,6 +345,7 @@ pub fn random<const N: usize>() -> Result<[u8; N]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn what_a_killed_process_may_have_left_unsynced_is_the_vote_and_the_last_segments() {
@@ -361,13 +362,12 @@ mod tests {
 
     #[test]
     fn missing_directories_are_made_one_below_the_other() {
-        let top = std::env::temp_dir().join(format!("hutong-make-dirs-{}", std::process::id()));
-        let dir = top.join("a/b");
+        let top = TempDir::default();
+        let dir = top.join("top/a/b");
         create_private_dir(&dir).unwrap();
         create_private_dir(&dir).unwrap();
         assert!(dir.is_dir());
         fs::write(dir.join("file"), b"").unwrap();
         assert!(create_private_dir(&dir.join("file/c")).is_err());
-        fs::remove_dir_all(&top).unwrap();
     }
 }

@@ -290,11 +290,12 @@ mod tests {
     use super::*;
     use crate::data_dir::dense_path;
     use hutong_protocol::model::ids::DenseId;
+    use hutong_testkit::TempDir;
 
     const BYTES: u64 = 3 << 20;
 
-    fn new_dir(name: &str, groups: u32) -> std::path::PathBuf {
-        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+    fn new_dir(groups: u32) -> TempDir {
+        let dir = TempDir::default();
         for group in 0..groups {
             fs::create_dir_all(group_dir(&dir, RaftGroupId(group))).unwrap();
         }
@@ -303,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_segment_leaves_room_for_a_checkpoint_and_for_groups_that_have_none() {
-        let dir = new_dir("disk-room", 2);
+        let dir = new_dir(2);
         let segment = |group, number| segment_path(&dir, RaftGroupId(group), SegmentId(number));
         // One segment of this size fits on the disk, but not two.
         let large = free_bytes(&dir) / 8 * 5;
@@ -320,12 +321,11 @@ mod tests {
         checkpoint.set_len(large).unwrap();
         let full = check(&dir, RaftGroupId(0), large).unwrap_err();
         assert_eq!(full.raw_os_error(), Some(Errno::ENOSPC as i32));
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn only_a_file_that_frees_space_gets_the_reserve_and_spares_count_as_room() {
-        let dir = new_dir("reserve", 1);
+        let dir = new_dir(1);
         let (group, large) = (RaftGroupId(0), free_bytes(&dir) / 3 * 2);
         fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
         let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
@@ -342,12 +342,11 @@ mod tests {
         dense.set_len(2 * large).unwrap();
         assert!(may_reuse(&dir, large) && !may_reuse(&dir, 2 * large));
         assert!(make_for_dense(&dir, large, 2 * large, true).is_ok() && !spare.exists());
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn what_is_kept_for_reuse_goes_when_others_need_the_room() {
-        let dir = new_dir("spares-go", 2);
+        let dir = new_dir(2);
         assert!(!remove_spares(&dir));
         for group in 0..2 {
             let dir = group_dir(&dir, RaftGroupId(group));
@@ -358,12 +357,11 @@ mod tests {
         for (_, names) in groups(&dir) {
             assert_eq!(names, ["vote"]);
         }
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_file_with_holes_is_told_from_one_that_has_its_space() {
-        let dir = new_dir("allocated", 1);
+        let dir = new_dir(1);
         let path = dir.join("segment");
         let file = File::create(&path).unwrap();
         file.set_len(BYTES).unwrap();
@@ -373,6 +371,5 @@ mod tests {
         assert!(half <= BYTES / 2 && half + MAP_BYTES_MAX >= BYTES / 2, "{half}");
         allocate(&path, &file, BYTES).unwrap();
         assert_eq!(allocated(&path), None);
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -152,11 +152,12 @@ mod tests {
 
     use super::*;
     use crate::os::executor::start_executor;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn few_dense_files_stay_open_and_none_that_was_forgotten_while_it_was_opened() {
         let test = || async {
-            let dir = std::env::temp_dir().join(format!("hutong-open-{}", std::process::id()));
+            let dir = TempDir::default();
             let (group, files) = (RaftGroupId(1), JournalFiles::new(&dir, Durability::Dsync));
             let is_open = |key| files.slots.borrow().contains_key(&key);
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
@@ -172,7 +173,6 @@ mod tests {
             let readers = zip(files.get(key), files.get(key));
             let ((first, second), ()) = zip(readers, async { files.forget(key) }).await;
             assert!(first.is_ok() && second.is_ok() && !is_open(key));
-            fs::remove_dir_all(&dir).unwrap();
         };
         start_executor("open", None, test).unwrap().join().unwrap();
     }

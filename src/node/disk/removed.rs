@@ -132,13 +132,13 @@ mod tests {
     use super::*;
     use crate::data_dir::{dense_path, group_files, names_in, prepare_group};
     use hutong_protocol::model::ids::{DenseId, RaftGroupId};
+    use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(1);
 
     /// A data directory with this many dense files of three pages.
-    fn with_files(name: &str, files: u32) -> (PathBuf, Vec<PathBuf>) {
-        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+    fn with_files(files: u32) -> (TempDir, Vec<PathBuf>) {
+        let dir = TempDir::default();
         prepare_group(&dir, GROUP).unwrap();
         let paths: Vec<_> = (0..files).map(|it| dense_path(&dir, GROUP, DenseId(it))).collect();
         paths.iter().for_each(|path| fs::write(path, [1; 12288]).unwrap());
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_file_shrinks_piece_by_piece_unless_it_has_a_reader_or_another_name() {
         for other in ["nobody", "reader", "hard link", "symbolic link"] {
-            let (dir, paths) = with_files("removed-shared", 1);
+            let (dir, paths) = with_files(1);
             let (path, link) = (&paths[0], dir.join("link"));
             let reader = (other == "reader").then(|| File::open(path).unwrap());
             if other.ends_with("link") {
@@ -164,13 +164,12 @@ mod tests {
             assert_eq!(bytes(removed_path(path)), (other == "nobody").then_some(8192), "{other}");
             assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == 12288));
             assert!(bytes(link).is_none_or(|bytes| bytes == 12288));
-            fs::remove_dir_all(dir).unwrap();
         }
     }
 
     #[test]
     fn any_number_of_files_waits_through_a_start_and_goes_when_room_is_needed() {
-        let (dir, paths) = with_files("removed-many", 100);
+        let (dir, paths) = with_files(100);
         let left = || names_in(&group_dir(&dir, GROUP)).unwrap().len() - 1;
         paths[..60].iter().for_each(|path| remove_later(path).unwrap());
         prepare_group(&dir, GROUP).unwrap();
@@ -181,6 +180,5 @@ mod tests {
         paths[50..90].iter().for_each(|path| remove_later(path).unwrap());
         assert!(disk_room::remove_spares(&dir));
         assert_eq!(left(), 10);
-        fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -381,17 +381,16 @@ fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
     use crate::data_dir::names_in;
     use crate::disk::spares::{SPARES_MIN, spares};
+    use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(0);
     const BYTES: u64 = 3 << 20;
 
-    fn new_dir(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+    fn new_dir() -> TempDir {
+        let dir = TempDir::default();
         fs::create_dir_all(group_dir(&dir, GROUP)).unwrap();
         dir
     }
@@ -408,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_marker_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
-        let dir = new_dir("marker");
+        let dir = new_dir();
         let (path, link) = (dir.join("checkpoint"), dir.join("backup"));
         let marker = hutong_core::shard::log::marker::marker(GROUP, None);
         fs::write(&path, [7; 9000]).unwrap();
@@ -418,7 +417,6 @@ mod tests {
         fs::remove_file(&link).unwrap();
         overwrite(&path, &marker).unwrap();
         assert_eq!(fs::read(&path).unwrap(), marker);
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     fn calm() -> Zeros {
@@ -427,7 +425,7 @@ mod tests {
 
     #[test]
     fn segments_are_made_recycled_and_bounded() {
-        let dir = new_dir("segments");
+        let dir = new_dir();
         let path = |n| segment_path(&dir, GROUP, SegmentId(n));
         for n in 0..6 {
             create(&dir, n, b"header", &mut calm());
@@ -445,12 +443,11 @@ mod tests {
         create(&dir, 9, b"again", &mut calm());
         assert!(fs::read(path(9)).unwrap().starts_with(b"again"));
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 1);
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn zeros_go_into_the_new_part_only_and_a_young_segment_becomes_no_spare() {
-        let dir = new_dir("parts");
+        let dir = new_dir();
         let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
         grow_segment(&path, BYTES, &(0..third), b"header", Some(&mut calm())).unwrap();
         let file = File::options().write(true).open(&path).unwrap();
@@ -461,27 +458,24 @@ mod tests {
         assert!(content[third as usize - 4..].starts_with(b"kept\0\0\0\0"));
         remove(&dir, 0);
         assert!(names_in(&group_dir(&dir, GROUP)).unwrap().is_empty());
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_long_journal_keeps_more_spares() {
-        let dir = new_dir("spares");
+        let dir = new_dir();
         for n in 0..32 {
-            let path = segment_path(&dir, GROUP, SegmentId(n));
-            fs::write(path, []).unwrap();
+            fs::write(segment_path(&dir, GROUP, SegmentId(n)), []).unwrap();
         }
         for n in 0..5 {
             remove(&dir, n);
         }
         // There are 27 segments left.
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_journal_that_is_trimmed_all_at_once_gets_all_its_files_again() {
-        let dir = new_dir("ring");
+        let dir = new_dir();
         let ring = Ring { segment_bytes: BYTES, journal_bytes: 4 * BYTES };
         let fill_and_trim = |group, segments: u64| {
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
@@ -504,12 +498,11 @@ mod tests {
             assert!(fs::read(segment_path(&dir, GROUP, SegmentId(n))).unwrap().ends_with(b"old"));
             assert_eq!(disk_room::allocated(&segment_path(&dir, GROUP, SegmentId(n))), None);
         }
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_segment_that_is_needed_is_handed_over_as_it_is() {
-        let dir = new_dir("needed");
+        let dir = new_dir();
         let (writer, heard) = mpsc::channel();
         let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
         create(&dir, 4, b"header", &mut zeros);
@@ -519,7 +512,6 @@ mod tests {
         let content = fs::read(segment_path(&dir, GROUP, SegmentId(5))).unwrap();
         assert_eq!(content.len() as u64, BYTES);
         assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

@@ -165,11 +165,11 @@ pub(super) fn read_all(file: &File, at: u64, into: &mut [u8]) -> io::Result<()> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_testkit::TempDir;
 
     #[test]
     fn small_and_large_reads_give_what_is_in_the_file_and_zeros_behind_it() {
-        let name = format!("hutong-segment-source-{}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
+        let dir = TempDir::default();
         let path = segment_path(&dir, RaftGroupId(3), SegmentId(7));
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         let block = ENTRY_ALIGN_BYTES;
@@ -194,6 +194,5 @@ mod tests {
         }
         let missing = source.read(RaftGroupId(3), SegmentId(8), 0, &mut [0; 10]).unwrap_err();
         assert!(missing.contains("segment-00000000000000000008"), "{missing}");
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

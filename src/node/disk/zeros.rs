@@ -120,12 +120,13 @@ mod tests {
 
     use super::*;
     use crate::data_dir::group_dir;
+    use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(3);
 
     #[test]
     fn zeros_end_while_any_journal_is_well_into_its_last_segment() {
-        let dir = std::env::temp_dir().join(format!("hutong-zeros-{}", std::process::id()));
+        let dir = TempDir::default();
         fs::create_dir_all(group_dir(&dir, GROUP)).unwrap();
         let path = |number| segment_path(&dir, GROUP, SegmentId(number));
         let (writers, heard) = mpsc::channel();
@@ -139,7 +140,7 @@ mod tests {
         assert_eq!(written(false), 8192);
         writers.send((GROUP, SegmentId(7))).unwrap();
         assert_eq!(written(false), 0);
-        fs::remove_dir_all(&dir).unwrap();
+        fs::remove_dir_all(&*dir).unwrap();
         assert_eq!(written(false), 8192, "a journal that is gone needs nothing");
     }
 

@@ -5,12 +5,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use super::tests::{EchoShard, frame};
+use super::tests::EchoShard;
 use crate::disk::journal_files::Durability;
 use crate::disk::journal_page::JournalPage;
 use crate::os::executor::{let_io_in, start_executor};
 use crate::os::host::pin_thread;
 use hutong_core::journal::page::Page;
+use hutong_testkit::with_length;
 
 fn pin(cpu: usize) {
     let _ = pin_thread(cpu);
@@ -26,7 +27,7 @@ fn connect(address: SocketAddr) -> TcpStream {
 /// round-trip times.
 fn client(address: SocketAddr, window: usize, run: Duration) -> (usize, Vec<Duration>) {
     let mut stream = connect(address);
-    let one = frame(&[7; 166]);
+    let one = with_length(&[7; 166]);
     let burst = one.repeat(window);
     let mut got = vec![0; 1 << 20];
     let (mut count, mut trips) = (0, Vec::new());
@@ -55,7 +56,7 @@ fn client(address: SocketAddr, window: usize, run: Duration) -> (usize, Vec<Dura
 #[ignore = "a measurement"]
 fn measure_echo() {
     for durability in [Durability::Dsync, Durability::Fdatasync] {
-        let shard = EchoShard::start(&format!("measure-{durability:?}"), durability, 20_000);
+        let shard = EchoShard::start(durability, 20_000);
         for (clients, window) in [(1, 1), (1, 64), (1, 1024), (1, 4096), (4, 4096), (64, 64)] {
             let run = Duration::from_secs(2);
             let threads: Vec<_> = (0..clients)
@@ -92,7 +93,7 @@ fn measure_echo() {
 #[test]
 #[ignore = "a measurement"]
 fn measure_beside_a_flood() {
-    let shard = EchoShard::start("measure-flood", Durability::Dsync, 100);
+    let shard = EchoShard::start(Durability::Dsync, 100);
     let run = Duration::from_secs(3);
     let address = shard.address;
     let flood: Vec<_> = (0..4)
@@ -128,7 +129,7 @@ fn resident_bytes() -> usize {
 #[test]
 #[ignore = "a measurement"]
 fn measure_silent_connections() {
-    let shard = EchoShard::start("measure-silent", Durability::Dsync, 20_000);
+    let shard = EchoShard::start(Durability::Dsync, 20_000);
     let before = resident_bytes();
     let silent: Vec<_> = (0..9_000).map(|_| connect(shard.address)).collect();
     std::thread::sleep(Duration::from_secs(1));
@@ -150,8 +151,8 @@ fn measure_silent_connections() {
 #[test]
 #[ignore = "a measurement"]
 fn measure_comings_and_goings() {
-    let shard = EchoShard::start("measure-churn", Durability::Dsync, 20_000);
-    let one = frame(&[7; 166]);
+    let shard = EchoShard::start(Durability::Dsync, 20_000);
+    let one = with_length(&[7; 166]);
     let churn = |n: usize| {
         for _ in 0..n {
             let mut stream = connect(shard.address);

@@ -47,8 +47,6 @@ pub struct EchoCore {
     readers: VecDeque<ConnectionId>,
     paused: Option<(ConnectionId, Time)>,
     dials: u64,
-    pub sent: usize,
-    pub closed: usize,
     stopping: bool,
 }
 
@@ -68,8 +66,6 @@ impl EchoCore {
             readers: VecDeque::new(),
             paused: None,
             dials: 0,
-            sent: 0,
-            closed: 0,
             stopping: false,
         }
     }
@@ -195,8 +191,7 @@ impl Core for EchoCore {
                 }
                 while self.in_flight.front().is_some_and(|(_, done, _)| *done) {
                     for (connection, frames) in self.in_flight.pop_front().expect("is there").2 {
-                        let parts = vec![ResponseSlice::Bytes(frames)];
-                        self.outputs.push_back(Output::Respond { connection, parts });
+                        self.say(connection, frames);
                     }
                 }
             }
@@ -221,8 +216,6 @@ impl Core for EchoCore {
             }
             Input::CheckpointWritten { result, .. } => result.expect("there is space"),
             Input::GroupCreated { result, .. } => drop(result.expect("there is space")),
-            Input::Sent { bytes, .. } => self.sent += bytes,
-            Input::ConnectionClosed { .. } => self.closed += 1,
             Input::Shutdown => self.stopping = true,
             Input::ConnectionOpened { connection, .. } if connection.0 & DIALED_CONNECTION != 0 => {
                 self.say(connection, "hello");
@@ -233,6 +226,8 @@ impl Core for EchoCore {
                 self.answer(reason);
             }
             Input::ConnectionOpened { .. }
+            | Input::ConnectionClosed { .. }
+            | Input::Sent { .. }
             | Input::DenseRead { .. }
             | Input::JobDone(_)
             | Input::Secured { .. }

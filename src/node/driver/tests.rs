@@ -3,7 +3,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{getsockopt, sockopt};
@@ -12,7 +12,7 @@ use super::mesh::receive_mail;
 use super::shard_io::ShardIo;
 use super::test_core::EchoCore;
 use super::{Milestone, drive};
-use crate::config::{Config, ConfigError, ContainerLimits, JournalSync, RawConfig};
+use crate::config::{Config, ContainerLimits, JournalSync, RawConfig};
 use crate::data_dir::{DataDir, group_dirs, known_nodes};
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::segment_files::FileHelper;
@@ -27,18 +27,19 @@ use hutong_core::shard::peers::visit::Formation;
 use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_testkit::{TempDir, with_length};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
 
 /// One shard with an [`EchoCore`] and its own directory.
 pub struct EchoShard {
     pub address: SocketAddr,
-    dir: PathBuf,
+    dir: TempDir,
     mail: Mailbox,
     milestones: flume::Receiver<Milestone>,
 }
 
-fn config(dir: &std::path::Path) -> Result<Config, ConfigError> {
+fn config(dir: &Path) -> Config {
     let raw = RawConfig {
         data_dir: Some(dir.to_path_buf()),
         listen: Some("127.0.0.1:0".into()),
@@ -46,24 +47,18 @@ fn config(dir: &std::path::Path) -> Result<Config, ConfigError> {
         shards: Some(1),
         ..RawConfig::default()
     };
-    Config::new(raw, &[0])
-}
-
-fn temp_dir(name: &str) -> PathBuf {
-    let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&dir);
-    dir
+    Config::new(raw, &[0]).unwrap()
 }
 
 impl EchoShard {
-    pub fn start(name: &str, durability: Durability, connections_max: usize) -> EchoShard {
-        let dir = temp_dir(name);
+    pub fn start(durability: Durability, connections_max: usize) -> EchoShard {
+        let dir = TempDir::default();
         let (mail, receiver) = channel::unbounded();
         let (news, milestones) = flume::unbounded();
         let (told_address, address) = flume::bounded(1);
-        let (mailbox, at) = (mail.clone(), dir.clone());
+        let (mailbox, at) = (mail.clone(), dir.to_path_buf());
         start_executor("echo", Some(0), move || async move {
-            let dir = open_dir(&config(&at).unwrap()).unwrap();
+            let dir = open_dir(&config(&at)).unwrap();
             let mut bound_sockets = bind_all(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
             told_address.send(bound_sockets.addresses[0]).unwrap();
             let io = ShardIo::new(
@@ -103,7 +98,7 @@ impl EchoShard {
     fn connect_when_there_is_room(&self) -> TcpStream {
         for _ in 0..1000 {
             let mut stream = self.connect();
-            let _ = stream.write_all(&frame(b"hello"));
+            let _ = stream.write_all(&with_length(b"hello"));
             if stream.read_exact(&mut [0; 9]).is_ok() {
                 return stream;
             }
@@ -116,18 +111,11 @@ impl EchoShard {
         self.mail.unbounded_send(ShardMail::Shutdown).unwrap();
         let stopped = self.milestones.recv_timeout(Duration::from_secs(10)).unwrap();
         assert!(matches!(stopped, Milestone::Stopped), "{stopped:?}");
-        std::fs::remove_dir_all(&self.dir).unwrap();
     }
 }
 
-pub fn frame(payload: &[u8]) -> Vec<u8> {
-    let mut frame = (payload.len() as u32).to_be_bytes().to_vec();
-    frame.extend_from_slice(payload);
-    frame
-}
-
 fn order(stream: &mut TcpStream, order: &str, answer: &[u8]) {
-    stream.write_all(&frame(order.as_bytes())).unwrap();
+    stream.write_all(&with_length(order.as_bytes())).unwrap();
     let mut got = vec![0; answer.len()];
     stream.read_exact(&mut got).unwrap();
     assert_eq!(got, answer);
@@ -144,7 +132,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 /// Sends frames of many sizes and reads them back, with a thread for each direction.
 fn echo(mut stream: TcpStream, sizes: Vec<usize>) {
     let bytes: Vec<u8> =
-        sizes.iter().flat_map(|size| frame(&vec![*size as u8 | 128; *size])).collect();
+        sizes.iter().flat_map(|size| with_length(&vec![*size as u8 | 128; *size])).collect();
     let mut sender = stream.try_clone().unwrap();
     let sent = bytes.clone();
     let thread = std::thread::spawn(move || sender.write_all(&sent).unwrap());
@@ -157,7 +145,7 @@ fn echo(mut stream: TcpStream, sizes: Vec<usize>) {
 #[test]
 fn what_is_sent_comes_back_once_it_is_on_disk() {
     for durability in [Durability::Dsync, Durability::Fdatasync] {
-        let shard = EchoShard::start(&format!("echo-{durability:?}"), durability, 100);
+        let shard = EchoShard::start(durability, 100);
         let clients: Vec<_> = (0..4)
             .map(|n| {
                 let stream = shard.connect();
@@ -172,7 +160,7 @@ fn what_is_sent_comes_back_once_it_is_on_disk() {
 
 #[test]
 fn the_core_can_pause_close_read_vote_and_change_segments() {
-    let shard = EchoShard::start("orders", Durability::Dsync, 100);
+    let shard = EchoShard::start(Durability::Dsync, 100);
     let mut stream = shard.connect();
     order(&mut stream, "!read", b"header\0\0\0\0");
     order(&mut stream, "!vote", b"voted");
@@ -187,18 +175,18 @@ fn the_core_can_pause_close_read_vote_and_change_segments() {
     });
     assert!(written);
     let began = Instant::now();
-    stream.write_all(&frame(b"!pause")).unwrap();
+    stream.write_all(&with_length(b"!pause")).unwrap();
     std::thread::sleep(Duration::from_millis(10));
     echo(stream.try_clone().unwrap(), vec![5]);
     assert!(began.elapsed() >= Duration::from_millis(50), "reading went on: {:?}", began.elapsed());
-    stream.write_all(&frame(b"!close")).unwrap();
+    stream.write_all(&with_length(b"!close")).unwrap();
     assert_eq!(stream.read(&mut [0; 8]).unwrap(), 0);
     shard.stop();
 }
 
 #[test]
 fn the_core_can_dial_others_beside_all_the_clients_it_may_have() {
-    let shard = EchoShard::start("dial", Durability::Dsync, 1);
+    let shard = EchoShard::start(Durability::Dsync, 1);
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = other.local_addr().unwrap().port();
     let mut client = shard.connect();
@@ -214,7 +202,7 @@ fn the_core_can_dial_others_beside_all_the_clients_it_may_have() {
     }
     // Connections that the core has opened don't count towards the client limit.
     assert!(is_closed(&mut shard.connect()), "one client is allowed");
-    dialed[0].write_all(&frame(b"!close")).unwrap();
+    dialed[0].write_all(&with_length(b"!close")).unwrap();
     assert!(is_closed(&mut dialed[0]));
     assert!(is_closed(&mut shard.connect()), "one client is allowed");
     echo(dialed.remove(1), vec![9]);
@@ -224,13 +212,13 @@ fn the_core_can_dial_others_beside_all_the_clients_it_may_have() {
 
 #[test]
 fn a_dial_that_fails_says_why_once() {
-    let shard = EchoShard::start("dial-fails", Durability::Dsync, 10);
+    let shard = EchoShard::start(Durability::Dsync, 10);
     let mut client = shard.connect();
     let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     // The name is too long, so no name server is asked.
     let no_name = "n".repeat(70);
     for (host, why) in [("127.0.0.1", "refused"), (no_name.as_str(), "")] {
-        client.write_all(&frame(format!("!dial {host} {gone}").as_bytes())).unwrap();
+        client.write_all(&with_length(format!("!dial {host} {gone}").as_bytes())).unwrap();
         let mut said = [0; 1000];
         let length = client.read(&mut said).unwrap();
         let said = std::str::from_utf8(&said[..length]).unwrap();
@@ -244,7 +232,7 @@ fn a_dial_that_fails_says_why_once() {
 
 #[test]
 fn bad_lengths_and_too_many_clients_are_turned_away() {
-    let shard = EchoShard::start("bad", Durability::Dsync, 2);
+    let shard = EchoShard::start(Durability::Dsync, 2);
     for bad in [-1i32, 0, i32::MAX] {
         let mut stream = shard.connect();
         stream.write_all(&bad.to_be_bytes()).unwrap();
@@ -262,12 +250,12 @@ fn bad_lengths_and_too_many_clients_are_turned_away() {
 
 #[test]
 fn silence_in_the_middle_of_a_frame_and_unread_answers_end_a_connection() {
-    let shard = EchoShard::start("silence", Durability::Dsync, 10);
+    let shard = EchoShard::start(Durability::Dsync, 10);
     let whole = shard.connect();
     let mut half = shard.connect();
-    half.write_all(&frame(b"half of this")[..7]).unwrap();
+    half.write_all(&with_length(b"half of this")[..7]).unwrap();
     let mut deaf = shard.connect();
-    let lots = frame(&vec![b'x'; 1 << 20]);
+    let lots = with_length(&vec![b'x'; 1 << 20]);
     // This is more than the two kernels buffer for a client that doesn't read.
     for _ in 0..32 {
         deaf.write_all(&lots).unwrap();
@@ -285,8 +273,8 @@ fn silence_in_the_middle_of_a_frame_and_unread_answers_end_a_connection() {
 
 #[test]
 fn large_frames_that_the_core_can_not_look_at_are_held_within_a_bound() {
-    let shard = EchoShard::start("held", Durability::Dsync, 20);
-    let mut large = frame(&vec![b'x'; FRAME_BYTES_MAX]);
+    let shard = EchoShard::start(Durability::Dsync, 20);
+    let mut large = with_length(&vec![b'x'; FRAME_BYTES_MAX]);
     large[4..9].copy_from_slice(b"!hold");
     let mut held: Vec<TcpStream> = (0..6).map(|_| shard.connect()).collect();
     held.iter_mut().for_each(|stream| stream.write_all(&large).unwrap());
@@ -327,27 +315,27 @@ fn all_addresses_have_one_port_and_those_of_other_machines_are_left_out() {
 
 #[test]
 fn a_data_dir_serves_one_process_of_one_node() {
-    let dir = temp_dir("lock");
-    let first = open_dir(&config(&dir).unwrap()).unwrap();
+    let top = TempDir::default();
+    let dir = top.join("new");
+    let first = open_dir(&config(&dir)).unwrap();
     let cluster = first.facts().cluster_id.clone();
-    let said = open_dir(&config(&dir).unwrap()).err().unwrap().to_string();
+    let said = refusal(&config(&dir));
     assert!(said.contains("in use") && said.contains("--data-dir"), "{said}");
     drop(first);
-    let mut other = config(&dir).unwrap();
+    let mut other = config(&dir);
     other.groups = Some(7);
     let again = open_dir(&other).unwrap();
     assert_eq!((again.facts().groups, &again.facts().cluster_id), (1, &cluster));
-    let files = again.group_files(hutong_protocol::model::ids::RaftGroupId(0)).unwrap();
+    let files = again.group_files(RaftGroupId(0)).unwrap();
     assert!(files.segments.is_empty() && files.vote.is_empty() && files.checkpoint.is_none());
     drop(again);
-    other.node_id = hutong_protocol::model::ids::NodeId(3);
-    let said = open_dir(&other).err().unwrap().to_string();
+    other.node_id = NodeId(3);
+    let said = refusal(&other);
     assert!(said.contains("--node-id 0"), "{said}");
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 /// The configuration of a node whose cluster has each group on three nodes.
-fn config_of_one_of(dir: &std::path::Path, cluster_id: &str, peers: &str) -> Config {
+fn config_of_one_of(dir: &Path, cluster_id: &str, peers: &str) -> Config {
     let raw = RawConfig {
         data_dir: Some(dir.to_path_buf()),
         node_id: Some(4),
@@ -362,10 +350,9 @@ fn config_of_one_of(dir: &std::path::Path, cluster_id: &str, peers: &str) -> Con
 
 #[test]
 fn a_data_dir_has_the_groups_of_its_node_and_stays_with_its_cluster() {
-    let dir = temp_dir("nodes");
+    let dir = TempDir::default();
     let peers = "1@a:9092,2@b:9092,3@c:9092,4@127.0.0.1:9092,5@e:9092";
-    let open = |config: &Config| open_dir(config).map_err(|error| error.to_string());
-    let made = open(&config_of_one_of(&dir, "c1", peers)).unwrap();
+    let made = open_dir(&config_of_one_of(&dir, "c1", peers)).unwrap();
     assert_eq!((made.facts().cluster_id.as_str(), made.facts().groups), ("c1", 6));
     assert_eq!(made.facts().nodes, [1, 2, 3, 4, 5]);
     let here: Vec<u32> = made.groups_here().unwrap().iter().map(|group| group.0).collect();
@@ -375,7 +362,7 @@ fn a_data_dir_has_the_groups_of_its_node_and_stays_with_its_cluster() {
     }
     drop(made);
     let moved = peers.replace("a:9092", "elsewhere:9192");
-    assert_eq!(open(&config_of_one_of(&dir, "c1", &moved)).unwrap().facts().nodes.len(), 5);
+    assert_eq!(open_dir(&config_of_one_of(&dir, "c1", &moved)).unwrap().facts().nodes.len(), 5);
 
     let more = format!("{peers},6@f:9092");
     let fewer = peers.replace("2@b:9092,", "");
@@ -384,13 +371,12 @@ fn a_data_dir_has_the_groups_of_its_node_and_stays_with_its_cluster() {
         ("c1", &more, ["names node 6", "'hutong cluster add'"]),
         ("c1", &fewer, ["lacks node 2", "nodes 1, 2, 3, 4, 5"]),
     ] {
-        let said = open(&config_of_one_of(&dir, cluster_id, peers)).err().unwrap();
+        let said = refusal(&config_of_one_of(&dir, cluster_id, peers));
         assert!(parts.iter().all(|part| said.contains(part)), "{said}");
     }
     let alone = Config { peers: vec![], ..config_of_one_of(&dir, "c1", peers) };
-    let said = open(&alone).err().unwrap();
+    let said = refusal(&alone);
     assert!(said.contains("nodes 1, 2, 3, 4, 5") && said.contains("--peers"), "{said}");
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 /// Opens a data directory that doesn't join a cluster.
@@ -398,11 +384,15 @@ fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
     DataDir::open(config, |_| unreachable!("it doesn't join"))
 }
 
+fn refusal(config: &Config) -> String {
+    open_dir(config).err().unwrap().to_string()
+}
+
 #[test]
 fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allows() {
     for (level, stored) in [(FeatureLevel(2), None), (FeatureLevel(3), Some(2))] {
-        let dir = temp_dir("limited");
-        let raw = RawConfig { data_dir: Some(dir.clone()), ..RawConfig::default() };
+        let dir = TempDir::default();
+        let raw = RawConfig { data_dir: Some(dir.to_path_buf()), ..RawConfig::default() };
         let free = Config::new(raw, &[0, 1, 2, 3]).unwrap();
         let limits = ContainerLimits { memory: None, cpus: Some(2.5) };
         let nodes = vec![NodeId(1)];
@@ -411,13 +401,12 @@ fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allow
         let joining = Config { join: true, limits, ..free.clone() };
         drop(DataDir::open(&joining, |_| Ok((formation, vec![own]))).unwrap());
         assert_eq!(open_dir(&free).unwrap().facts().shards.map(u16::from), stored);
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }
 
 #[test]
 fn a_data_dir_that_joins_has_the_catalog_s_group_and_what_it_is_given() {
-    let dir = temp_dir("joins");
+    let dir = TempDir::default();
     let peers = "1@a:9092,2@b:9092,4@127.0.0.1:9092";
     let config = Config { join: true, ..config_of_one_of(&dir, "c1", peers) };
     let formation = Formation {
@@ -450,24 +439,22 @@ fn a_data_dir_that_joins_has_the_catalog_s_group_and_what_it_is_given() {
     drop(again);
     // `--peers` still names a node that is gone.
     open_dir(&config_of_one_of(&dir, "c1", "4@127.0.0.1:9092,6@f:9092")).unwrap();
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[test]
 fn a_data_dir_of_another_format_is_left_alone() {
-    let dir = temp_dir("format");
-    drop(open_dir(&config(&dir).unwrap()).unwrap());
+    let dir = TempDir::default();
+    drop(open_dir(&config(&dir)).unwrap());
     let file = dir.join("hutong.json");
     let text = std::fs::read_to_string(&file).unwrap();
     for format in [1, 4] {
         let other = text.replace("version\": 3", &format!("version\": {format}"));
         assert_ne!(other, text);
         std::fs::write(&file, &other).unwrap();
-        let said = open_dir(&config(&dir).unwrap()).err().unwrap().to_string();
+        let said = refusal(&config(&dir));
         assert!(said.contains(&format!("has format {format}, which release")), "{said}");
         assert_eq!(std::fs::read_to_string(&file).unwrap(), other);
     }
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[test]

@@ -56,69 +56,6 @@ const fn range(key: i16, name: &'static str, min: i16, max: i16, flexible_from: 
     ApiRange { key, name, min, accepted_min: min, max, flexible_from }
 }
 
-/// Everything that this broker supports, by ascending key.
-pub const APIS: &[ApiRange] = &[
-    // Old librdkafka compresses only for brokers that advertise version 0.
-    ApiRange {
-        key: PRODUCE_KEY,
-        name: "Produce",
-        min: 0,
-        accepted_min: 3,
-        max: PRODUCE_VERSION_MAX,
-        flexible_from: PRODUCE_FLEXIBLE_FROM,
-    },
-    range(1, "Fetch", 4, 16, 12),
-    range(2, "ListOffsets", 1, 10, 6),
-    range(3, "Metadata", 0, 13, 9),
-    range(8, "OffsetCommit", 2, 10, 8),
-    range(9, "OffsetFetch", 1, 10, 6),
-    range(10, "FindCoordinator", 0, 6, 3),
-    range(11, "JoinGroup", 0, 9, 6),
-    range(12, "Heartbeat", 0, 4, 4),
-    range(13, "LeaveGroup", 0, 5, 4),
-    range(14, "SyncGroup", 0, 5, 4),
-    range(15, "DescribeGroups", 0, 6, 5),
-    range(16, "ListGroups", 0, 5, 3),
-    range(17, "SaslHandshake", 0, 1, i16::MAX),
-    range(API_VERSIONS_KEY, "ApiVersions", 0, 4, 3),
-    range(19, "CreateTopics", 2, 7, 5),
-    range(20, "DeleteTopics", 1, 6, 4),
-    range(21, "DeleteRecords", 0, 2, 2),
-    range(22, "InitProducerId", 0, 5, 2),
-    range(23, "OffsetForLeaderEpoch", 2, 4, 4),
-    // Later versions are for Kafka's own brokers, yet some clients would send them.
-    range(24, "AddPartitionsToTxn", 0, 3, 3),
-    range(25, "AddOffsetsToTxn", 0, 4, 3),
-    range(26, "EndTxn", 0, 5, 3),
-    range(27, "WriteTxnMarkers", 1, 1, 1),
-    range(28, "TxnOffsetCommit", 0, 5, 3),
-    range(29, "DescribeAcls", 1, 3, 2),
-    range(30, "CreateAcls", 1, 3, 2),
-    range(31, "DeleteAcls", 1, 3, 2),
-    range(32, "DescribeConfigs", 1, 4, 4),
-    range(33, "AlterConfigs", 0, 2, 2),
-    range(35, "DescribeLogDirs", 1, 4, 2),
-    range(36, "SaslAuthenticate", 0, 2, 2),
-    range(37, "CreatePartitions", 0, 3, 2),
-    range(42, "DeleteGroups", 0, 2, 2),
-    range(44, "IncrementalAlterConfigs", 0, 1, 1),
-    range(46, "ListPartitionReassignments", 0, 0, 0),
-    range(47, "OffsetDelete", 0, 0, i16::MAX),
-    range(48, "DescribeClientQuotas", 0, 1, 1),
-    range(49, "AlterClientQuotas", 0, 1, 1),
-    range(50, "DescribeUserScramCredentials", 0, 0, 0),
-    range(51, "AlterUserScramCredentials", 0, 0, 0),
-    range(55, "DescribeQuorum", 0, 2, 0),
-    range(57, "UpdateFeatures", 0, 2, 0),
-    range(60, "DescribeCluster", 0, 2, 0),
-    range(61, "DescribeProducers", 0, 0, 0),
-    range(65, "DescribeTransactions", 0, 0, 0),
-    range(66, "ListTransactions", 0, 2, 0),
-    range(68, "ConsumerGroupHeartbeat", 0, 1, 0),
-    range(69, "ConsumerGroupDescribe", 0, 1, 0),
-    range(75, "DescribeTopicPartitions", 0, 0, 0),
-];
-
 const NOT_OFFERED: u8 = u8::MAX;
 
 /// The index in `APIS` for each key. On the hot path, this saves a search.
@@ -166,7 +103,24 @@ pub fn is_flexible(key: i16, version: i16) -> bool {
 }
 
 macro_rules! requests {
-    ($($key:literal $name:ident $type:ident,)*) => {
+    ($(
+        $key:literal $name:ident $type:ident $min:literal..=$max:literal
+        flexible from $flexible:expr,
+    )*) => {
+        /// Everything that this broker supports, by ascending key.
+        pub const APIS: &[ApiRange] = &[
+            // Old librdkafka compresses only for brokers that advertise version 0.
+            ApiRange {
+                key: PRODUCE_KEY,
+                name: "Produce",
+                min: 0,
+                accepted_min: 3,
+                max: PRODUCE_VERSION_MAX,
+                flexible_from: PRODUCE_FLEXIBLE_FROM,
+            },
+            $(range($key, stringify!($name), $min, $max, $flexible),)*
+        ];
+
         /// A request of any API but Produce. Strings and bytes in it share the frame's memory.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Request {
@@ -217,55 +171,56 @@ macro_rules! requests {
 }
 
 requests! {
-    1 Fetch FetchRequest,
-    2 ListOffsets ListOffsetsRequest,
-    3 Metadata MetadataRequest,
-    8 OffsetCommit OffsetCommitRequest,
-    9 OffsetFetch OffsetFetchRequest,
-    10 FindCoordinator FindCoordinatorRequest,
-    11 JoinGroup JoinGroupRequest,
-    12 Heartbeat HeartbeatRequest,
-    13 LeaveGroup LeaveGroupRequest,
-    14 SyncGroup SyncGroupRequest,
-    15 DescribeGroups DescribeGroupsRequest,
-    16 ListGroups ListGroupsRequest,
-    17 SaslHandshake SaslHandshakeRequest,
-    18 ApiVersions ApiVersionsRequest,
-    19 CreateTopics CreateTopicsRequest,
-    20 DeleteTopics DeleteTopicsRequest,
-    21 DeleteRecords DeleteRecordsRequest,
-    22 InitProducerId InitProducerIdRequest,
-    23 OffsetForLeaderEpoch OffsetForLeaderEpochRequest,
-    24 AddPartitionsToTxn AddPartitionsToTxnRequest,
-    25 AddOffsetsToTxn AddOffsetsToTxnRequest,
-    26 EndTxn EndTxnRequest,
-    27 WriteTxnMarkers WriteTxnMarkersRequest,
-    28 TxnOffsetCommit TxnOffsetCommitRequest,
-    29 DescribeAcls DescribeAclsRequest,
-    30 CreateAcls CreateAclsRequest,
-    31 DeleteAcls DeleteAclsRequest,
-    32 DescribeConfigs DescribeConfigsRequest,
-    33 AlterConfigs AlterConfigsRequest,
-    35 DescribeLogDirs DescribeLogDirsRequest,
-    36 SaslAuthenticate SaslAuthenticateRequest,
-    37 CreatePartitions CreatePartitionsRequest,
-    42 DeleteGroups DeleteGroupsRequest,
-    44 IncrementalAlterConfigs IncrementalAlterConfigsRequest,
-    46 ListPartitionReassignments ListPartitionReassignmentsRequest,
-    47 OffsetDelete OffsetDeleteRequest,
-    48 DescribeClientQuotas DescribeClientQuotasRequest,
-    49 AlterClientQuotas AlterClientQuotasRequest,
-    50 DescribeUserScramCredentials DescribeUserScramCredentialsRequest,
-    51 AlterUserScramCredentials AlterUserScramCredentialsRequest,
-    55 DescribeQuorum DescribeQuorumRequest,
-    57 UpdateFeatures UpdateFeaturesRequest,
-    60 DescribeCluster DescribeClusterRequest,
-    61 DescribeProducers DescribeProducersRequest,
-    65 DescribeTransactions DescribeTransactionsRequest,
-    66 ListTransactions ListTransactionsRequest,
-    68 ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest,
-    69 ConsumerGroupDescribe ConsumerGroupDescribeRequest,
-    75 DescribeTopicPartitions DescribeTopicPartitionsRequest,
+    1 Fetch FetchRequest 4..=16 flexible from 12,
+    2 ListOffsets ListOffsetsRequest 1..=10 flexible from 6,
+    3 Metadata MetadataRequest 0..=13 flexible from 9,
+    8 OffsetCommit OffsetCommitRequest 2..=10 flexible from 8,
+    9 OffsetFetch OffsetFetchRequest 1..=10 flexible from 6,
+    10 FindCoordinator FindCoordinatorRequest 0..=6 flexible from 3,
+    11 JoinGroup JoinGroupRequest 0..=9 flexible from 6,
+    12 Heartbeat HeartbeatRequest 0..=4 flexible from 4,
+    13 LeaveGroup LeaveGroupRequest 0..=5 flexible from 4,
+    14 SyncGroup SyncGroupRequest 0..=5 flexible from 4,
+    15 DescribeGroups DescribeGroupsRequest 0..=6 flexible from 5,
+    16 ListGroups ListGroupsRequest 0..=5 flexible from 3,
+    17 SaslHandshake SaslHandshakeRequest 0..=1 flexible from i16::MAX,
+    18 ApiVersions ApiVersionsRequest 0..=4 flexible from 3,
+    19 CreateTopics CreateTopicsRequest 2..=7 flexible from 5,
+    20 DeleteTopics DeleteTopicsRequest 1..=6 flexible from 4,
+    21 DeleteRecords DeleteRecordsRequest 0..=2 flexible from 2,
+    22 InitProducerId InitProducerIdRequest 0..=5 flexible from 2,
+    23 OffsetForLeaderEpoch OffsetForLeaderEpochRequest 2..=4 flexible from 4,
+    // Later versions are for Kafka's own brokers, yet some clients would send them.
+    24 AddPartitionsToTxn AddPartitionsToTxnRequest 0..=3 flexible from 3,
+    25 AddOffsetsToTxn AddOffsetsToTxnRequest 0..=4 flexible from 3,
+    26 EndTxn EndTxnRequest 0..=5 flexible from 3,
+    27 WriteTxnMarkers WriteTxnMarkersRequest 1..=1 flexible from 1,
+    28 TxnOffsetCommit TxnOffsetCommitRequest 0..=5 flexible from 3,
+    29 DescribeAcls DescribeAclsRequest 1..=3 flexible from 2,
+    30 CreateAcls CreateAclsRequest 1..=3 flexible from 2,
+    31 DeleteAcls DeleteAclsRequest 1..=3 flexible from 2,
+    32 DescribeConfigs DescribeConfigsRequest 1..=4 flexible from 4,
+    33 AlterConfigs AlterConfigsRequest 0..=2 flexible from 2,
+    35 DescribeLogDirs DescribeLogDirsRequest 1..=4 flexible from 2,
+    36 SaslAuthenticate SaslAuthenticateRequest 0..=2 flexible from 2,
+    37 CreatePartitions CreatePartitionsRequest 0..=3 flexible from 2,
+    42 DeleteGroups DeleteGroupsRequest 0..=2 flexible from 2,
+    44 IncrementalAlterConfigs IncrementalAlterConfigsRequest 0..=1 flexible from 1,
+    46 ListPartitionReassignments ListPartitionReassignmentsRequest 0..=0 flexible from 0,
+    47 OffsetDelete OffsetDeleteRequest 0..=0 flexible from i16::MAX,
+    48 DescribeClientQuotas DescribeClientQuotasRequest 0..=1 flexible from 1,
+    49 AlterClientQuotas AlterClientQuotasRequest 0..=1 flexible from 1,
+    50 DescribeUserScramCredentials DescribeUserScramCredentialsRequest 0..=0 flexible from 0,
+    51 AlterUserScramCredentials AlterUserScramCredentialsRequest 0..=0 flexible from 0,
+    55 DescribeQuorum DescribeQuorumRequest 0..=2 flexible from 0,
+    57 UpdateFeatures UpdateFeaturesRequest 0..=2 flexible from 0,
+    60 DescribeCluster DescribeClusterRequest 0..=2 flexible from 0,
+    61 DescribeProducers DescribeProducersRequest 0..=0 flexible from 0,
+    65 DescribeTransactions DescribeTransactionsRequest 0..=0 flexible from 0,
+    66 ListTransactions ListTransactionsRequest 0..=2 flexible from 0,
+    68 ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest 0..=1 flexible from 0,
+    69 ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1 flexible from 0,
+    75 DescribeTopicPartitions DescribeTopicPartitionsRequest 0..=0 flexible from 0,
 }
 
 /// Decodes the body of any request except Produce, for which it returns `UnknownApi`. First the

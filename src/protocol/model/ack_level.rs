@@ -51,15 +51,8 @@ impl AckLevel {
 
     /// The level with this name, if there is one.
     pub fn from_name(name: &str) -> Option<AckLevel> {
-        [
-            AckLevel::OneWay,
-            AckLevel::Received,
-            AckLevel::Flushed,
-            AckLevel::Replicated,
-            AckLevel::Durable,
-        ]
-        .into_iter()
-        .find(|ack_level| ack_level.name() == name)
+        let mut all = [AckLevel::OneWay].into_iter().chain(AckLevel::WITH_RESPONSE);
+        all.find(|ack_level| ack_level.name() == name)
     }
 }
 

@@ -111,6 +111,7 @@ macro_rules! display_as_number {
         }
     )*};
 }
+pub(super) use display_as_number;
 
 display_as_number!(NodeId, ShardId, RaftGroupId, ConnectionId, PartitionKey, SegmentId, DenseId);
 

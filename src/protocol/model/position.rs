@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::ids::display_as_number;
+
 /// A byte address in a journal, the same on every replica.
 ///
 /// Segments are laid end to end: segment `s` begins at `s * segment_bytes`, its header included.
@@ -28,16 +30,6 @@ pub struct Chain {
     pub crc: u32,
     /// The first position after it.
     pub end: Position,
-}
-
-macro_rules! display_as_number {
-    ($($id:ident),*) => {$(
-        impl fmt::Display for $id {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
-    )*};
 }
 
 display_as_number!(Position, Offset, LogIndex, Term);

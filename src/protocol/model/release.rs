@@ -9,6 +9,8 @@
 
 use std::fmt;
 
+use super::ids::display_as_number;
+
 /// This program's version. A node adds the commit that it was built from, if that is known.
 pub const NAME: &str = env!("CARGO_PKG_VERSION");
 
@@ -40,11 +42,7 @@ impl FeatureLevel {
     }
 }
 
-impl fmt::Display for FeatureLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
+display_as_number!(FeatureLevel);
 
 /// A program's description of itself for other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]

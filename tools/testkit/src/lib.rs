@@ -14,6 +14,7 @@ pub mod node;
 pub mod requests;
 pub mod sasl;
 mod skip;
+mod temp_dir;
 pub mod transactions;
 mod wire;
 
@@ -25,4 +26,5 @@ pub use disk::Disk;
 pub use errors::{Errors, errors, unless};
 pub use node::Node;
 pub use skip::or_skip;
+pub use temp_dir::TempDir;
 pub use wire::{CORRELATION_ID, decode, frame, with_length};

@@ -336,15 +336,16 @@ mod tests {
     use hutong_core::journal::format::SegmentHeader;
     use hutong_core::journal::source::SegmentSource;
     use hutong_protocol::model::ids::NodeId;
+    use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(2);
     const FILE: DenseId = DenseId(7);
 
-    fn new_files(name: &str) -> (PathBuf, DenseFiles) {
-        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+    fn new_files() -> (TempDir, DenseFiles) {
+        let dir = TempDir::default();
         prepare_group(&dir, GROUP).unwrap();
-        (dir.clone(), DenseFiles::new(&dir, Ring { segment_bytes: 1 << 20, journal_bytes: 0 }))
+        let files = DenseFiles::new(&dir, Ring { segment_bytes: 1 << 20, journal_bytes: 0 });
+        (dir, files)
     }
 
     fn pace() -> Pace {
@@ -356,7 +357,7 @@ mod tests {
     #[test]
     fn a_kept_segment_is_only_used_again_when_it_has_no_name_and_no_reader() {
         for is_read in [false, true] {
-            let (dir, mut files) = new_files("dense-kept");
+            let (dir, mut files) = new_files();
             let (segment, segment_bytes, ring) = (SegmentId(5), 1 << 20, files.ring);
             let header = SegmentHeader { group: GROUP, segment, segment_bytes, node: NodeId(0) };
             let mut content = header.encode().to_vec();
@@ -383,7 +384,6 @@ mod tests {
             assert_eq!(names_left(true), Vec::from_iter(spare.clone()));
             assert!(spare.is_none_or(|it| fs::read(path.with_file_name(it)).unwrap() == content));
             assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == segment_bytes + 8192));
-            fs::remove_dir_all(&dir).unwrap();
         }
     }
 
@@ -392,7 +392,7 @@ mod tests {
         for (segments, spares, kib, left) in
             [(9, 2, 900, 1), (9, 2, 1100, 1), (9, 2, 100, 2), (9, 1, 900, 1), (3, 2, 900, 2)]
         {
-            let (dir, mut files) = new_files("dense-over-spare");
+            let (dir, mut files) = new_files();
             let group = group_dir(&dir, GROUP);
             for number in 0..spares + segments {
                 let kind = if number < spares { "spare" } else { "segment" };
@@ -405,13 +405,12 @@ mod tests {
             files.finish(GROUP, FILE).unwrap();
             assert!(fs::read(dense_path(&dir, GROUP, FILE)).unwrap() == bytes);
             assert_eq!(disk_room::count(&names_in(&group).unwrap(), "spare-"), left);
-            fs::remove_dir_all(&dir).unwrap();
         }
     }
 
     #[test]
     fn a_file_counts_from_when_it_is_finished_until_it_is_removed() {
-        let (dir, mut files) = new_files("dense-finished");
+        let (dir, mut files) = new_files();
         let listed = || group_files(&dir, GROUP).unwrap().dense;
         let bytes: Vec<u8> = (0..24 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
         files.create(GROUP, FILE, 100, false).unwrap();
@@ -434,12 +433,11 @@ mod tests {
         assert!(files.has_removed());
         files.at_pace(None, DenseFiles::free_removed);
         assert!(!files.has_removed());
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn nothing_stays_of_a_file_that_is_refused_discarded_or_interrupted() {
-        let (dir, mut files) = new_files("dense-unfinished");
+        let (dir, mut files) = new_files();
         let names = || names_in(&group_dir(&dir, GROUP)).unwrap();
         assert_eq!(files.create(GROUP, FILE, 1 << 60, true), Err(IoFailure::NoSpace));
         assert_eq!(names(), ["vote"]);
@@ -450,6 +448,5 @@ mod tests {
         assert_eq!(names().len(), 2);
         prepare_group(&dir, GROUP).unwrap();
         assert_eq!(names(), ["vote"]);
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

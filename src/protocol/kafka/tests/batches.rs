@@ -11,6 +11,7 @@ use super::super::record_batch::{
     build_timed_batch, check, find_timestamp, max_timestamp_record, set_append_time,
     set_base_offset_and_epoch,
 };
+use super::with_crc;
 
 const MAX: usize = 1 << 20;
 /// The budget of a lookup.
@@ -25,9 +26,7 @@ fn batch() -> Vec<u8> {
 fn with(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = batch();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    let crc = crc32c(&batch[21..]);
-    batch[17..21].copy_from_slice(&crc.to_be_bytes());
-    batch
+    with_crc(batch)
 }
 
 #[test]

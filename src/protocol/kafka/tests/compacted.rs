@@ -16,18 +16,12 @@ use super::super::record_batch::{
     BATCH_HEADER_BYTES, BatchHeader, Producer, build_batch, find_timestamp, max_timestamp_record,
     set_append_time,
 };
-use super::Numbers;
 use super::compressed::{FORMS, compressed};
+use super::{Numbers, with_crc};
 use crate::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
 const BASE_OFFSET: i64 = 5_000_000_000;
 const APPENDED_AT: i64 = 777;
-
-fn with_crc(mut batch: Vec<u8>) -> Vec<u8> {
-    let crc = crc32c::crc32c(&batch[21..]);
-    batch[17..21].copy_from_slice(&crc.to_be_bytes());
-    batch
-}
 
 /// A batch in one of the `FORMS`. The number behind the last one leaves it uncompressed.
 fn in_form(plain: &[u8], form: usize) -> Vec<u8> {

@@ -9,6 +9,7 @@ use super::super::record_batch::{
     BATCH_HEADER_BYTES, NewRecord, Producer, build_timed_batch, find_timestamp,
     max_timestamp_record, set_base_offset_and_epoch,
 };
+use super::with_records;
 
 const LEFT: u64 = 1 << 30;
 const BASE: i64 = 1_000_000;
@@ -83,10 +84,7 @@ fn zstd(records: &[u8]) -> Vec<u8> {
 /// The batch with its records replaced by their compressed form. The CRC stays as it was: a lookup
 /// doesn't check it, because it was checked when the batch came in.
 pub(super) fn compressed(batch: &[u8], codec: u8, compress: Compress) -> Vec<u8> {
-    let records = compress(&batch[BATCH_HEADER_BYTES..]);
-    let mut batch = [&batch[..BATCH_HEADER_BYTES], &records].concat();
-    let length = batch.len() as u32 - 12;
-    batch[8..12].copy_from_slice(&length.to_be_bytes());
+    let mut batch = with_records(batch, &compress(&batch[BATCH_HEADER_BYTES..]));
     batch[22] |= codec;
     batch
 }
@@ -144,9 +142,7 @@ fn broken_records_fall_back_to_the_header() {
     let (plain, _) = batch();
     for (codec, compress) in FORMS {
         let whole = compressed(&plain, codec, compress);
-        let mut cut = whole[..whole.len() / 3].to_vec();
-        let length = cut.len() as u32 - 12;
-        cut[8..12].copy_from_slice(&length.to_be_bytes());
+        let cut = with_records(&whole, &whole[BATCH_HEADER_BYTES..whole.len() / 3]);
         let mut noise = whole.clone();
         noise[BATCH_HEADER_BYTES..].fill(0x9d);
         for batch in [cut, noise] {

@@ -11,6 +11,7 @@ use super::super::record_batch::{
     check_records, find_timestamp, set_max_timestamp,
 };
 use super::compressed::{Compress, FORMS, compressed};
+use super::with_records;
 
 const LEFT: u64 = 64 << 20;
 
@@ -46,13 +47,6 @@ fn claiming(batch: &[u8], claimed: i32) -> Vec<u8> {
     let mut batch = batch.to_vec();
     batch[23..27].copy_from_slice(&(claimed - 1).to_be_bytes());
     batch[57..61].copy_from_slice(&claimed.to_be_bytes());
-    batch
-}
-
-fn with_records(batch: &[u8], records: &[u8]) -> Vec<u8> {
-    let mut batch = [&batch[..BATCH_HEADER_BYTES], records].concat();
-    let length = batch.len() as u32 - 12;
-    batch[8..12].copy_from_slice(&length.to_be_bytes());
     batch
 }
 

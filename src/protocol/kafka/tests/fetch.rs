@@ -14,9 +14,8 @@ use super::super::error_code::ErrorCode;
 use super::super::fetch::{
     AbortedTransaction, FetchFrame, FetchPartitionHeader, FetchResponseEncoder,
 };
-use super::super::header::RequestHeader;
 use super::super::leader_hint::NodeEndpoint;
-use super::frame;
+use super::header;
 
 const ID: [u8; 16] = [3; 16];
 const ENDPOINT: NodeEndpoint<'static> =
@@ -117,10 +116,8 @@ fn by_crate(version: i16, topic_sizes: &[usize]) -> Vec<u8> {
             .with_rack(ENDPOINT.rack.map(StrBytes::from_static_str));
         response = response.with_node_endpoints(vec![endpoint]);
     }
-    let frame = frame(1, version, &[]);
     let mut out = Vec::new();
-    let header = RequestHeader::decode(&frame).expect("a header");
-    encode_response(&mut out, &header, &response).expect("encodable");
+    encode_response(&mut out, &header(1, version), &response).expect("encodable");
     out
 }
 

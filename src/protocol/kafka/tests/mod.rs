@@ -16,6 +16,8 @@ use kafka_protocol::messages::RequestHeader as CrateHeader;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use super::api;
+use super::header::RequestHeader;
+use super::record_batch::BATCH_HEADER_BYTES;
 
 /// A frame without its length prefix: a header for this API and version, then the body.
 fn frame(api_key: i16, api_version: i16, body: &[u8]) -> Bytes {
@@ -29,6 +31,26 @@ fn frame(api_key: i16, api_version: i16, body: &[u8]) -> Bytes {
     header.encode(&mut out, header_version).expect("a header that can be encoded");
     out.extend_from_slice(body);
     Bytes::from(out)
+}
+
+/// The header of such a frame.
+fn header(api_key: i16, api_version: i16) -> RequestHeader {
+    RequestHeader::decode(&frame(api_key, api_version, &[])).expect("a header")
+}
+
+/// The batch with its crc made right again.
+fn with_crc(mut batch: Vec<u8>) -> Vec<u8> {
+    let crc = crc32c::crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    batch
+}
+
+/// The batch with other bytes behind its header. Its crc stays as it was.
+fn with_records(batch: &[u8], records: &[u8]) -> Vec<u8> {
+    let mut batch = [&batch[..BATCH_HEADER_BYTES], records].concat();
+    let length = batch.len() as u32 - 12;
+    batch[8..12].copy_from_slice(&length.to_be_bytes());
+    batch
 }
 
 /// A small generator of numbers, so that every run tests the same.

@@ -18,7 +18,7 @@ use super::super::produce::{
     NodeEndpoint, PartitionOutcome, ProduceRequest, ResponseTemplate, TopicOutcomes,
     encode_response, encode_single_response,
 };
-use super::frame;
+use super::{frame, header};
 
 type Parts<'a> = Vec<(Vec<u8>, i32, Option<&'a [u8]>)>;
 
@@ -203,10 +203,8 @@ fn by_crate(version: i16, topics: &[TopicOutcomes<'_>], endpoints: bool) -> Vec<
     let response = ProduceResponse::default()
         .with_responses(responses.collect())
         .with_node_endpoints(if endpoints { crate_endpoints() } else { Vec::new() });
-    let frame = frame(0, version, &[]);
-    let header = RequestHeader::decode(&frame).expect("a header");
     let mut out = b"before".to_vec();
-    encode_by_crate(&mut out, &header, &response).expect("encodable");
+    encode_by_crate(&mut out, &header(0, version), &response).expect("encodable");
     out
 }
 
@@ -256,26 +254,15 @@ fn a_template_says_what_the_encoder_says() {
             let topic = label(version, topic.as_bytes());
             let template = ResponseTemplate::new(version, &topic);
             let outcome = PartitionOutcome {
-                error: ErrorCode::NONE,
                 base_offset: 0x0102_0304_0506_0708,
                 log_append_time_ms: 0x1112_1314_1516_1718,
                 log_start_offset: 0x2122_2324_2526_2728,
-                error_message: None,
-                current_leader: None,
+                ..outcomes()[0]
             };
             let (mut put, mut encoded) = (vec![9], vec![9]);
-            template.put(&mut put, 0x3132_3334, 0x4142_4344, &outcome);
-            let (correlation, partition) = (0x3132_3334, 0x4142_4344);
-            let name = &topic;
-            encode_single_response(
-                &mut encoded,
-                version,
-                correlation,
-                name,
-                partition,
-                &outcome,
-                &[],
-            );
+            let (id, partition) = (0x3132_3334, 0x4142_4344);
+            template.put(&mut put, id, partition, &outcome);
+            encode_single_response(&mut encoded, version, id, &topic, partition, &outcome, &[]);
             assert_eq!(put, encoded, "version {version}, topic of {} bytes", topic.len());
         }
     }

@@ -181,11 +181,8 @@ fn a_long_sync_group_is_long_by_what_it_assigns_and_not_by_how_many() {
     // with empty ids.
     let sync_group = |count: usize, bytes: usize| {
         let assignment = [&[0; 2][..], &(bytes as u32).to_be_bytes(), &vec![0; bytes]].concat();
-        frame(
-            14,
-            0,
-            &[&[0; 8][..], &(count as u32).to_be_bytes(), &assignment.repeat(count)].concat(),
-        )
+        let head = [&[0; 8][..], &(count as u32).to_be_bytes()].concat();
+        frame(14, 0, &[head, assignment.repeat(count)].concat())
     };
     assert!(decode(&sync_group(1, GROUP_FRAME_BYTES_MAX - 100)).is_ok());
     assert!(matches!(decode(&sync_group(1, GROUP_FRAME_BYTES_MAX)), Err(DecodeError::Bounds(_))));

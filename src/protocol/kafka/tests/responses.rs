@@ -7,12 +7,7 @@ use super::super::api::{
     APIS, add_transaction_version, api_versions_response, encode_response, is_valid_software_name,
 };
 use super::super::error_code::ErrorCode;
-use super::super::header::RequestHeader;
-use super::frame;
-
-fn header(api_key: i16, version: i16) -> RequestHeader {
-    RequestHeader::decode(&frame(api_key, version, &[])).expect("a header")
-}
+use super::header;
 
 #[test]
 fn api_versions_lists_the_table_and_no_tagged_fields() {
