@@ -58,10 +58,6 @@ fn group_of_one(broker: &mut Node) -> String {
     member
 }
 
-fn code(code: ErrorCode) -> i16 {
-    code.code()
-}
-
 #[test]
 fn offsets_are_kept_and_told_with_their_metadata() {
     let mut broker = Node::plain().with_topic("there");
@@ -74,9 +70,9 @@ fn offsets_are_kept_and_told_with_their_metadata() {
 #[test]
 fn offsets_of_what_is_not_there_and_too_much_metadata_are_refused() {
     let mut broker = Node::plain().with_topic("there");
-    let unknown = code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code();
     assert_eq!(commit(&mut broker, "not-there", 7, ""), unknown);
-    let too_large = code(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+    let too_large = ErrorCode::OFFSET_METADATA_TOO_LARGE.code();
     assert_eq!(commit(&mut broker, "there", 7, &"x".repeat(4097)), too_large);
     assert_eq!(commit(&mut broker, "there", 7, &"x".repeat(4096)), 0);
 }
@@ -94,18 +90,19 @@ fn a_topic_made_again_under_its_name_has_no_offsets() {
 fn a_group_with_members_guards_its_offsets_and_itself() {
     let mut broker = Node::plain().with_topic("there").with_topic("other");
     let member = group_of_one(&mut broker);
-    assert_eq!(commit(&mut broker, "there", 7, ""), code(ErrorCode::UNKNOWN_MEMBER_ID));
+    assert_eq!(commit(&mut broker, "there", 7, ""), ErrorCode::UNKNOWN_MEMBER_ID.code());
     let at = broker.connect(PLAINTEXT);
     let delete = delete_groups(&["g", "x"]);
     let codes: Vec<i16> =
         broker.ask(at, 2, &delete).results.iter().map(|result| result.error_code).collect();
-    let expected = [ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_ID_NOT_FOUND].map(code);
+    let expected = [ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_ID_NOT_FOUND].map(ErrorCode::code);
     assert_eq!(codes, expected);
     let answer = broker.ask(at, 0, &delete_offsets("g", &["there", "other", "no"]));
     let codes: Vec<i16> =
         answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-    let expected = [ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode::NONE, unknown].map(code);
+    let expected =
+        [ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode::NONE, unknown].map(ErrorCode::code);
     assert_eq!((answer.error_code, codes), (0, expected.to_vec()));
 
     let leave = LeaveGroupRequest::default().with_group_id(text("g")).with_member_id(text(&member));
@@ -129,7 +126,7 @@ fn groups_are_described_and_listed_as_each_version_has_it() {
     assert_eq!(groups[0].members[0].client_id.as_str(), "test");
     assert_eq!(groups[0].members[0].client_host.as_str(), "/192.0.2.7");
     assert_eq!(&groups[0].members[0].member_assignment[..], b"all");
-    assert_eq!(groups[1].error_code, code(ErrorCode::GROUP_ID_NOT_FOUND));
+    assert_eq!(groups[1].error_code, ErrorCode::GROUP_ID_NOT_FOUND.code());
     let groups = broker.ask(at, 5, &request).groups;
     assert_eq!((groups[1].error_code, groups[1].group_state.as_str()), (0, "Dead"));
 
@@ -203,7 +200,7 @@ fn who_asks_for_an_assignment_names_the_protocol() {
         (kind, name, ErrorCode::NONE),
     ] {
         let sync = sync.clone().with_protocol_type(kind).with_protocol_name(name);
-        assert_eq!(broker.ask(at, 5, &sync).error_code, code(expected), "{sync:?}");
+        assert_eq!(broker.ask(at, 5, &sync).error_code, expected.code(), "{sync:?}");
     }
 }
 
@@ -211,7 +208,7 @@ fn who_asks_for_an_assignment_names_the_protocol() {
 fn groups_without_a_name_and_with_a_very_long_one_are_refused() {
     let mut broker = Node::plain();
     let at = broker.connect(PLAINTEXT);
-    let refused = code(ErrorCode::INVALID_GROUP_ID);
+    let refused = ErrorCode::INVALID_GROUP_ID.code();
     let long = "g".repeat(1025);
     for name in ["", long.as_str()] {
         assert_eq!(broker.ask(at, 9, &join(name, "")).error_code, refused);
@@ -234,7 +231,7 @@ fn the_group_without_a_name_has_offsets_is_described_and_deleted() {
     let delete = delete_groups(&[""]);
     assert_eq!(broker.ask(at, 2, &delete).results[0].error_code, 0);
     let described = &broker.ask(at, 6, &describe).groups[0];
-    assert_eq!(described.error_code, code(ErrorCode::GROUP_ID_NOT_FOUND));
+    assert_eq!(described.error_code, ErrorCode::GROUP_ID_NOT_FOUND.code());
 }
 
 /// OffsetCommit has a separate error for unknown groups since version 9.
@@ -249,7 +246,7 @@ fn a_member_of_no_group_commits_nothing() {
         [(8, ErrorCode::ILLEGAL_GENERATION), (9, ErrorCode::GROUP_ID_NOT_FOUND)]
     {
         let answer = broker.ask(at, version, &commit);
-        assert_eq!(answer.topics[0].partitions[0].error_code, code(expected), "{version}");
+        assert_eq!(answer.topics[0].partitions[0].error_code, expected.code(), "{version}");
     }
 }
 
@@ -269,7 +266,7 @@ fn another_shards_group_is_refused_and_any_shard_says_where_it_is() {
             0 => ErrorCode::UNKNOWN_MEMBER_ID,
             _ => ErrorCode::NOT_COORDINATOR,
         };
-        assert_eq!(broker.ask(at, 4, &beat).error_code, code(expected));
+        assert_eq!(broker.ask(at, 4, &beat).error_code, expected.code());
     }
     assert_eq!(coordinators.len(), 2, "groups are spread over the shards");
 }
@@ -303,7 +300,7 @@ fn the_state_of_a_large_group_and_a_large_batch_are_not_one_entry() {
     let clients: Vec<ConnectionId> = (0..MEMBERS).map(|_| broker.connect(PLAINTEXT)).collect();
     let mut request = join("g", "");
     request.protocols[0].metadata = vec![7; 680_000].into();
-    let joined = join_together(&mut broker, &clients, &request);
+    let joined = join_together(&mut broker, &clients, &frame(2, &request));
     let leader = joined.iter().position(|joined| joined.leader == joined.member_id);
     let leader = leader.expect("one of them leads");
     let sync = assign(&joined[leader], &vec![9; 80_000].into());
@@ -316,14 +313,6 @@ fn the_state_of_a_large_group_and_a_large_batch_are_not_one_entry() {
 
 /// Lets members join at the same time, each on its own connection. Returns their responses.
 fn join_together(
-    broker: &mut Node,
-    clients: &[ConnectionId],
-    request: &JoinGroupRequest,
-) -> Vec<JoinGroupResponse> {
-    join_with_frame(broker, clients, &frame(2, request))
-}
-
-fn join_with_frame(
     broker: &mut Node,
     clients: &[ConnectionId],
     frame: &[u8],
@@ -358,7 +347,7 @@ fn as_many_classic_members_as_there_may_be_get_their_assignment() {
     let mut broker = Node::plain();
     let clients: Vec<ConnectionId> =
         (0..CONSUMER_GROUP_MEMBERS_MAX).map(|_| broker.connect(PLAINTEXT)).collect();
-    let joined = join_together(&mut broker, &clients, &join("g", ""));
+    let joined = join_together(&mut broker, &clients, &frame(2, &join("g", "")));
     assert!(joined.iter().all(|joined| joined.error_code == 0));
     let assignment = Bytes::from(vec![7; 70]);
     assert!(clients.len() * (joined[0].member_id.len() + assignment.len()) > SMALL_FRAME_BYTES_MAX);
@@ -371,10 +360,10 @@ fn an_assignment_that_is_too_large_is_refused_and_a_smaller_one_is_taken() {
     let mut broker = Node::plain();
     let clients = [broker.connect(PLAINTEXT), broker.connect(PLAINTEXT)];
     let mut request = join("g", "");
-    let joined = join_together(&mut broker, &clients, &request);
+    let joined = join_together(&mut broker, &clients, &frame(2, &request));
     let too_large = vec![7; CONSUMER_GROUP_BYTES_MAX / 2 + 1].into();
     for synced in sync_together(&mut broker, &clients, &joined, &too_large) {
-        assert_eq!(synced.error_code, code(ErrorCode::UNKNOWN_SERVER_ERROR));
+        assert_eq!(synced.error_code, ErrorCode::UNKNOWN_SERVER_ERROR.code());
     }
     for (at, joined) in clients.iter().zip(&joined) {
         request.member_id = joined.member_id.clone();
@@ -397,7 +386,7 @@ fn members_with_the_longest_client_ids_fit_into_a_record() {
     // client id "test".
     let client_id = [&i16::MAX.to_be_bytes()[..], &[b'x'; i16::MAX as usize]].concat();
     let frame = with_length(&[&frame[4..12], &client_id[..], &frame[18..]].concat());
-    let mut joined = join_with_frame(&mut broker, &clients, &frame);
+    let mut joined = join_together(&mut broker, &clients, &frame);
     joined.iter_mut().for_each(|joined| joined.members.clear());
     let synced = sync_together(&mut broker, &clients, &joined, &Bytes::new());
     assert!(synced.iter().all(|synced| synced.error_code == 0));
@@ -413,13 +402,13 @@ fn a_group_stays_classic_while_a_member_says_more_than_the_new_protocol_keeps() 
     let bytes = (data.len() as u32).to_be_bytes();
     let metadata = [&b"\0\0\0\0\0\x01\0\x05there"[..], &bytes, &data].concat();
     request.protocols[0].metadata = metadata.into();
-    let joined = join_together(&mut broker, &clients, &request);
+    let joined = join_together(&mut broker, &clients, &frame(2, &request));
     // An empty assignment, as consumers encode it.
     let nothing = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 255, 255, 255, 255]);
     assert_eq!(sync_together(&mut broker, &clients, &joined, &nothing)[0].error_code, 0);
     let at = broker.connect(PLAINTEXT);
     let refused = broker.ask(at, 1, &subscribe("g", "new", &["there"])).error_code;
-    assert_eq!(refused, code(ErrorCode::GROUP_MAX_SIZE_REACHED));
+    assert_eq!(refused, ErrorCode::GROUP_MAX_SIZE_REACHED.code());
     let beat = heartbeat("g", &joined[0].member_id, 1);
     assert_eq!(broker.ask(at, 4, &beat).error_code, 0);
 }

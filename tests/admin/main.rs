@@ -236,21 +236,19 @@ fn what_is_set_for_all_topics_counts_for_those_that_set_nothing() {
     assert_eq!(change(broker, Broker(""), SET, "log.retention.ms", "5"), ErrorCode::NONE);
     create(broker, vec![new_topic("later", 1)]);
     let week = (5, "604800000".to_owned());
-    for_each_of(broker, &["t", "later"], |described| {
-        assert_eq!(synonyms(described, "retention.ms"), [(3, "5".to_owned()), week.clone()]);
-    });
+    for topic in ["t", "later"].map(Topic) {
+        assert_eq!(
+            synonyms(&describe(broker, topic), "retention.ms"),
+            [(3, "5".to_owned()), week.clone()]
+        );
+    }
     let own = describe(broker, Topic("own"));
     let expected = [(1, "6".to_owned()), (3, "5".to_owned()), week.clone()];
     assert_eq!(synonyms(&own, "retention.ms"), expected);
     assert_eq!(change(broker, Broker(""), DELETE, "log.retention.ms", ""), ErrorCode::NONE);
-    for_each_of(broker, &["t", "later"], |described| {
-        assert_eq!(synonyms(described, "retention.ms"), std::slice::from_ref(&week));
-    });
-}
-
-/// Checks the settings of several topics.
-fn for_each_of(broker: &mut Node, topics: &[&str], mut look: impl FnMut(&DescribeConfigsResult)) {
-    topics.iter().for_each(|topic| look(&describe(broker, Topic(topic))));
+    for topic in ["t", "later"].map(Topic) {
+        assert_eq!(synonyms(&describe(broker, topic), "retention.ms"), std::slice::from_ref(&week));
+    }
 }
 
 #[test]

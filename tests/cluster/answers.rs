@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
+use crate::with_roles;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::Producer;
 use hutong::shard::{Endpoint, Endpoints};
@@ -61,9 +62,7 @@ fn a_leader_without_the_clients_listener_is_told_apart_from_one_that_is_gone() {
 
 #[test]
 fn a_leader_that_is_gone_is_no_leader() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let other = (leader + 1) % 3;
+    let (mut cluster, leader, [other, _]) = with_roles(Cluster::with_topic(3));
     assert_eq!(told_leader(&mut cluster, other), (ErrorCode::NONE, leader as i32));
     cluster.kill(leader);
     cluster.run_ms(2);
@@ -87,8 +86,7 @@ fn a_leader_that_is_cut_off_sends_nobody_back_to_itself() {
     assert_eq!(cluster.produce(leader, "t", -1), refused);
     assert_eq!(cluster.fetch(leader, "t", 0), refused);
     assert_eq!(told_leader(&mut cluster, leader), NOBODY);
-    let asks = find_coordinator(3, "readers");
-    let asked = cluster.send(leader, 3, &asks);
+    let asked = cluster.send(leader, 3, &find_coordinator(3, "readers"));
     let found = asked.within(&mut cluster, AT_ONCE);
     let code = found.expect("an answer").error_code;
     assert_eq!(ErrorCode(code), ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -106,11 +104,7 @@ fn whoever_wants_a_producer_id_while_nobody_leads_is_to_ask_again() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     let asks = InitProducerIdRequest::default().with_transactional_id(None);
-    let ask = |cluster: &mut Cluster| {
-        let asked = cluster.send(leader, 4, &asks);
-        let answer = asked.within(cluster, 1100);
-        ErrorCode(answer.expect("an answer").error_code)
-    };
+    let ask = |it: &mut Cluster| ErrorCode(it.call_within(leader, 4, &asks, 1100).error_code);
     cluster.cut_off(leader, true);
     let again = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
     assert_eq!(ask(&mut cluster), again, "what it had decided alone is lost");

@@ -1,14 +1,16 @@
 //! Tests that nodes which were away get the missing entries, and discard entries that no other node
 //! has.
 
-use crate::CHECKPOINT_BYTES;
+use crate::{CHECKPOINT_BYTES, Roles, with_roles};
 use hutong_testkit::{Cluster, Outcome};
+
+fn with_small_caches() -> Roles {
+    with_roles(Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10))
+}
 
 #[test]
 fn a_node_that_comes_back_catches_up() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let away = (leader + 1) % 3;
+    let (mut cluster, leader, [away, _]) = with_roles(Cluster::with_topic(3));
     cluster.kill(away);
     cluster.fill(leader, -1, 0..50);
     cluster.restart(away);
@@ -21,9 +23,7 @@ fn a_node_that_comes_back_catches_up() {
 #[test]
 fn what_waits_for_a_slow_disk_is_sent_once() {
     let value = vec![7; 10_000];
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let slow = (leader + 1) % 3;
+    let (mut cluster, leader, [slow, _]) = with_roles(Cluster::with_topic(3));
     cluster.stall_disk(slow, true);
     let before = cluster.sent(leader, slow).bytes;
     // These are more records than may be in progress on its disk. It also hears about every commit
@@ -41,9 +41,7 @@ fn what_waits_for_a_slow_disk_is_sent_once() {
 #[test]
 fn a_node_that_was_away_for_long_catches_up_from_the_disk() {
     // The cache has room for 16 entries, so most of the missing ones are only on the leader's disk.
-    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    let leader = cluster.leader();
-    let away = (leader + 1) % 3;
+    let (mut cluster, leader, [away, _]) = with_small_caches();
     cluster.kill(away);
     cluster.fill(leader, -1, 0..100);
     cluster.restart(away);
@@ -54,8 +52,7 @@ fn a_node_that_was_away_for_long_catches_up_from_the_disk() {
     // The node counts the entries that it has caught up with, so it can become the leader.
     cluster.kill(leader);
     cluster.run_ms(1500);
-    let next = cluster.leader();
-    assert_eq!(cluster.produce(next, "t", -1), Outcome::At(110));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(110));
 }
 
 #[test]
@@ -74,9 +71,7 @@ fn entries_of_which_a_chunk_holds_a_few_are_read_once_for_a_node_that_was_away()
 
 fn catch_up_by_entries_of(bytes: usize, read_ms: u64) {
     let value = vec![7; bytes];
-    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    let leader = cluster.leader();
-    let away = (leader + 1) % 3;
+    let (mut cluster, leader, [away, _]) = with_small_caches();
     cluster.kill(away);
     cluster.fill_with(leader, -1, &value, 0..20);
     let before = cluster.read_bytes(leader);
@@ -92,8 +87,7 @@ fn catch_up_by_entries_of(bytes: usize, read_ms: u64) {
 
 #[test]
 fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
-    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    let old = cluster.leader();
+    let (mut cluster, old, _) = with_small_caches();
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.cut_off(old, true);
     // These two blocks are only on this node.
@@ -108,8 +102,7 @@ fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
     cluster.cut_off(old, false);
     cluster.run_ms(3000);
     cluster.assert_journals_agree();
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(100));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(100));
 }
 
 /// The new leader has just started, so its journal cache doesn't reach back to these entries. The
@@ -138,8 +131,7 @@ fn a_member_whose_last_entries_differ_is_sent_no_more_than_these() {
     cluster.restart(next);
     cluster.restart(leader);
     cluster.run_ms(12_000);
-    let now = cluster.leader();
-    assert_eq!(cluster.fetch(now, "t", 200), Outcome::At(201));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 200), Outcome::At(201));
     let sent = cluster.snapshot(next).groups[0].catch_up_bytes;
     assert!(sent < 100_000, "{sent} bytes");
 }

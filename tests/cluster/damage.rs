@@ -1,6 +1,7 @@
 //! Tests the repair of bytes that were damaged on one node's disk. Readers or the scrub find them,
 //! and another node has the entry.
 
+use crate::{Roles, with_roles};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong::model::position::Position;
@@ -15,15 +16,14 @@ const SCRUB: u64 = 64 << 20;
 const SCRUB_PAUSE_MS: u64 = 3_600_000;
 
 /// Three nodes whose caches have room for 16 entries, and more records than that.
-fn filled(scrub_bytes_per_second: u64) -> Cluster {
+fn filled(scrub_bytes_per_second: u64) -> Roles {
     let mut cluster = Cluster::with_topic_and(3, |_, config| {
         config.journal_cache_bytes = 64 << 10;
         config.scrub_bytes_per_second = scrub_bytes_per_second;
     });
-    let leader = cluster.leader();
-    cluster.fill(leader, -1, 0..RECORDS);
+    cluster.fill(cluster.leader(), -1, 0..RECORDS);
     cluster.run_ms(200);
-    cluster
+    with_roles(cluster)
 }
 
 fn repairs(cluster: &Cluster, node: usize) -> (u64, u64) {
@@ -43,8 +43,7 @@ fn a_consumer_gets_what_has_rotted_on_the_leader_from_another_node() {
     // The damage is in the data, in the checksum, in the size (with a possible value, and with one
     // that is too large), in the position, in the previous checksum, or in the magic.
     for byte in [150, 5, 9, 10, 17, 57, 0] {
-        let mut cluster = filled(0);
-        let leader = cluster.leader();
+        let (mut cluster, leader, _) = filled(0);
         let position = cluster.position_of(leader, 20);
         cluster.rot(leader, Position(position.0 + byte), 1);
         // The records before the damage are returned at once.
@@ -62,8 +61,7 @@ fn a_consumer_gets_what_has_rotted_on_the_leader_from_another_node() {
 
 #[test]
 fn what_the_disk_can_not_read_any_more_is_repaired_for_who_asks_again() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(0);
     for offset in [10, 20] {
         let position = cluster.position_of(leader, offset);
         cluster.lose(leader, position);
@@ -83,8 +81,7 @@ fn what_the_disk_can_not_read_any_more_is_repaired_for_who_asks_again() {
 
 #[test]
 fn a_reader_that_begins_at_the_damage_gets_it_too() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(0);
     let position = cluster.position_of(leader, 0);
     cluster.rot(leader, position, 100);
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(RECORDS));
@@ -122,8 +119,7 @@ fn a_reader_that_begins_at_damage_at_the_end_of_a_segment_asks_for_that_and_noth
 
 #[test]
 fn a_whole_stretch_that_has_rotted_comes_back_entry_by_entry() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(0);
     let (from, to) = (cluster.position_of(leader, 10), cluster.position_of(leader, 30));
     cluster.rot(leader, from, to.0 - from.0);
     let mut offset = 0;
@@ -139,8 +135,7 @@ fn a_whole_stretch_that_has_rotted_comes_back_entry_by_entry() {
 
 #[test]
 fn what_has_rotted_on_all_nodes_is_an_error_and_one_that_comes_back_repairs_it() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(0);
     let position = cluster.position_of(leader, 20);
     (0..3).for_each(|node| cluster.rot(node, position, 1));
     assert_eq!(cluster.fetch(leader, "t", 20), STORAGE);
@@ -157,8 +152,7 @@ fn what_has_rotted_on_all_nodes_is_an_error_and_one_that_comes_back_repairs_it()
 
 #[test]
 fn without_other_nodes_the_damage_is_told_and_repaired_once_they_are_back() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(0);
     let position = cluster.position_of(leader, 20);
     cluster.rot(leader, position, 1);
     cluster.cut_off(leader, true);
@@ -172,9 +166,7 @@ fn without_other_nodes_the_damage_is_told_and_repaired_once_they_are_back() {
 
 #[test]
 fn the_scrub_finds_what_has_rotted_before_anybody_needs_it() {
-    let mut cluster = filled(SCRUB);
-    let leader = cluster.leader();
-    let follower = (leader + 1) % 3;
+    let (mut cluster, leader, [follower, whole]) = filled(SCRUB);
     cluster.skip_ms(SCRUB_PAUSE_MS);
     cluster.run_ms(3000);
     assert_silent(&cluster);
@@ -185,8 +177,7 @@ fn the_scrub_finds_what_has_rotted_before_anybody_needs_it() {
         assert!(snapshot.scrub_bytes > 60 * 4096, "node {node}");
     }
     let places = [(follower, 3, 9), (follower, 20, 150), (leader, 21, 0), (leader, 22, 0)];
-    // All journals are equal, and this node's journal stays undamaged.
-    let whole = (leader + 2) % 3;
+    // All journals are equal, and that of `whole` stays undamaged.
     for (node, offset, byte) in places {
         let position = cluster.position_of(whole, offset);
         cluster.rot(node, Position(position.0 + byte), 1);
@@ -195,14 +186,12 @@ fn the_scrub_finds_what_has_rotted_before_anybody_needs_it() {
     cluster.run_ms(3000);
     assert_eq!((repairs(&cluster, follower), repairs(&cluster, leader)), ((2, 2), (2, 2)));
     cluster.assert_journals_agree();
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(RECORDS));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(RECORDS));
 }
 
 #[test]
 fn what_was_repaired_while_the_scrub_read_it_is_no_end_of_the_scrub() {
-    let mut cluster = filled(SCRUB);
-    let leader = cluster.leader();
+    let (mut cluster, leader, _) = filled(SCRUB);
     let [first, second] = [20, 21].map(|offset| cluster.position_of(leader, offset));
     cluster.run_ms(3000);
     cluster.rot(leader, first, 1);
@@ -234,13 +223,11 @@ fn a_member_that_is_behind_gets_what_has_rotted_on_the_leader_as_well() {
     // The damage is in the data, in the checksum, in the size (with a possible value, and with one
     // that is too large), in the index, or in the previous checksum.
     for byte in [150, 5, 9, 10, 27, 57] {
-        let mut cluster = filled(0);
-        let leader = cluster.leader();
-        let away = (leader + 1) % 3;
+        let (mut cluster, leader, [away, whole]) = filled(0);
         cluster.kill(away);
         cluster.fill(leader, -1, RECORDS..RECORDS + 100);
         for offset in [RECORDS + 3, RECORDS + 40] {
-            let position = cluster.position_of((leader + 2) % 3, offset);
+            let position = cluster.position_of(whole, offset);
             cluster.rot(leader, Position(position.0 + byte), 1);
         }
         cluster.restart(away);
@@ -253,9 +240,7 @@ fn a_member_that_is_behind_gets_what_has_rotted_on_the_leader_as_well() {
 
 #[test]
 fn a_size_that_has_rotted_past_where_an_entry_is_known_to_begin_is_seen_by_who_catches_up() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
-    let away = (leader + 1) % 3;
+    let (mut cluster, leader, [away, _]) = filled(0);
     cluster.kill(away);
     cluster.fill(leader, -1, RECORDS..5 * RECORDS);
     // All entries have the smallest size. The leader knows where the first one begins, which is
@@ -327,9 +312,7 @@ fn a_size_that_has_rotted_to_more_than_is_left_of_its_segment_is_seen_by_all_who
 #[test]
 fn a_node_does_not_start_without_what_is_damaged_behind_its_checkpoint() {
     for (first, last) in [(20, 20), (20, 24), (0, 30)] {
-        let mut cluster = filled(0);
-        let leader = cluster.leader();
-        let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let (mut cluster, leader, [away, other]) = filled(0);
         cluster.kill(away);
         for offset in first..=last {
             let position = cluster.position_of(leader, offset);
@@ -348,11 +331,9 @@ fn a_node_does_not_start_without_what_is_damaged_behind_its_checkpoint() {
 /// There are so few entries that the last ones may have been in progress at the same time.
 #[test]
 fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
+    let (mut cluster, leader, [away, _]) = with_roles(Cluster::with_topic(3));
     cluster.fill(leader, -1, 0..5);
     cluster.run_ms(4000);
-    let away = (leader + 1) % 3;
     cluster.kill(away);
     let position = cluster.position_of(leader, 2);
     cluster.rot(away, position, 60);
@@ -365,7 +346,7 @@ fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() 
 
 #[test]
 fn nodes_that_all_have_such_damage_repair_each_other_while_none_is_open() {
-    let mut cluster = filled(0);
+    let (mut cluster, ..) = filled(0);
     let places = [[10, 20, 21], [22, 30, 40], [11, 23, 39]];
     let positions = places.map(|offsets| offsets.map(|offset| cluster.position_of(0, offset)));
     for (node, positions) in positions.into_iter().enumerate() {
@@ -384,15 +365,12 @@ fn nodes_that_all_have_such_damage_repair_each_other_while_none_is_open() {
     (0..3).for_each(|node| cluster.restart(node));
     cluster.run_ms(5000);
     cluster.assert_journals_agree();
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(RECORDS));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(RECORDS));
 }
 
 #[test]
 fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
-    let mut cluster = filled(0);
-    let leader = cluster.leader();
-    let (damaged, whole) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (mut cluster, _, [damaged, whole]) = filled(0);
     (0..3).for_each(|node| cluster.kill(node));
     let position = cluster.position_of(whole, 20);
     cluster.rot(damaged, position, 60);
@@ -402,39 +380,36 @@ fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
     assert_eq!(cluster.repair_at_start(damaged, whole), Some(Ok(Repaired::Entries(1))));
     cluster.restart(damaged);
     cluster.run_ms(5000);
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(RECORDS));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(RECORDS));
 }
 
 /// Starts three nodes that have one record. Then cuts off the leader, and produces this many more
 /// records there. They are only on its own disk.
-fn cut_off_with(records: i64, scrub_bytes_per_second: u64) -> (Cluster, usize) {
-    let mut cluster = Cluster::with_topic_and(3, |_, config| {
+fn cut_off_with(records: i64, scrub_bytes_per_second: u64) -> Roles {
+    let (mut cluster, old, others) = with_roles(Cluster::with_topic_and(3, |_, config| {
         config.scrub_bytes_per_second = scrub_bytes_per_second;
-    });
-    let old = cluster.leader();
+    }));
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.run_ms(100);
     cluster.cut_off(old, true);
     cluster.fill(old, 3, 1..=records);
-    (cluster, old)
+    (cluster, old, others)
 }
 
 /// Does the same with five records, and then stops the old leader and damages an entry in the
 /// middle of them.
-fn damaged_in_what_nobody_else_has() -> (Cluster, usize) {
-    let (mut cluster, old) = cut_off_with(5, 0);
+fn damaged_in_what_nobody_else_has() -> Roles {
+    let (mut cluster, old, others) = cut_off_with(5, 0);
     let position = cluster.position_of(old, 3);
     cluster.kill(old);
     cluster.rot(old, position, 60);
-    (cluster, old)
+    (cluster, old, others)
 }
 
 #[test]
 fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of() {
-    let (mut cluster, old) = damaged_in_what_nobody_else_has();
+    let (mut cluster, old, others) = damaged_in_what_nobody_else_has();
     assert!(!cluster.opens(old));
-    let others = [(old + 1) % 3, (old + 2) % 3];
     let repaired = cluster.repair_at_start(old, others[0]);
     assert_eq!(repaired, Some(Ok(Repaired::Nothing)), "it has nothing there yet");
     cluster.run_ms(2000);
@@ -453,16 +428,14 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
     cluster.restart(old);
     cluster.run_ms(2000);
     cluster.assert_journals_agree();
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(9));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(9));
 }
 
 #[test]
 fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() {
-    let (mut cluster, old) = damaged_in_what_nobody_else_has();
+    let (mut cluster, old, others) = damaged_in_what_nobody_else_has();
     // One of the other nodes is elected. The node that voted for it dies before anything is
     // committed.
-    let others = [(old + 1) % 3, (old + 2) % 3];
     let new = cluster.first_that(others, Cluster::is_elected);
     let third = others[usize::from(new == others[0])];
     cluster.kill(third);
@@ -484,8 +457,7 @@ fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() 
 
 #[test]
 fn a_leader_whose_damage_nobody_else_can_repair_gives_way_to_one_that_can_lead() {
-    let (mut cluster, old) = cut_off_with(5, 0);
-    let others = [(old + 1) % 3, (old + 2) % 3];
+    let (mut cluster, old, others) = cut_off_with(5, 0);
     others.into_iter().for_each(|node| cluster.kill(node));
     let position = cluster.position_of(old, 3);
     cluster.kill(old);
@@ -509,8 +481,7 @@ fn a_leader_whose_damage_nobody_else_can_repair_gives_way_to_one_that_can_lead()
 
 #[test]
 fn a_leader_that_was_replaced_has_nothing_for_who_knows_a_later_term() {
-    let (mut cluster, old) = cut_off_with(3, 0);
-    let others = [(old + 1) % 3, (old + 2) % 3];
+    let (mut cluster, old, others) = cut_off_with(3, 0);
     let new = cluster.first_that(others, Cluster::leads);
     cluster.fill(new, -1, 1..6);
     let position = cluster.position_of(new, 3);
@@ -525,8 +496,7 @@ fn a_leader_that_was_replaced_has_nothing_for_who_knows_a_later_term() {
     cluster.restart(new);
     cluster.run_ms(3000);
     cluster.assert_journals_agree();
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(6));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(6));
 }
 
 #[test]
@@ -545,9 +515,7 @@ fn what_only_a_node_has_that_waits_is_given_to_one_that_runs() {
         (5, vec![last]),
     ] {
         let case = format!("byte {byte} at {offsets:?}");
-        let mut cluster = filled(SCRUB);
-        let runs = cluster.leader();
-        let (waits, away) = ((runs + 1) % 3, (runs + 2) % 3);
+        let (mut cluster, runs, [waits, away]) = filled(SCRUB);
         cluster.kill(waits);
         cluster.kill(away);
         for offset in &offsets {
@@ -587,8 +555,7 @@ fn what_only_a_node_has_that_waits_is_given_to_one_that_runs() {
 fn what_was_never_committed_is_given_and_not_taken() {
     // Either the damaged entry or the next one still identifies the original entry.
     for byte in [27, 5] {
-        let (mut cluster, old) = cut_off_with(5, SCRUB);
-        let others = [(old + 1) % 3, (old + 2) % 3];
+        let (mut cluster, old, others) = cut_off_with(5, SCRUB);
         let new = cluster.first_that(others, Cluster::leads);
         cluster.fill(new, -1, 1..6);
         cluster.run_ms(100);

@@ -9,11 +9,7 @@ const SECRET: &[u8] = b"a secret";
 
 /// Nodes on which a value of "t" lies in one dense file with the records of two other partitions,
 /// and in the journal. Only "t" is ever compacted.
-fn with_secret(
-    nodes: usize,
-    level: FeatureLevel,
-    settings: &[(&'static str, &'static str)],
-) -> Cluster {
+fn with_secret(nodes: usize, level: FeatureLevel, settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         config.segment_bytes = 1 << 20;

@@ -1,5 +1,6 @@
 //! Tests what still works in a group if the disks of most of its members are full.
 
+use crate::with_roles;
 use hutong::kafka::error_code::ErrorCode;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -40,8 +41,7 @@ fn a_group_on_full_disks_has_a_leader_whoever_dies_and_can_be_read_and_emptied()
         assert_eq!(cluster.produce(leader, "t", -1), refused);
         cluster.delete_records(leader, "t", taken - 1);
         cluster.run_ms(10_000);
-        let leader = cluster.leader();
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(taken));
+        assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(taken));
         cluster.run_ms(300);
     }
 }
@@ -49,9 +49,7 @@ fn a_group_on_full_disks_has_a_leader_whoever_dies_and_can_be_read_and_emptied()
 #[test]
 fn records_are_not_refused_for_a_full_disk_when_a_disk_only_stood_still() {
     for stands_ms in [8000, 9000, 10_000] {
-        let mut cluster = Cluster::with_topic(3);
-        let leader = cluster.leader();
-        let (dead, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+        let (mut cluster, leader, [dead, slow]) = with_roles(Cluster::with_topic(3));
         cluster.kill(dead);
         cluster.stall_disk(slow, true);
         assert_eq!(cluster.produce(leader, "t", 1), Outcome::At(0));
@@ -92,8 +90,7 @@ fn a_snapshot_that_stands_still_does_not_keep_the_leaders_disk_full() {
             config.journal_bytes = 1 << 20;
         });
         let produce = |cluster: &mut Cluster| {
-            let leader = cluster.leader();
-            matches!(cluster.produce_value(leader, "t", -1, &[7; 30_000]), Outcome::At(_))
+            matches!(cluster.produce_value(cluster.leader(), "t", -1, &[7; 30_000]), Outcome::At(_))
         };
         cluster.create_topic("t", 1);
         cluster.kill(2);

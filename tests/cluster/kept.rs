@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::settled::{bring_back, put};
+use crate::settled::{bring_back, put, restart_keeping};
 use hutong::dense::{Job, Lane};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch;
@@ -86,11 +86,6 @@ fn kept(cluster: &mut Cluster, node: usize) -> usize {
     cluster.dense_files(node).values().filter(|file| file.starts_with(b"HTJS")).count()
 }
 
-fn restart(cluster: &mut Cluster) {
-    cluster.kill(0);
-    bring_back(cluster);
-}
-
 #[test]
 fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
     let mut cluster = cluster(3);
@@ -99,7 +94,8 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
         assert_eq!(cluster.take_job_bytes(node), (0, 0));
         assert!(kept(&mut cluster, node) >= 9 && cluster.segment_count(node) <= 5);
     }
-    restart(&mut cluster);
+    cluster.kill(0);
+    bring_back(&mut cluster);
     read(&mut cluster, &["a", "b"], count);
     ["a", "b"].into_iter().for_each(|topic| cluster.delete_records(0, topic, count as i64));
     cluster.run_ms(2000);
@@ -130,13 +126,9 @@ fn a_consumer_of_all_partitions_reads_a_kept_segment_once() {
 #[test]
 fn segments_from_before_a_start_are_read_once_and_kept() {
     let mut cluster = cluster(1);
-    cluster.kill(0);
-    cluster.reconfigure(0, |config| config.journal_bytes = u64::MAX);
-    bring_back(&mut cluster);
+    restart_keeping(&mut cluster, u64::MAX);
     let count = fill(&mut cluster, 6, |_, _| ());
-    cluster.kill(0);
-    cluster.reconfigure(0, |config| config.journal_bytes = 0);
-    bring_back(&mut cluster);
+    restart_keeping(&mut cluster, 0);
     let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
     assert!(files >= 4 && copied == 0, "{files} files, {copied} bytes");
     read(&mut cluster, &["a", "b"], count);

@@ -1,5 +1,6 @@
 //! Tests which node leads if the preferred leader can't or must not.
 
+use crate::with_roles;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
 use hutong_testkit::{Cluster, Outcome};
@@ -69,9 +70,7 @@ fn a_drained_node_hands_over_to_another_while_the_one_that_should_lead_next_is_d
 
 #[test]
 fn a_change_that_no_majority_can_decide_is_refused_and_not_made_later() {
-    let mut cluster = Cluster::start(3);
-    let leader = cluster.leader();
-    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    let (mut cluster, leader, others) = with_roles(Cluster::start(3));
     others.iter().for_each(|node| cluster.kill(*node));
     cluster.run_ms(5000);
     let drain = || Change::Drain { node: NodeId(leader as u32), drains: true };

@@ -1,5 +1,6 @@
 //! Tests when each acknowledgement level is reached, and how many messages and turns that takes.
 
+use crate::with_roles;
 use hutong::limits::JOURNAL_WRITES_IN_FLIGHT_MAX;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -40,17 +41,15 @@ fn a_leader_goes_on_by_the_others_disks_while_its_own_stands_still() {
 
 #[test]
 fn a_follower_takes_in_memory_what_its_disk_has_no_time_for() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let slow = (leader + 1) % 3;
-    cluster.kill((leader + 2) % 3);
+    let (mut cluster, leader, [slow, dead]) = with_roles(Cluster::with_topic(3));
+    cluster.kill(dead);
     cluster.stall_disk(slow, true);
     let began = cluster.now_ms();
     cluster.fill(leader, 4, 0..200);
     assert!(cluster.now_ms() - began < 1000, "{} ms", cluster.now_ms() - began);
     cluster.stall_disk(slow, false);
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(200));
-    cluster.restart((leader + 2) % 3);
+    cluster.restart(dead);
     cluster.run_ms(3000);
     cluster.assert_journals_agree();
 }
@@ -75,9 +74,7 @@ fn a_leader_that_waits_for_its_disk_takes_no_turns_for_it() {
 #[test]
 fn a_durable_record_takes_one_message_to_each_follower_and_one_back() {
     const RECORDS: i64 = 100;
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let follower = (leader + 1) % 3;
+    let (mut cluster, leader, [follower, _]) = with_roles(Cluster::with_topic(3));
     let ways = [(leader, follower), (follower, leader)];
     let writes = |cluster: &Cluster| ways.map(|(from, to)| cluster.sent(from, to).writes as i64);
     let (before, began) = (writes(&cluster), cluster.now_ms());

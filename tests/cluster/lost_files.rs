@@ -59,8 +59,7 @@ fn a_replica_that_has_lost_files_elects_no_node_that_is_behind_and_is_filled() {
         cluster.restart(emptied);
         cluster.run_ms(3000);
         produce(&mut cluster, 20, 1);
-        let leader = cluster.leader();
-        assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(21));
+        assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(21));
     }
 }
 

@@ -45,6 +45,14 @@ use hutong_testkit::{Cluster, Outcome};
 /// The number of journal bytes between two checkpoints, for tests that check checkpoints.
 const CHECKPOINT_BYTES: u64 = 64 << 10;
 
+/// Three nodes, their leader, and the two others in the order of their numbers after it.
+type Roles = (Cluster, usize, [usize; 2]);
+
+fn with_roles(cluster: Cluster) -> Roles {
+    let leader = cluster.leader();
+    (cluster, leader, [(leader + 1) % 3, (leader + 2) % 3])
+}
+
 #[test]
 fn three_nodes_elect_a_leader_and_take_records() {
     let mut cluster = Cluster::with_topic(3);
@@ -71,8 +79,7 @@ fn a_topic_may_be_created_anywhere() {
     let mut cluster = Cluster::start(3);
     for (node, name) in ["a", "b", "c"].into_iter().enumerate() {
         cluster.create_topic_at(node, name, 2);
-        let leader = cluster.leader();
-        assert_eq!(cluster.produce(leader, name, -1), Outcome::At(0));
+        assert_eq!(cluster.produce(cluster.leader(), name, -1), Outcome::At(0));
     }
 }
 
@@ -114,9 +121,7 @@ fn nothing_acknowledged_is_lost_when_the_leader_dies() {
     let mut cluster = Cluster::with_topic(3);
     for round in 0..4 {
         let leader = cluster.leader();
-        for number in 0..5 {
-            assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(round * 5 + number));
-        }
+        cluster.fill(leader, -1, round * 5..round * 5 + 5);
         cluster.kill(leader);
         cluster.run_ms(1500);
         let next = cluster.leader();
@@ -175,11 +180,9 @@ fn a_lone_node_says_that_it_leads_a_group_its_disk_kept_from_the_start() {
 
 #[test]
 fn a_cluster_that_was_off_goes_on_where_it_was() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
+    let (mut cluster, leader, [last, _]) = with_roles(Cluster::with_topic(3));
     cluster.fill(leader, -1, 0..20);
     // The last record is on the disks of two nodes. They are a majority, so it must survive.
-    let last = (leader + 1) % 3;
     cluster.kill(last);
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(20));
     (0..3).filter(|node| *node != last).for_each(|node| cluster.kill(node));
@@ -196,8 +199,7 @@ fn a_cluster_that_was_off_goes_on_where_it_was() {
 fn a_node_is_added_has_all_there_is_and_another_is_removed() {
     let mut cluster = Cluster::with_topic(3);
     for number in 0..5 {
-        let leader = cluster.leader();
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
+        assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(number));
     }
     cluster.change(0, add(3)).expect("it is added");
     // A new node only gets a vote after it has started and received all entries.
@@ -232,9 +234,7 @@ fn a_node_is_added_has_all_there_is_and_another_is_removed() {
 
 #[test]
 fn a_node_that_was_removed_sends_those_away_who_want_something_decided() {
-    let mut cluster = Cluster::start(3);
-    let leader = cluster.leader();
-    let gone = (leader + 1) % 3;
+    let (mut cluster, leader, [gone, _]) = with_roles(Cluster::start(3));
     cluster.change(leader, Change::Remove { node: NodeId(gone as u32) }).expect("it is removed");
     cluster.run_ms(3000);
     cluster.assert_said(gone, "group 0 is held by other nodes now");
@@ -336,9 +336,7 @@ fn who_was_cut_off_while_it_was_removed_is_told_so() {
 
 #[test]
 fn who_is_forgotten_before_it_has_heard_that_it_is_out_hears_it_all_the_same() {
-    let mut cluster = Cluster::start(3);
-    let leader = cluster.leader();
-    let gone = (leader + 1) % 3;
+    let (mut cluster, leader, [gone, _]) = with_roles(Cluster::start(3));
     let node = NodeId(gone as u32);
     cluster.change(leader, Change::Remove { node }).expect("it is removed");
     cluster.run_until(|cluster| !cluster.members().0.contains(&node.0));
@@ -412,13 +410,11 @@ fn one_node_grows_to_three() {
     // Any single node may die, including the one that was alone at first.
     cluster.kill(leader);
     cluster.run_ms(1500);
-    let next = cluster.leader();
-    assert_eq!(cluster.fetch(next, "t", 0), Outcome::At(2));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(2));
     // It finds the other nodes with the addresses that it has stored.
     cluster.restart(leader);
     cluster.run_ms(3000);
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(2));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(2));
     cluster.run_ms(200);
     cluster.assert_journals_agree();
 }
@@ -478,8 +474,7 @@ fn a_group_that_found_no_room_comes_when_there_is_some() {
 #[test]
 fn checkpoints_are_taken_everywhere_while_the_writer_goes_on() {
     let mut cluster =
-        Cluster::start_with(3, |_, config| config.checkpoint_bytes = CHECKPOINT_BYTES);
-    cluster.create_topic("t", 1);
+        Cluster::with_topic_and(3, |_, config| config.checkpoint_bytes = CHECKPOINT_BYTES);
     let leader = cluster.leader();
     let request = produce_request(Producer::NONE, b"record", "t", -1);
     let mut under_way = [0; 3];
@@ -500,8 +495,7 @@ fn checkpoints_are_taken_everywhere_while_the_writer_goes_on() {
         cluster.restart(node);
         cluster.run_ms(3000);
     }
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(200));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(200));
     cluster.assert_tails_agree();
 }
 
@@ -513,14 +507,12 @@ fn add(node: u32) -> Change {
 /// once that names the new leader.
 #[test]
 fn a_long_poll_is_sent_on_when_another_node_leads() {
-    let mut cluster = Cluster::with_topic(3);
-    let old = cluster.leader();
+    let (mut cluster, old, [new, _]) = with_roles(Cluster::with_topic(3));
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.run_ms(100);
     let waiting = cluster.send_fetch(old, "t", 1, 60_000);
     cluster.run_ms(500);
     assert_eq!(cluster.fetched(&waiting, 1), None);
-    let new = (old + 1) % 3;
     let transfer = Change::Transfer { group: RaftGroupId(0), to: NodeId(new as u32) };
     cluster.change(old, transfer).expect("it is transferred");
     cluster.run_ms(1000);

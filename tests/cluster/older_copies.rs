@@ -1,22 +1,21 @@
 //! Tests nodes whose disks have less data than they have acknowledged. Either the disk was replaced
 //! by an older copy, or it has lost writes.
 
+use crate::{Roles, with_roles};
 use hutong_testkit::{Cluster, Outcome};
 
 /// Produces this many more records.
 pub fn produce(cluster: &mut Cluster, from: i64, count: i64) {
-    let leader = cluster.leader();
-    cluster.fill(leader, -1, from..from + count);
+    cluster.fill(cluster.leader(), -1, from..from + count);
     // After that, the members know what is committed.
     cluster.run_ms(100);
 }
 
-/// Three nodes with ten records each. Returns the leader and the two other nodes.
-pub fn three() -> (Cluster, usize, [usize; 2]) {
+/// Three nodes with ten records each.
+pub fn three() -> Roles {
     let mut cluster = Cluster::with_topic(3);
     produce(&mut cluster, 0, 10);
-    let leader = cluster.leader();
-    (cluster, leader, [(leader + 1) % 3, (leader + 2) % 3])
+    with_roles(cluster)
 }
 
 /// Checks that a node has received all data again, and counts for a majority.
@@ -26,8 +25,7 @@ fn assert_brought_up(cluster: &mut Cluster, node: usize, records: i64) {
     assert_eq!(cluster.said(node, "goes on from the snapshot"), 1);
     assert!(!cluster.is_marked(node));
     produce(cluster, records, 1);
-    let leader = cluster.leader();
-    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(records + 1));
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(records + 1));
     cluster.assert_tails_agree();
 }
 
@@ -94,8 +92,7 @@ fn who_has_what_was_committed_cuts_nothing_off_for_a_leader_that_lacks_it() {
     assert_ne!(cluster.leader(), whole);
     // The others continue with their data, even if another one becomes the leader.
     produce(&mut cluster, 40, 1);
-    let leader = cluster.leader();
-    cluster.kill(leader);
+    cluster.kill(cluster.leader());
     cluster.run_ms(3000);
     assert_eq!(cluster.leader_if_any(), None, "it doesn't vote");
 }

@@ -13,14 +13,6 @@ fn of_first_level(config: &mut ShardConfig) {
     (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
 }
 
-/// A cluster of the release without levels.
-fn older(nodes: usize) -> Cluster {
-    Cluster::start_with(nodes, |_, config| {
-        of_first_level(config);
-        config.release = Release::without_levels();
-    })
-}
-
 /// Starts a node again with another release.
 fn restart_as(cluster: &mut Cluster, node: usize, release: Release) {
     cluster.kill(node);
@@ -44,8 +36,7 @@ fn upgrade_from(older: &Release) {
     for release in [Release::this(), older.clone(), Release::this()] {
         for node in 0..3 {
             restart_as(&mut cluster, node, release.clone());
-            let leader = cluster.leader();
-            assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(records));
+            assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(records));
             records += 1;
         }
     }
@@ -64,7 +55,10 @@ fn upgrade_from(older: &Release) {
 
 #[test]
 fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
-    let mut cluster = older(3);
+    let mut cluster = Cluster::start_with(3, |_, config| {
+        of_first_level(config);
+        config.release = Release::without_levels();
+    });
     for node in [0, 1] {
         restart_as(&mut cluster, node, Release::this());
     }
@@ -96,8 +90,7 @@ fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
                than 0.2.0. Start it with release 0.3.0 or a later one";
     // A dial is tried twice. The second hello is in the only version that such a node accepts.
     assert!(cluster.said(2, why) + cluster.said(0, why) > 0, "{:#?}", cluster.log_of(2));
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     restart_as(&mut cluster, 2, Release::this());
     cluster.run_ms(200);
     cluster.assert_journals_agree();
@@ -124,8 +117,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     // restart.
     cluster.kill(leader);
     restart_as(&mut cluster, (leader + 2) % 3, Release::this());
-    let now = cluster.leader();
-    assert_eq!(cluster.produce(now, "t", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     cluster.restart(leader);
     cluster.run_ms(4000);
     let now = cluster.leader();

@@ -77,12 +77,9 @@ fn what_was_cut_off_is_not_taken_for_what_came_in_its_place() {
 
 #[test]
 fn where_it_was_left_in_the_way_another_node_repairs_that() {
-    let Replaced { mut cluster, first, second, end, cut, mut offset, .. } = replaced();
+    let Replaced { mut cluster, first, second, end, cut, offset, .. } = replaced();
     // Enough entries after it to prove that there was another entry at this place.
-    for _ in 0..JOURNAL_ENTRIES_IN_FLIGHT_MAX + 2 {
-        assert_eq!(cluster.produce(first, "t", -1), Outcome::At(offset));
-        offset += 1;
-    }
+    cluster.fill(first, -1, (offset..).take(JOURNAL_ENTRIES_IN_FLIGHT_MAX + 2));
     cluster.kill(second);
     cluster.disk(second).checkpoint = None;
     // Earlier releases didn't clear this place in their journals.

@@ -18,15 +18,11 @@ const COMPACTED: &[(&str, &str)] = &[
 ];
 
 /// Nodes with the topic "t". Their journals keep one segment of fifteen small entries.
-fn cluster(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+fn cluster(nodes: usize, settings: &[(&str, &str)]) -> Cluster {
     cluster_at(FeatureLevel::NEWEST, nodes, settings)
 }
 
-fn cluster_at(
-    level: FeatureLevel,
-    nodes: usize,
-    settings: &[(&'static str, &'static str)],
-) -> Cluster {
+fn cluster_at(level: FeatureLevel, nodes: usize, settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
@@ -83,6 +79,13 @@ pub fn bring_back(cluster: &mut Cluster) {
     cluster.restart(0);
     cluster.run_ms(40_000);
     assert_eq!(cluster.leader(), 0, "{:#?}", cluster.log_of(0));
+}
+
+/// Kills node 0, and brings it back with a journal that keeps this many bytes.
+pub fn restart_keeping(cluster: &mut Cluster, journal_bytes: u64) {
+    cluster.kill(0);
+    cluster.reconfigure(0, |config| config.journal_bytes = journal_bytes);
+    bring_back(cluster);
 }
 
 #[test]
@@ -153,9 +156,7 @@ fn a_lone_node_reports_a_rotten_block_and_serves_the_others() {
 #[test]
 fn a_rotten_entry_that_the_others_have_settled_is_replaced_by_their_records() {
     let mut cluster = cluster(3, &[]);
-    cluster.kill(0);
-    cluster.reconfigure(0, |config| config.journal_bytes = u64::MAX);
-    bring_back(&mut cluster);
+    restart_keeping(&mut cluster, u64::MAX);
     fill(&mut cluster, 100);
     assert!(cluster.first_segment(0) == 0 && cluster.first_segment(1) > 1);
     cluster.rot_in(0, 1, 3);
@@ -167,9 +168,7 @@ fn a_rotten_entry_that_the_others_have_settled_is_replaced_by_their_records() {
 #[test]
 fn a_member_is_brought_up_although_no_journal_has_one_of_its_next_entries() {
     let mut cluster = cluster(3, &[]);
-    cluster.kill(0);
-    cluster.reconfigure(0, |config| config.journal_bytes = u64::MAX);
-    bring_back(&mut cluster);
+    restart_keeping(&mut cluster, u64::MAX);
     cluster.kill(2);
     fill(&mut cluster, 100);
     cluster.rot_in(0, 1, 3);

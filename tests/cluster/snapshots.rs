@@ -14,7 +14,7 @@ const RECORDS: i64 = 200;
 const KEPT: i64 = 60;
 
 fn cluster(nodes: usize) -> Cluster {
-    Cluster::start_with(nodes, |_, config| {
+    Cluster::with_topic_and(nodes, |_, config| {
         config.segment_bytes = SEGMENT_BYTES;
         // The cache only has room for a few entries, so that entries are read from the disk before
         // they are sent.
@@ -28,53 +28,55 @@ fn produce_numbered(cluster: &mut Cluster, node: usize, sequence: i64) -> Outcom
     cluster.produce_as(producer, &[b'x'; 3500], node, "t", -1)
 }
 
+/// Stops a node, so that it writes a checkpoint. Then starts it again, and lets time pass.
+fn restart_cleanly(cluster: &mut Cluster, node: usize, milliseconds: u64) {
+    cluster.stop(node);
+    cluster.restart(node);
+    cluster.run_ms(milliseconds);
+}
+
 /// Kills node 0, which is the preferred leader. Then the others produce and delete records, and
-/// trim their journals. Returns the current leader.
-fn while_one_is_away(cluster: &mut Cluster, nodes: usize) -> usize {
-    while_one_misses_all(cluster, nodes, |cluster| cluster.kill(0))
+/// trim their journals. Returns the cluster and its current leader.
+fn while_one_is_away(nodes: usize) -> (Cluster, usize) {
+    while_one_misses_all(nodes, |cluster| cluster.kill(0))
 }
 
 /// Does the same, and then starts node 0 again. It has discarded its journal, but its disk hangs,
 /// so it doesn't receive the snapshot.
-fn while_one_is_brought_up(cluster: &mut Cluster, nodes: usize) -> usize {
-    let leader = while_one_is_away(cluster, nodes);
+fn while_one_is_brought_up(nodes: usize) -> (Cluster, usize) {
+    let (mut cluster, leader) = while_one_is_away(nodes);
     cluster.stall_disk(0, true);
     cluster.restart(0);
     cluster.run_ms(3000);
     assert!(cluster.is_marked(0));
-    leader
+    (cluster, leader)
 }
 
-fn while_one_misses_all(
-    cluster: &mut Cluster,
-    nodes: usize,
-    go_away: impl FnOnce(&mut Cluster),
-) -> usize {
-    cluster.create_topic("t", 1);
+fn while_one_misses_all(nodes: usize, go_away: impl FnOnce(&mut Cluster)) -> (Cluster, usize) {
+    let mut cluster = cluster(nodes);
     assert_eq!(cluster.leader(), 0);
     cluster.fill(0, -1, 0..20);
     cluster.run_ms(200);
-    go_away(cluster);
+    go_away(&mut cluster);
     cluster.run_ms(2000);
     let leader = cluster.leader();
     cluster.create_topic_at(leader, "meanwhile", 1);
     for number in 20..RECORDS {
-        assert_eq!(produce_numbered(cluster, leader, number - 20), Outcome::At(number));
+        assert_eq!(produce_numbered(&mut cluster, leader, number - 20), Outcome::At(number));
     }
     cluster.commit_offset(leader, "t", 150);
     cluster.delete_records(leader, "t", RECORDS - KEPT);
     // A clean stop writes a checkpoint, after which segments can be removed.
     for node in 1..nodes {
         cluster.run_ms(200);
-        cluster.stop(node);
-        cluster.restart(node);
-        cluster.run_ms(3000);
+        restart_cleanly(&mut cluster, node, 3000);
     }
     cluster.run_ms(12_000);
     for node in 1..nodes {
         assert!(cluster.first_segment(node) > 5, "node {node} has let go of what was deleted");
     }
-    cluster.leader()
+    let leader = cluster.leader();
+    (cluster, leader)
 }
 
 /// Checks that node 0 has all data, and leads again as the preferred leader.
@@ -97,8 +99,7 @@ fn assert_brought_up(cluster: &mut Cluster) {
 
 #[test]
 fn a_node_is_not_ready_before_it_has_its_snapshot() {
-    let mut cluster = cluster(3);
-    while_one_is_away(&mut cluster, 3);
+    let (mut cluster, _) = while_one_is_away(3);
     cluster.stall_disk(0, true);
     cluster.restart(0);
     assert_stays(&mut cluster, &[0], false, 6000);
@@ -110,8 +111,7 @@ fn a_node_is_not_ready_before_it_has_its_snapshot() {
 
 #[test]
 fn a_node_that_lacks_what_was_trimmed_gets_a_snapshot() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_away(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_away(3);
     cluster.restart(0);
     // New records are produced at the same time.
     for number in 0..20 {
@@ -128,22 +128,18 @@ fn a_node_that_lacks_what_was_trimmed_gets_a_snapshot() {
 
 #[test]
 fn a_snapshot_brings_records_offsets_producers_and_the_catalog() {
-    let mut cluster = cluster(3);
-    while_one_is_away(&mut cluster, 3);
+    let (mut cluster, _) = while_one_is_away(3);
     cluster.restart(0);
     assert_brought_up(&mut cluster);
     // The data must also be on the node's own disk.
-    cluster.stop(0);
-    cluster.restart(0);
-    cluster.run_ms(12_000);
+    restart_cleanly(&mut cluster, 0, 12_000);
     assert_eq!(cluster.leader(), 0);
     assert_eq!(cluster.fetch(0, "t", RECORDS - KEPT), Outcome::At(RECORDS + 1));
 }
 
 #[test]
 fn a_node_that_dies_while_it_is_brought_up_begins_again() {
-    let mut cluster = cluster(3);
-    while_one_is_away(&mut cluster, 3);
+    let (mut cluster, _) = while_one_is_away(3);
     cluster.restart(0);
     let is_marked = (0..5000).any(|_| {
         cluster.run_ms(1);
@@ -168,8 +164,7 @@ fn a_node_that_dies_while_it_is_brought_up_begins_again() {
 
 #[test]
 fn a_node_that_is_being_brought_up_does_not_vote() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_brought_up(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_brought_up(3);
     let other = 3 - leader;
     // Node 0 hears from the leader, which continues to send the snapshot. But it must not give a
     // candidate a majority.
@@ -193,8 +188,7 @@ fn a_node_that_is_being_brought_up_does_not_vote() {
 
 #[test]
 fn a_leader_that_has_no_majority_but_with_who_is_being_brought_up_goes_on_with_that() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_brought_up(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_brought_up(3);
     cluster.kill(3 - leader);
     cluster.run_ms(8000);
     assert!(cluster.is_elected(leader), "nobody else can lead");
@@ -202,14 +196,12 @@ fn a_leader_that_has_no_majority_but_with_who_is_being_brought_up_goes_on_with_t
     cluster.run_ms(8000);
     assert!(!cluster.is_marked(0));
     assert_eq!(cluster.said(leader, "is offered a snapshot"), 1);
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "meanwhile", -1), Outcome::At(0));
 }
 
 #[test]
 fn a_leader_gives_way_when_who_is_being_brought_up_is_gone_as_well() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_brought_up(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_brought_up(3);
     cluster.kill(3 - leader);
     cluster.kill(0);
     cluster.run_ms(2000);
@@ -218,8 +210,7 @@ fn a_leader_gives_way_when_who_is_being_brought_up_is_gone_as_well() {
 
 #[test]
 fn a_leader_that_is_damaged_does_not_give_way_while_only_one_other_can_vote() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_brought_up(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_brought_up(3);
     let other = 3 - leader;
     cluster.kill(other);
     let mut rotten = 0;
@@ -245,16 +236,14 @@ fn a_leader_that_is_damaged_does_not_give_way_while_only_one_other_can_vote() {
     assert!(!cluster.is_marked(0));
     assert_eq!(cluster.said(leader, "leads the group no more"), 1);
     cluster.assert_tails_agree();
-    let leader = cluster.leader();
-    let end = cluster.produce(leader, "t", -1);
+    let end = cluster.produce(cluster.leader(), "t", -1);
     assert_eq!(end, Outcome::At(RECORDS + 20), "what came before the damage was sent");
 }
 
 #[test]
 fn a_node_that_has_no_journal_any_more_is_offered_all_that_it_may_have_given_up() {
     for knows in [true, false] {
-        let mut cluster = cluster(3);
-        let leader = while_one_is_brought_up(&mut cluster, 3);
+        let (mut cluster, leader) = while_one_is_brought_up(3);
         cluster.kill(0);
         cluster.stall_disk(0, false);
         // If the node knows what it has discarded, the first snapshot is enough. Otherwise, it may
@@ -282,8 +271,7 @@ fn a_node_that_has_no_journal_any_more_is_offered_all_that_it_may_have_given_up(
 
 #[test]
 fn a_leader_that_has_no_majority_without_it_gives_it_a_snapshot_all_the_same() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_away(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_away(3);
     let other = 3 - leader;
     // Both nodes have the acknowledged records in their checkpoints. One of them doesn't come back.
     cluster.stop(other);
@@ -299,8 +287,7 @@ fn a_leader_that_has_no_majority_without_it_gives_it_a_snapshot_all_the_same() {
 
 #[test]
 fn a_leader_that_does_not_know_what_is_committed_gives_it_a_snapshot_of_what_it_knows() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_away(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_away(3);
     cluster.kill(3 - leader);
     // No other node has this record, and it isn't acknowledged.
     assert_eq!(produce_numbered(&mut cluster, leader, RECORDS - 20), Outcome::Nothing);
@@ -317,8 +304,7 @@ fn a_leader_that_does_not_know_what_is_committed_gives_it_a_snapshot_of_what_it_
 
 #[test]
 fn another_leader_goes_on_with_what_is_missing() {
-    let mut cluster = cluster(5);
-    let leader = while_one_is_brought_up(&mut cluster, 5);
+    let (mut cluster, leader) = while_one_is_brought_up(5);
     assert_eq!(cluster.said(leader, "is offered a snapshot"), 1);
     cluster.kill(leader);
     cluster.run_ms(2000);
@@ -334,8 +320,7 @@ fn another_leader_goes_on_with_what_is_missing() {
 
 #[test]
 fn a_node_whose_damage_lies_where_the_others_have_trimmed_gets_a_snapshot() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_away(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_away(3);
     let other = 3 - leader;
     cluster.rot_in(0, 0, 4);
     assert!(!cluster.opens(0));
@@ -360,9 +345,7 @@ fn a_node_whose_damage_lies_where_the_others_have_trimmed_gets_a_snapshot() {
     assert_brought_up(&mut cluster);
     assert_eq!(cluster.said(0, "goes on from the snapshot"), 1);
     // The data must also be on the node's own disk.
-    cluster.stop(0);
-    cluster.restart(0);
-    cluster.run_ms(12_000);
+    restart_cleanly(&mut cluster, 0, 12_000);
     assert_eq!(cluster.leader(), 0);
 }
 
@@ -372,8 +355,7 @@ fn what_has_rotted_is_repaired_before_it_is_sent() {
     // predecessor. It is in the data, or in the size, which is then larger than the rest of the
     // segment.
     for (segment, entry, byte) in [(2, 3, 150), (2, 3, 9), (0, 0, 150), (0, 0, 9)] {
-        let mut cluster = cluster(3);
-        let leader = while_one_is_away(&mut cluster, 3);
+        let (mut cluster, leader) = while_one_is_away(3);
         let segment = cluster.first_segment(leader) + segment;
         cluster.rot_byte(leader, segment, entry, byte);
         cluster.restart(0);
@@ -385,17 +367,14 @@ fn what_has_rotted_is_repaired_before_it_is_sent() {
 
 #[test]
 fn what_has_rotted_and_nobody_needs_any_more_is_not_waited_for() {
-    let mut cluster = cluster(5);
-    let leader = while_one_is_brought_up(&mut cluster, 5);
+    let (mut cluster, leader) = while_one_is_brought_up(5);
     // The leader keeps entries for node 0 that the others have trimmed.
     for number in RECORDS..RECORDS + KEPT {
         assert_eq!(produce_numbered(&mut cluster, leader, number - 20), Outcome::At(number));
     }
     cluster.delete_records(leader, "t", RECORDS + KEPT);
     for node in (1..5).filter(|node| *node != leader) {
-        cluster.stop(node);
-        cluster.restart(node);
-        cluster.run_ms(3000);
+        restart_cleanly(&mut cluster, node, 3000);
     }
     cluster.run_ms(12_000);
     // The first segment that wasn't read for the snapshot yet.
@@ -414,8 +393,7 @@ fn what_has_rotted_and_nobody_needs_any_more_is_not_waited_for() {
 
 #[test]
 fn a_lost_connection_costs_what_was_on_its_way() {
-    let mut cluster = cluster(3);
-    let leader = while_one_is_brought_up(&mut cluster, 3);
+    let (mut cluster, leader) = while_one_is_brought_up(3);
     cluster.cut_off(0, true);
     cluster.run_ms(500);
     cluster.stall_disk(0, false);
@@ -427,8 +405,7 @@ fn a_lost_connection_costs_what_was_on_its_way() {
 
 #[test]
 fn a_node_that_was_cut_off_gets_a_snapshot_while_it_serves() {
-    let mut cluster = cluster(3);
-    let leader = while_one_misses_all(&mut cluster, 3, |cluster| {
+    let (mut cluster, leader) = while_one_misses_all(3, |cluster| {
         cluster.cut_off(0, true);
         // The old leader accepts these records, but never acknowledges them as durable.
         assert_eq!(cluster.produce(0, "t", 3), Outcome::At(20));
@@ -442,8 +419,7 @@ fn a_node_that_was_cut_off_gets_a_snapshot_while_it_serves() {
 
 #[test]
 fn offers_to_a_node_whose_disk_hangs_are_logged_once() {
-    let mut cluster = cluster(3);
-    let leader = while_one_misses_all(&mut cluster, 3, |cluster| {
+    let (mut cluster, leader) = while_one_misses_all(3, |cluster| {
         cluster.cut_off(0, true);
         // The node can't give up its journal before this write is done.
         cluster.stall_disk(0, true);
@@ -459,12 +435,10 @@ fn offers_to_a_node_whose_disk_hangs_are_logged_once() {
 
 #[test]
 fn a_node_that_joins_gets_a_snapshot_and_then_a_vote() {
-    let mut cluster = cluster(3);
-    while_one_is_away(&mut cluster, 3);
+    let (mut cluster, _) = while_one_is_away(3);
     cluster.restart(0);
     assert_brought_up(&mut cluster);
-    let (host, node) = ("3".to_string(), NodeId(3));
-    cluster.change(0, Change::Add { node, host, port: 9092 }).expect("it is added");
+    cluster.change(0, crate::add(3)).expect("it is added");
     cluster.join(3);
     cluster.run_ms(6000);
     assert_eq!(cluster.said(3, "goes on from the snapshot"), 1);
@@ -533,8 +507,7 @@ fn no_journal_is_kept_for_a_new_node_that_falls_silent() {
 
 #[test]
 fn a_leader_that_dies_before_the_checkpoint_is_there_is_followed_by_one_that_begins_anew() {
-    let mut cluster = cluster(5);
-    let leader = while_one_is_away(&mut cluster, 5);
+    let (mut cluster, leader) = while_one_is_away(5);
     let mut next = leader;
     cluster.restart(0);
     // The node writes the marker in the same turn in which it gets the offer.
@@ -551,7 +524,6 @@ fn a_leader_that_dies_before_the_checkpoint_is_there_is_followed_by_one_that_beg
     assert_brought_up(&mut cluster);
 }
 
-/// Random events that only depend on a seed.
 /// Produces records, if there is a leader.
 fn append(cluster: &mut Cluster, count: usize, acknowledged: &mut i64) {
     for _ in 0..count {
@@ -601,20 +573,16 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
     for seed in 0..10 {
         let mut dice = Dice(seed);
         let mut cluster = cluster(3);
-        cluster.create_topic("t", 1);
         let mut acknowledged = 0;
         for _ in 0..3 {
             let victim = dice.roll(3);
             cluster.kill(victim);
             cluster.run_ms(2000);
             append(&mut cluster, 80, &mut acknowledged);
-            let leader = cluster.leader();
-            cluster.delete_records(leader, "t", acknowledged - 20);
+            cluster.delete_records(cluster.leader(), "t", acknowledged - 20);
             for node in (0..3).filter(|node| *node != victim) {
                 cluster.run_ms(200);
-                cluster.stop(node);
-                cluster.restart(node);
-                cluster.run_ms(3000);
+                restart_cleanly(&mut cluster, node, 3000);
             }
             cluster.run_ms(11_000);
             cluster.restart(victim);
@@ -627,8 +595,7 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
             calm_down(&mut cluster);
             assert!((0..3).all(|node| !cluster.is_marked(node)), "seed {seed}");
             cluster.assert_tails_agree();
-            let leader = cluster.leader();
-            let outcome = cluster.fetch(leader, "t", acknowledged - 10);
+            let outcome = cluster.fetch(cluster.leader(), "t", acknowledged - 10);
             let Outcome::At(end) = outcome else { panic!("seed {seed}: {outcome:?}") };
             assert!(end >= acknowledged, "seed {seed}: {end} of {acknowledged}");
         }

@@ -1,6 +1,7 @@
 //! Tests which nodes belong to a cluster. Some were started with other settings than the rest, some
 //! have lost their disks, and some have unknown addresses.
 
+use crate::with_roles;
 use hutong::model::ids::NodeId;
 use hutong::shard::NodeAddress;
 use hutong::shard::peers::visit::Visit;
@@ -14,8 +15,7 @@ fn a_node_of_another_cluster_is_turned_away() {
             config.cluster_id = "another".into();
         }
     });
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     // The nodes try again and again, but each reason is logged once.
     cluster.run_ms(20_000);
     for (node, others) in [(0, 1), (1, 1), (2, 2)] {
@@ -61,24 +61,20 @@ fn a_second_node_of_one_number_is_told_so_and_so_are_the_others() {
             assert!(cluster.said(node, why) > 0, "{why}: {:#?}", cluster.log_of(node));
         }
         assert_eq!(cluster.runs(second), !ends, "{why}");
-        let leader = cluster.leader();
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+        assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     }
 }
 
 #[test]
 fn a_node_that_says_twice_who_it_is_leaves_nothing_behind() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
-    let gone = (leader + 1) % 3;
+    let (mut cluster, leader, [gone, _]) = with_roles(Cluster::with_topic(3));
     cluster.kill(gone);
     cluster.run_ms(100);
     cluster.greet_twice(leader, gone);
     cluster.run_ms(2000);
     cluster.restart(gone);
     cluster.run_ms(4000);
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
 }
 
 #[test]
@@ -96,16 +92,13 @@ fn nodes_that_have_all_moved_are_found_where_they_are_said_to_be() {
     cluster.move_all();
     (0..3).for_each(|node| cluster.restart(node));
     cluster.run_ms(6000);
-    let leader = cluster.leader();
-    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
 }
 
 #[test]
 fn a_node_whose_disk_is_lost_is_refused_its_old_place() {
-    let mut cluster = Cluster::with_topic(3);
-    let leader = cluster.leader();
+    let (mut cluster, leader, [lost, _]) = with_roles(Cluster::with_topic(3));
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
-    let lost = (leader + 1) % 3;
     cluster.kill(lost);
     cluster.wipe(lost);
     cluster.restart(lost);

@@ -64,7 +64,7 @@ fn scrubbed(bytes_per_second: u64) -> Cluster {
     });
     cluster.run_ms(100);
     cluster.create_topic("t", 1);
-    (0..200).for_each(|offset| assert_eq!(cluster.produce(0, "t", -1), Outcome::At(offset)));
+    cluster.fill(0, -1, 0..200);
     cluster
 }
 

@@ -1,11 +1,11 @@
 //! What admin requests tell about consumer groups of both protocols.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn groups_are_listed_described_and_deleted_by_their_protocol() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    groups_are_listed_described_and_deleted_by_their_protocol: "
         > topic a 2
         > describe
         describe: GROUP_ID_NOT_FOUND
@@ -38,14 +38,9 @@ fn groups_are_listed_described_and_deleted_by_their_protocol() {
         list: nothing
         > describe
         describe: GROUP_ID_NOT_FOUND
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_group_without_members_belongs_to_whoever_joins_next() {
-    check(
-        "
+    a_group_without_members_belongs_to_whoever_joins_next: "
         > topic a 2
         > join one a
         one: epoch 1, a:0-1
@@ -66,14 +61,9 @@ fn a_group_without_members_belongs_to_whoever_joins_next() {
         three: epoch 1, a:0-1
         > list
         list: g Stable consumer consumer
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_group_that_changes_hands_again_and_again_begins_anew_each_time() {
-    check(
-        "
+    a_group_that_changes_hands_again_and_again_begins_anew_each_time: "
         > topic a 2
         > join one a
         one: epoch 1, a:0-1
@@ -103,14 +93,9 @@ fn a_group_that_changes_hands_again_and_again_begins_anew_each_time() {
         > describe
         describe: Stable epoch 1 assignment 1 uniform
         - one consumer epoch 1: a:0-1, to have a:0-1
-        ",
-    );
-}
+    ";
 
-#[test]
-fn members_of_a_deleted_group_are_strangers() {
-    check(
-        "
+    members_of_a_deleted_group_are_strangers: "
         > topic a 1
         > join one a
         one: epoch 1, a:0
@@ -124,14 +109,9 @@ fn members_of_a_deleted_group_are_strangers() {
         one: commit GROUP_ID_NOT_FOUND
         > join one a
         one: epoch 1, a:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_new_default_assignor_is_applied_to_groups_that_ask_for_none() {
-    check(
-        "
+    a_new_default_assignor_is_applied_to_groups_that_ask_for_none: "
         > topic a 1
         > topic b 1
         > join one a,b
@@ -145,14 +125,9 @@ fn a_new_default_assignor_is_applied_to_groups_that_ask_for_none() {
         > settle one two
         one: epoch 3, a:0 b:0
         two: epoch 3, nothing
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_description_shows_partitions_until_their_member_has_released_them() {
-    check(
-        "
+    a_description_shows_partitions_until_their_member_has_released_them: "
         > topic a 2
         > join one a
         one: epoch 1, a:0-1
@@ -170,6 +145,5 @@ fn a_description_shows_partitions_until_their_member_has_released_them() {
         describe: Reconciling epoch 2 assignment 2 uniform
         - one consumer epoch 2: a:0, to have a:0
         - two consumer epoch 2: nothing, to have a:1
-        ",
-    );
+    ";
 }

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::ListGroupsRequest;
 
-use super::script::check_on;
+use super::script::scripts;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::metadata::placement::coordinator_of;
 use hutong::model::ids::{NodeId, RaftGroupId};
@@ -10,11 +10,10 @@ use hutong::shard::peers::visit::Change;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{join, text};
 
-#[test]
-fn a_group_of_the_new_protocol_goes_on_elsewhere() {
-    check_on(
-        3,
-        "
+scripts! {
+    nodes = 3;
+
+    a_group_of_the_new_protocol_goes_on_elsewhere: "
         > topic a 6
         > join one a
         one: epoch 1, a:0-5
@@ -57,15 +56,9 @@ fn a_group_of_the_new_protocol_goes_on_elsewhere() {
         describe: Stable epoch 4 assignment 4 uniform
         - one consumer epoch 4: a:0-1,3, to have a:0-1,3
         - three consumer epoch 4: a:2,4-5, to have a:2,4-5
-        ",
-    );
-}
+    ";
 
-#[test]
-fn half_a_move_is_gone_on_with_elsewhere() {
-    check_on(
-        3,
-        "
+    half_a_move_is_gone_on_with_elsewhere: "
         > topic a 4
         > join one a
         one: epoch 1, a:0-3
@@ -85,15 +78,9 @@ fn half_a_move_is_gone_on_with_elsewhere() {
         describe: Stable epoch 2 assignment 2 uniform
         - one consumer epoch 2: a:0-1, to have a:0-1
         - two consumer epoch 2: a:2-3, to have a:2-3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_classic_group_goes_on_elsewhere() {
-    check_on(
-        3,
-        "
+    a_classic_group_goes_on_elsewhere: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -120,15 +107,9 @@ fn a_classic_group_goes_on_elsewhere() {
         > restart
         > list
         list: g Stable classic consumer
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_group_of_both_goes_on_elsewhere_and_back() {
-    check_on(
-        3,
-        "
+    a_group_of_both_goes_on_elsewhere_and_back: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -168,15 +149,13 @@ fn a_group_of_both_goes_on_elsewhere_and_back() {
         two: generation 3
         one: a:0,2
         two: a:1,3
-        ",
-    );
+    ";
 }
 
-#[test]
-fn one_node_that_is_killed_has_its_groups_again() {
-    check_on(
-        1,
-        "
+scripts! {
+    nodes = 1;
+
+    one_node_that_is_killed_has_its_groups_again: "
         > topic a 4
         > join one a
         one: epoch 1, a:0-3
@@ -201,8 +180,7 @@ fn one_node_that_is_killed_has_its_groups_again() {
         > settle one two
         one: epoch 2, a:0-1
         two: epoch 2, a:2-3
-        ",
-    );
+    ";
 }
 
 /// A newly elected leader doesn't know all consumer groups yet. It answers with an error until it

@@ -1,11 +1,11 @@
 //! Broker settings for consumer groups, changed while the groups have members.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn a_group_has_as_many_members_as_it_may() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    a_group_has_as_many_members_as_it_may: "
         > topic a 3
         > set group.consumer.max.size=2
         > join one a
@@ -22,14 +22,9 @@ fn a_group_has_as_many_members_as_it_may() {
         three: epoch 3, nothing
         > beat one
         one: epoch 1, a:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn the_next_heartbeat_has_another_session() {
-    check(
-        "
+    the_next_heartbeat_has_another_session: "
         > topic a 1
         > join one a
         one: epoch 1, a:0
@@ -41,14 +36,9 @@ fn the_next_heartbeat_has_another_session() {
         > wait 3
         > beat one
         one: UNKNOWN_MEMBER_ID
-        ",
-    );
-}
+    ";
 
-#[test]
-fn the_assignors_may_be_others() {
-    check(
-        "
+    the_assignors_may_be_others: "
         > topic a 2
         > set group.consumer.assignors=range
         > join one a assignor=uniform
@@ -58,14 +48,9 @@ fn the_assignors_may_be_others() {
         > describe
         describe: Stable epoch 1 assignment 1 range
         - one consumer epoch 1: a:0-1, to have a:0-1
-        ",
-    );
-}
+    ";
 
-#[test]
-fn classic_groups_take_new_limits_as_well() {
-    check(
-        "
+    classic_groups_take_new_limits_as_well: "
         > topic a 3
         > set group.max.size=1
         > old-join one a
@@ -83,6 +68,5 @@ fn classic_groups_take_new_limits_as_well() {
         > old-join one two a
         one: INVALID_SESSION_TIMEOUT
         two: INVALID_SESSION_TIMEOUT
-        ",
-    );
+    ";
 }

@@ -1,11 +1,11 @@
 //! Offset commits and fetches in KIP-848 groups, which are fenced by member id and epoch.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn only_members_commit_and_only_in_their_epoch() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    only_members_commit_and_only_in_their_epoch: "
         > topic a 2
         > commit nobody 1
         nobody: commit ok
@@ -47,14 +47,9 @@ fn only_members_commit_and_only_in_their_epoch() {
         nobody: commit ok
         > fetch nobody
         nobody: fetch 8
-        ",
-    );
-}
+    ";
 
-#[test]
-fn offsets_of_a_topic_that_members_read_stay() {
-    check(
-        "
+    offsets_of_a_topic_that_members_read_stay: "
         > topic a 1
         > topic b 1
         > commit nobody 1
@@ -71,14 +66,9 @@ fn offsets_of_a_topic_that_members_read_stay() {
         delete-offsets: ok
         > fetch nobody
         nobody: fetch -1
-        ",
-    );
-}
+    ";
 
-#[test]
-fn offsets_of_a_group_without_members_expire_and_so_does_the_group() {
-    check(
-        "
+    offsets_of_a_group_without_members_expire_and_so_does_the_group: "
         > topic a 1
         > topic b 1
         > join one a
@@ -99,14 +89,9 @@ fn offsets_of_a_group_without_members_expire_and_so_does_the_group() {
         list: nothing
         > join one a
         one: epoch 1, a:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn offsets_of_what_members_read_stay_and_the_others_grow_old() {
-    check(
-        "
+    offsets_of_what_members_read_stay_and_the_others_grow_old: "
         > topic a 1
         > topic b 1
         > set group.consumer.session.timeout.ms=2000000000
@@ -124,6 +109,5 @@ fn offsets_of_what_members_read_stay_and_the_others_grow_old() {
         > days 8
         > fetch nobody
         nobody: fetch -1
-        ",
-    );
+    ";
 }

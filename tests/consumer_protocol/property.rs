@@ -10,14 +10,8 @@ const MEMBERS: [&str; 5] = ["one", "two", "three", "four", "five"];
 const TOPICS: [&str; 4] = ["a", "b", "a,b", "~a|b"];
 const STEPS: usize = 60;
 
-fn runs(nodes: usize, seeds: std::ops::Range<u64>) {
-    for seed in seeds {
-        println!("seed {seed}");
-        run(nodes, seed);
-    }
-}
-
 fn run(nodes: usize, seed: u64) {
+    println!("seed {seed}");
     let (mut run, mut dice) = (Run::new(nodes), Dice(seed));
     let mut alive: Vec<&str> = Vec::new();
     let mut killed = false;
@@ -86,10 +80,10 @@ fn everybody_speaks(run: &mut Run, alive: &mut Vec<&str>) {
 
 #[test]
 fn on_one_node_that_is_started_again() {
-    runs(1, 0..12);
+    (0..12).for_each(|seed| run(1, seed));
 }
 
 #[test]
 fn on_three_nodes_of_which_one_is_killed() {
-    runs(3, 100..108);
+    (100..108).for_each(|seed| run(3, seed));
 }

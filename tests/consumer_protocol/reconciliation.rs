@@ -1,12 +1,12 @@
 //! KIP-848: the coordinator brings members to their target assignments one by one, while the others
 //! keep reading.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn partitions_move_when_they_were_given_up() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    partitions_move_when_they_were_given_up: "
         > topic a 4
         > join one a
         one: epoch 1, a:0-3
@@ -26,14 +26,9 @@ fn partitions_move_when_they_were_given_up() {
         describe: Stable epoch 2 assignment 2 uniform
         - one consumer epoch 2: a:0-1, to have a:0-1
         - two consumer epoch 2: a:2-3, to have a:2-3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_member_that_leaves_is_inherited_from() {
-    check(
-        "
+    a_member_that_leaves_is_inherited_from: "
         > topic a 4
         > join one a
         one: epoch 1, a:0-3
@@ -49,14 +44,9 @@ fn a_member_that_leaves_is_inherited_from() {
         > describe
         describe: Stable epoch 3 assignment 3 uniform
         - two consumer epoch 3: a:0-3, to have a:0-3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_silent_member_is_removed_and_told_so_when_it_is_back() {
-    check(
-        "
+    a_silent_member_is_removed_and_told_so_when_it_is_back: "
         > topic a 2
         > join one a
         one: epoch 1, a:0-1
@@ -79,14 +69,9 @@ fn a_silent_member_is_removed_and_told_so_when_it_is_back() {
         > settle one two
         one: epoch 4, a:1
         two: epoch 4, a:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn who_does_not_give_up_in_time_is_removed() {
-    check(
-        "
+    who_does_not_give_up_in_time_is_removed: "
         > topic a 2
         > join one a timeout=5000
         one: epoch 1, a:0-1
@@ -103,14 +88,9 @@ fn who_does_not_give_up_in_time_is_removed() {
         two: epoch 3, a:0-1
         > beat two
         two: epoch 3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn an_answer_that_was_lost_is_given_again() {
-    check(
-        "
+    an_answer_that_was_lost_is_given_again: "
         > topic a 2
         > join one a
         one: epoch 1, a:0-1
@@ -123,14 +103,9 @@ fn an_answer_that_was_lost_is_given_again() {
         one: epoch 2
         > beat one
         one: epoch 2
-        ",
-    );
-}
+    ";
 
-#[test]
-fn topics_that_come_grow_and_go_are_noticed() {
-    check(
-        "
+    topics_that_come_grow_and_go_are_noticed: "
         > join one ~a|b.*
         one: epoch 1, nothing
         > topic a 2
@@ -146,14 +121,9 @@ fn topics_that_come_grow_and_go_are_noticed() {
         > wait 10
         > settle one
         one: epoch 4, b1:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn the_assignor_that_most_ask_for_is_used() {
-    check(
-        "
+    the_assignor_that_most_ask_for_is_used: "
         > topic a 3
         > topic b 3
         > join one a,b assignor=range
@@ -169,6 +139,5 @@ fn the_assignor_that_most_ask_for_is_used() {
         - two consumer epoch 2: a:2 b:2, to have a:2 b:2
         > join three a assignor=sticky
         three: UNSUPPORTED_ASSIGNOR
-        ",
-    );
+    ";
 }

@@ -53,13 +53,22 @@ use hutong_testkit::{Call, Cluster};
 
 const GROUP: &str = "g";
 
-/// Runs a script on one node and compares the answers with those in the script.
-pub fn check(script: &str) {
-    check_on(1, script);
+/// Makes a test of each named script. Each test gets a new cluster with this many nodes.
+macro_rules! scripts {
+    (nodes = $nodes:literal; $($(#[$doc:meta])* $name:ident: $script:literal;)*) => {
+        $(
+            $(#[$doc])*
+            #[test]
+            fn $name() {
+                $crate::script::check($nodes, $script);
+            }
+        )*
+    };
 }
+pub(crate) use scripts;
 
-/// Like [`check`], but on a cluster with this many nodes.
-pub fn check_on(nodes: usize, script: &str) {
+/// Runs a script on this many nodes, and compares the answers with those in the script.
+pub fn check(nodes: usize, script: &str) {
     let mut run = Run::new(nodes);
     let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
     let lines: Vec<&str> = lines.collect();
@@ -86,6 +95,18 @@ pub struct Member {
     topics: Vec<String>,
     /// The partitions that the member owns, each as topic and number.
     pub has: BTreeSet<(String, i32)>,
+}
+
+impl Member {
+    /// A heartbeat that changes nothing of what the member has joined with.
+    fn request(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+        ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(GROUP))
+            .with_member_id(text(&self.id))
+            .with_member_epoch(epoch)
+            .with_instance_id(self.instance.as_deref().map(text))
+            .with_rebalance_timeout_ms(-1)
+    }
 }
 
 /// A cluster, and the members of one consumer group in the state that they know of themselves.
@@ -278,13 +299,8 @@ impl Run {
         let owned = by_topic(&member.has).into_iter().map(|(name, partitions)| {
             TopicPartitions::default().with_topic_id(self.id_of(name)).with_partitions(partitions)
         });
-        let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(text(GROUP))
-            .with_member_id(text(&member.id))
-            .with_member_epoch(epoch.unwrap_or(member.epoch))
-            .with_instance_id(member.instance.as_deref().map(text))
-            .with_rebalance_timeout_ms(-1)
-            .with_topic_partitions(Some(owned.collect()));
+        let request = member.request(epoch.unwrap_or(member.epoch));
+        let request = request.with_topic_partitions(Some(owned.collect()));
         self.heartbeat(name, &request)
     }
 
@@ -315,14 +331,7 @@ impl Run {
     }
 
     fn leave(&mut self, name: &str, epoch: i32) {
-        let member = self.members[name].clone();
-        let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(text(GROUP))
-            .with_member_id(text(&member.id))
-            .with_instance_id(member.instance.as_deref().map(text))
-            .with_rebalance_timeout_ms(-1)
-            .with_member_epoch(epoch);
-        let answer = self.ask(1, &request);
+        let answer = self.ask(1, &self.members[name].request(epoch));
         self.members.get_mut(name).expect("it has joined").has.clear();
         let outcome = match answer.error_code {
             0 => format!("epoch {}", answer.member_epoch),
@@ -455,8 +464,7 @@ impl Run {
     }
 
     fn old_sync(&mut self, name: &str) {
-        let request = self.sync_request(name);
-        self.synced(name, &request);
+        self.synced(name, &self.sync_request(name));
     }
 
     fn synced(&mut self, name: &str, request: &SyncGroupRequest) {
@@ -549,8 +557,7 @@ impl Run {
                 told(&each.collect())
             };
             let kind = if member.member_type == 0 { "classic" } else { "consumer" };
-            let names = self.members.iter();
-            let name = names.clone().find(|(_, known)| known.id == member.member_id.as_str());
+            let name = self.members.iter().find(|(_, known)| known.id == member.member_id.as_str());
             let name = name.map_or(member.member_id.to_string(), |(name, _)| name.clone());
             self.said.push(format!(
                 "- {name} {kind} epoch {}: {}, to have {}",

@@ -1,11 +1,11 @@
 //! KIP-345 in KIP-848 groups: a static member that is away for a while keeps its partitions.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn a_static_member_that_is_away_keeps_its_partitions() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    a_static_member_that_is_away_keeps_its_partitions: "
         > topic a 4
         > join one a static=i
         one: epoch 1, a:0-3
@@ -25,14 +25,9 @@ fn a_static_member_that_is_away_keeps_its_partitions() {
         two: epoch 2, a:2-3
         > beat one
         one: FENCED_INSTANCE_ID
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_static_member_that_stays_away_is_removed() {
-    check(
-        "
+    a_static_member_that_stays_away_is_removed: "
         > topic a 4
         > join one a static=i
         one: epoch 1, a:0-3
@@ -49,14 +44,9 @@ fn a_static_member_that_stays_away_is_removed() {
         > wait 30
         > settle two
         two: epoch 3, a:0-3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_name_that_is_in_use_is_refused() {
-    check(
-        "
+    a_name_that_is_in_use_is_refused: "
         > topic a 1
         > join one a static=i
         one: epoch 1, a:0
@@ -66,14 +56,9 @@ fn a_name_that_is_in_use_is_refused() {
         one: epoch -1
         > join two a static=i
         two: epoch 3, a:0
-        ",
-    );
-}
+    ";
 
-#[test]
-fn members_that_return_with_another_assignor_get_its_assignment() {
-    check(
-        "
+    members_that_return_with_another_assignor_get_its_assignment: "
         > topic a 1
         > topic b 1
         > join one a,b static=i assignor=uniform
@@ -106,6 +91,5 @@ fn members_that_return_with_another_assignor_get_its_assignment() {
         > settle one two
         one: epoch 4, a:0
         two: epoch 4, b:0
-        ",
-    );
+    ";
 }

@@ -1,12 +1,12 @@
 //! A consumer group with members switches from the classic protocol to KIP-848 and back. Its
 //! members keep reading all the time.
 
-use super::script::check;
+use super::script::scripts;
 
-#[test]
-fn consumers_are_restarted_one_by_one() {
-    check(
-        "
+scripts! {
+    nodes = 1;
+
+    consumers_are_restarted_one_by_one: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -71,14 +71,9 @@ fn consumers_are_restarted_one_by_one() {
         describe: Stable epoch 5 assignment 5 uniform
         - one consumer epoch 5: a:0,2, to have a:0,2
         - new consumer epoch 5: a:1,3, to have a:1,3
-        ",
-    );
-}
+    ";
 
-#[test]
-fn the_last_new_member_leaves_and_the_group_is_classic_again() {
-    check(
-        "
+    the_last_new_member_leaves_and_the_group_is_classic_again: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -112,14 +107,9 @@ fn the_last_new_member_leaves_and_the_group_is_classic_again() {
         two: a:1,3
         > old-beat one
         one: ok
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_silent_new_member_is_removed_and_the_group_is_classic_again() {
-    check(
-        "
+    a_silent_new_member_is_removed_and_the_group_is_classic_again: "
         > topic a 2
         > old-join one a
         one: generation 1
@@ -157,14 +147,9 @@ fn a_silent_new_member_is_removed_and_the_group_is_classic_again() {
         one: a:0-1
         > list
         list: g Stable classic consumer
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_policy_forbids_it() {
-    check(
-        "
+    a_policy_forbids_it: "
         > topic a 2
         > set group.consumer.migration.policy=disabled
         > old-join one a
@@ -189,14 +174,9 @@ fn a_policy_forbids_it() {
         new: epoch -1
         > list
         list: g PreparingRebalance classic consumer
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_group_is_switched_once_nobody_has_what_is_not_there() {
-    check(
-        "
+    a_group_is_switched_once_nobody_has_what_is_not_there: "
         > topic a 2
         > topic b 1
         > old-join one a
@@ -215,14 +195,9 @@ fn a_group_is_switched_once_nobody_has_what_is_not_there() {
         one: b:0
         > join new b
         new: epoch 4, nothing
-        ",
-    );
-}
+    ";
 
-#[test]
-fn members_that_wait_in_a_rebalance_are_asked_again() {
-    check(
-        "
+    members_that_wait_in_a_rebalance_are_asked_again: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -249,16 +224,11 @@ fn members_that_wait_in_a_rebalance_are_asked_again() {
         two: a:1
         > settle new
         new: epoch 2, a:3
-        ",
-    );
-}
+    ";
 
-/// The last assignment takes partitions from a classic member that hasn't received it yet. That
-/// member keeps reading them, so no other member may get them.
-#[test]
-fn who_has_not_heard_its_assignment_has_what_it_had() {
-    check(
-        "
+    /// The last assignment takes partitions from a classic member that hasn't received it yet.
+    /// That member keeps reading them, so no other member may get them.
+    who_has_not_heard_its_assignment_has_what_it_had: "
         > topic a 4
         > old-join one two a
         one: generation 1
@@ -292,16 +262,11 @@ fn who_has_not_heard_its_assignment_has_what_it_had() {
         > old-join one a
         one: generation 3
         one: a:0,3
-        ",
-    );
-}
+    ";
 
-/// A member that was removed from the group may still believe that it owns partitions. It gets an
-/// error when it comes back, because others read those partitions by then.
-#[test]
-fn who_was_removed_is_a_stranger_if_it_claims_partitions() {
-    check(
-        "
+    /// A member that was removed from the group may still believe that it owns partitions. It gets
+    /// an error when it comes back, because others read those partitions by then.
+    who_was_removed_is_a_stranger_if_it_claims_partitions: "
         > topic a 4
         > old-join one a
         one: generation 1
@@ -318,14 +283,9 @@ fn who_was_removed_is_a_stranger_if_it_claims_partitions() {
         > old-join one a
         one: generation 4
         one: nothing
-        ",
-    );
-}
+    ";
 
-#[test]
-fn a_group_stays_classic_while_its_assignor_adds_data_to_assignments() {
-    check(
-        "
+    a_group_stays_classic_while_its_assignor_adds_data_to_assignments: "
         > topic a 2
         > user-data state
         > old-join one two a
@@ -349,6 +309,5 @@ fn a_group_stays_classic_while_its_assignor_adds_data_to_assignments() {
         one: a:0-1
         > join new a
         new: epoch 3, nothing
-        ",
-    );
+    ";
 }

@@ -378,28 +378,13 @@ fn where_entries_begin_is_not_known_after_a_restart() {
 
 #[test]
 fn who_looks_for_a_time_that_is_let_go_meanwhile_finds_what_is_left() {
-    check(
-        "connect 2
-         fill 400
-         reads held
-         list 1 at=0
-         delete 2 before=50
-         written all
-         reads done",
-        "2: begins at 50
-         1: found at 50",
-    );
-    check(
-        "connect 2
-         fill 400
-         reads held
-         list 1 at=0
-         delete 2 before=400
-         written all
-         reads done",
-        "2: begins at 400
-         1: found at -1",
-    );
+    let waits = "connect 2\n fill 400\n reads held\n list 1 at=0";
+    for (before, found) in [(50, 50), (400, -1)] {
+        check(
+            &format!("{waits}\n delete 2 before={before}\n written all\n reads done"),
+            &format!("2: begins at {before}\n 1: found at {found}"),
+        );
+    }
     // The file is deleted before the read reaches it.
     check(
         "fill 4000
