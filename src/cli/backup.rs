@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 
@@ -138,27 +138,22 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
 
 /// Asks the leaders for the last committed entry of each group.
 fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Result<Committed> {
+    let dir = args.from.display();
     let found =
-        look(&args.bootstrap, Duration::from_secs(args.timeout), login).map_err(|error| {
-            let dir = args.from.display();
-            error.context(format!(
-                "the node of {dir} has others, which must be asked what is committed (--bootstrap)"
-            ))
-        })?;
+        look(&args.bootstrap, Duration::from_secs(args.timeout), login).context(format!(
+            "the node of {dir} has others, which must be asked what is committed (--bootstrap)"
+        ))?;
     if found.cluster_id != cluster_id {
-        let (asked, dir) = (&args.bootstrap[0], args.from.display());
-        let message = format!(
-            "{asked} is of the cluster {}, and {dir} of {cluster_id}: say with --bootstrap where \
-             that one is",
-            found.cluster_id
-        );
-        return Err(UsageError(message).into());
+        bail!(UsageError(format!(
+            "{} is of the cluster {}, and {dir} of {cluster_id}: say with --bootstrap where that \
+             one is",
+            args.bootstrap[0], found.cluster_id
+        )));
     }
-    let led = found.groups.iter().filter_map(|group| {
-        let led = group.led.as_ref()?;
+    let led = found.leaders().filter_map(|(group, led)| {
         let last = LogIndex(u64::try_from(led.committed).ok()?);
         let term = Term(u64::try_from(led.epoch).ok()?);
-        Some((RaftGroupId(u32::try_from(group.group).ok()?), (last, term)))
+        Some((RaftGroupId(u32::try_from(group).ok()?), (last, term)))
     });
     Ok(led.collect())
 }

@@ -56,42 +56,26 @@ pub fn print_each<T>(
     problem.map_or(Ok(()), Err)
 }
 
-/// Rows whose cells are aligned in columns.
-pub struct Table {
-    rows: Vec<Vec<String>>,
+/// The rows as lines below their headings, each indented by `indent` spaces. Columns are as wide as
+/// their widest cell and two spaces apart. A row may have fewer cells than there are headings.
+pub fn table(
     indent: usize,
-}
-
-impl Table {
-    /// A table with these headings. Each line is indented by `indent` spaces.
-    pub fn new(indent: usize, headings: &[&str]) -> Table {
-        Table { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()], indent }
-    }
-
-    /// Adds a row. It may have fewer cells than there are headings.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
-    }
-
-    /// The table as lines. Columns are as wide as their widest cell and two spaces apart.
-    pub fn render(&self) -> String {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
-        let mut text = String::new();
-        for row in &self.rows {
-            let mut line = " ".repeat(self.indent);
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(&format!("{cell:width$}  "));
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
-    }
+    headings: &[&str],
+    rows: impl IntoIterator<Item = impl IntoIterator<Item = String>>,
+) -> String {
+    let mut all = vec![Vec::from_iter(headings.iter().map(|&heading| heading.to_owned()))];
+    all.extend(rows.into_iter().map(Vec::from_iter));
+    let columns = all.iter().map(Vec::len).max().unwrap_or(0);
+    let width = |column: usize| {
+        let cells = all.iter().filter_map(|row| row.get(column));
+        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+    };
+    let widths: Vec<usize> = (0..columns).map(width).collect();
+    let lines = all.iter().map(|row| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  "));
+        (" ".repeat(indent) + &cells.collect::<String>()).trim_end().to_owned() + "\n"
+    });
+    lines.collect()
 }
 
 /// The heading of a column, and how an item's cell in it is made.
@@ -99,11 +83,8 @@ pub type Column<T> = (&'static str, fn(&T) -> String);
 
 /// A table with a row for each item, as lines.
 pub fn columns<T>(indent: usize, items: &[T], columns: &[Column<T>]) -> String {
-    let mut table = Table::new(indent, &Vec::from_iter(columns.iter().map(|column| column.0)));
-    for item in items {
-        table.row(columns.iter().map(|(_, cell)| cell(item)));
-    }
-    table.render()
+    let rows = items.iter().map(|item| columns.iter().map(move |(_, cell)| cell(item)));
+    table(indent, &Vec::from_iter(columns.iter().map(|column| column.0)), rows)
 }
 
 /// The value, or a dash if there is none.
@@ -175,13 +156,12 @@ mod tests {
 
     #[test]
     fn sizes_read_well() {
-        let shown = |bytes| human_bytes(bytes);
-        assert_eq!(shown(0), "0 B");
-        assert_eq!(shown(1023), "1023 B");
-        assert_eq!(shown(4096), "4 KiB");
-        assert_eq!(shown(1_048_575), "1 MiB");
-        assert_eq!(shown(3 << 29), "1.5 GiB");
-        assert_eq!(shown(u64::MAX), "16 EiB");
+        assert_eq!(human_bytes(0), "0 B");
+        assert_eq!(human_bytes(1023), "1023 B");
+        assert_eq!(human_bytes(4096), "4 KiB");
+        assert_eq!(human_bytes(1_048_575), "1 MiB");
+        assert_eq!(human_bytes(3 << 29), "1.5 GiB");
+        assert_eq!(human_bytes(u64::MAX), "16 EiB");
     }
 
     #[test]
@@ -206,9 +186,7 @@ mod tests {
 
     #[test]
     fn columns_stand_under_each_other() {
-        let mut table = Table::new(1, &["NAME", "N"]);
-        table.row(["a-long-name".to_owned(), "1".to_owned()]);
-        table.row(["b".to_owned()]);
-        assert_eq!(table.render(), " NAME         N\n a-long-name  1\n b\n");
+        let rows = [vec!["a-long-name".to_owned(), "1".to_owned()], vec!["b".to_owned()]];
+        assert_eq!(table(1, &["NAME", "N"], rows), " NAME         N\n a-long-name  1\n b\n");
     }
 }

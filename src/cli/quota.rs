@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde_json::json;
 
-use super::output::{Table, human_bytes, plural, print, print_json};
+use super::output::{human_bytes, plural, print, print_json, table};
 use super::user::bare;
 use hutong_client::cluster::{Cluster, ConnectArgs, text};
 use hutong_client::connection::check;
@@ -170,15 +170,15 @@ fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
     if all.is_empty() {
         return print("no quota was found\n");
     }
-    let mut table = Table::new(0, &["FOR", "QUOTA", "PER SECOND"]);
+    let mut rows = Vec::new();
     for (entity, quotas) in &all {
         for (key, rate) in quotas {
             let is_size = key.ends_with("byte_rate");
             let rate = if is_size { human_bytes(*rate as u64) } else { rate.to_string() };
-            table.row([shown(entity), printable(key), rate]);
+            rows.push([shown(entity), printable(key), rate]);
         }
     }
-    print(&table.render())
+    print(&table(0, &["FOR", "QUOTA", "PER SECOND"], rows))
 }
 
 fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use crate::cli::output::{Table, plural, print, print_json};
+use crate::cli::output::{plural, print, print_json, table};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::subject::subject_of;
 use hutong_tls::pem::Pem;
@@ -116,11 +116,8 @@ fn to_text(facts: &Facts) -> String {
         ["valid", &format!("{} to {}, {state}", facts.not_before, facts.not_after)],
         ["SHA-256", &facts.sha256],
     ];
-    let mut table = Table::new(0, &["subject", &printable(&facts.subject)]);
-    for row in rows.iter().filter(|[_, value]| !value.is_empty()) {
-        table.row(row.map(printable));
-    }
-    table.render()
+    let rows = rows.iter().filter(|[_, value]| !value.is_empty()).map(|row| row.map(printable));
+    table(0, &["subject", &printable(&facts.subject)], rows)
 }
 
 #[cfg(test)]

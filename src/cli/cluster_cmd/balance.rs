@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::change::{Cluster, PAUSE, WaitArgs, repeated};
 use super::found::Found;
-use crate::cli::output::{Table, plural, print};
+use crate::cli::output::{plural, print, table};
 use hutong_core::metadata::layout::{Layout, NodeState, balance};
 use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
@@ -90,16 +90,15 @@ impl Plan {
         if self.moved().next().is_none() {
             return "nothing to move: the groups are spread as evenly as they can be\n".into();
         }
-        let mut table = Table::new(0, &["GROUP", "LEADING NODE", "NODES WITH A REPLICA"]);
-        for group in self.moved() {
+        let rows = self.moved().map(|group| {
             let leader = self.cell(|layout| layout.first(group).into_iter().collect());
-            table.row([group.to_string(), leader, self.cell(|layout| holders(layout, group))]);
-        }
+            [group.to_string(), leader, self.cell(|layout| holders(layout, group))]
+        });
         let leaders = self.moved().filter(|group| self.changes_leader(*group)).count();
         let replicas = self.moved().map(|group| self.copies(group)).sum();
         format!(
             "{}\n{} and {} {}\n",
-            table.render(),
+            table(0, &["GROUP", "LEADING NODE", "NODES WITH A REPLICA"], rows),
             plural(leaders, "leader"),
             plural(replicas, "replica"),
             if dry_run { "would move; nothing was changed" } else { "will move" }

@@ -156,7 +156,7 @@ impl Cluster<'_> {
         print(&format!("node {node} is of the cluster now; it gets its groups\n"))?;
         let mut looks = 0;
         self.wait(&args.wait, "it has its groups", |found| {
-            let replicas = leaders(found).flat_map(|led| &led.replicas);
+            let replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let mut own = replicas.filter(|replica| replica.node == node.0 as i32).peekable();
             let has_all = own.peek().is_some() && own.all(|replica| replica.votes);
             // The leaders of its groups make it a voter at slightly different times, so it must
@@ -216,7 +216,8 @@ impl Cluster<'_> {
         // The removed node itself isn't asked, because it drops the catalog before the change is
         // complete.
         let found = self.look()?;
-        let lost = leaderless(&found);
+        // If a group had no leader before the change, the command doesn't wait for one.
+        let lost = found.leaderless();
         let others = found.nodes.into_iter().filter(|other| other.id != node.0 as i32);
         let others: Vec<Endpoint> = others.map(|other| other.address).collect();
         let bootstrap = if others.is_empty() { self.bootstrap } else { &others };
@@ -246,7 +247,7 @@ impl Cluster<'_> {
     /// `hutong cluster drain`.
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
-        let lost = leaderless(&self.look()?);
+        let lost = self.look()?.leaderless();
         self.change(Change::Drain { node, drains: !args.undo })?;
         if args.undo {
             return print(&format!("node {node} may lead groups again\n"));
@@ -255,8 +256,8 @@ impl Cluster<'_> {
         // A group without other replicas stays on the node.
         let may_stay = |led: &Led| led.replicas.iter().filter(|replica| replica.votes).count() == 1;
         self.wait(&args.wait, "it leads nothing that another could lead", |found| {
-            leaderless(found).iter().all(|group| lost.contains(group))
-                && leaders(found).all(|led| led.node != node.0 as i32 || may_stay(led))
+            found.leaderless().iter().all(|group| lost.contains(group))
+                && found.leaders().all(|(_, led)| led.node != node.0 as i32 || may_stay(led))
         })
     }
 
@@ -266,9 +267,7 @@ impl Cluster<'_> {
         self.change(Change::Transfer { group, to })?;
         print(&format!("node {to} shall lead group {group}\n"))?;
         self.wait(&args.wait, "it leads it", |found| {
-            let group = found.groups.iter().find(|it| it.group == group.0 as i32);
-            let led = group.and_then(|group| group.led.as_ref());
-            led.is_some_and(|led| led.node == to.0 as i32)
+            found.led_by(to.0 as i32).any(|led| led == group.0 as i32)
         })
     }
 
@@ -370,15 +369,6 @@ pub(super) fn repeated<T>(
 /// Whether TLS or the login has failed.
 fn is_refusal(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ClientError::is_refusal)
-}
-
-/// Groups without a leader. If a group had none before a change, the command doesn't wait for one.
-fn leaderless(found: &Found) -> Vec<i32> {
-    found.groups.iter().filter(|group| group.led.is_none()).map(|group| group.group).collect()
-}
-
-fn leaders(found: &Found) -> impl Iterator<Item = &Led> {
-    found.groups.iter().filter_map(|group| group.led.as_ref())
 }
 
 #[cfg(test)]

@@ -121,10 +121,19 @@ impl Found {
         })
     }
 
+    /// The groups that have a leader, each with its state.
+    pub fn leaders(&self) -> impl Iterator<Item = (i32, &Led)> {
+        self.groups.iter().filter_map(|group| Some((group.group, group.led.as_ref()?)))
+    }
+
+    /// The groups without a leader.
+    pub fn leaderless(&self) -> Vec<i32> {
+        self.groups.iter().filter(|group| group.led.is_none()).map(|group| group.group).collect()
+    }
+
     /// The groups that a node leads.
     pub fn led_by(&self, node: i32) -> impl Iterator<Item = i32> {
-        let led = move |group: &&Group| group.led.as_ref().is_some_and(|led| led.node == node);
-        self.groups.iter().filter(led).map(|group| group.group)
+        self.leaders().filter(move |(_, led)| led.node == node).map(|(group, _)| group)
     }
 
     /// A message that each group has a leader and a majority, with the replicas that lag.
@@ -133,25 +142,22 @@ impl Found {
     /// Says which groups have no leader or no majority.
     pub fn verdict(&self) -> Result<String, String> {
         let missing = self.missing_nodes();
-        let named = |bad: &dyn Fn(&Group) -> bool| {
-            let groups = self.groups.iter().filter(|group| bad(group));
-            groups.map(|group| group.group).collect::<Vec<i32>>()
-        };
-        let leaderless = named(&|group| group.led.is_none());
-        let alone = named(&|group| group.led.as_ref().is_some_and(|led| !led.has_majority()));
-        let of = self.groups.len();
+        let leaderless = self.leaderless();
+        let alone = self.leaders().filter(|(_, led)| !led.has_majority());
+        let alone: Vec<i32> = alone.map(|(group, _)| group).collect();
+        let (of, groups) = (self.groups.len(), plural(self.groups.len(), "group"));
         if !leaderless.is_empty() {
             let advice = match missing.is_empty() {
                 true => "elections take a second, so look again".to_string(),
                 false => format!("{missing}, and a group needs more than half of its replicas"),
             };
             let (count, list) = (leaderless.len(), list(&leaderless));
-            return Err(format!("{count} of {} without a leader ({list}): {advice}", groups(of)));
+            return Err(format!("{count} of {groups} without a leader ({list}): {advice}"));
         }
         if !alone.is_empty() {
             let (count, list) = (alone.len(), list(&alone));
             let why = if missing.is_empty() { "look again".to_string() } else { missing };
-            return Err(format!("{count} of {} without a majority ({list}): {why}", groups(of)));
+            return Err(format!("{count} of {groups} without a majority ({list}): {why}"));
         }
         let who = if of == 1 { "the group has".into() } else { format!("all {of} groups have") };
         let missing = if missing.is_empty() { missing } else { format!("{missing}; ") };
@@ -194,39 +200,27 @@ impl Found {
 
     /// Says which replicas lag, as a part of a sentence.
     fn lag(&self) -> String {
-        let led = self.groups.iter().filter_map(|group| Some((group.group, group.led.as_ref()?)));
-        let replicas = led.flat_map(|(group, led)| {
-            led.replicas.iter().map(move |replica| (led.lag(replica), replica.node, group))
-        });
-        let mut known: Vec<(i64, i32, i32)> = Vec::new();
-        let mut unknown = 0;
-        for (lag, node, group) in replicas {
-            match lag {
-                Some(0) => {}
-                Some(lag) => known.push((lag, node, group)),
-                None => unknown += 1,
+        let (mut known, mut unknown) = (Vec::new(), 0);
+        for (group, led) in self.leaders() {
+            for replica in &led.replicas {
+                match led.lag(replica) {
+                    Some(0) => {}
+                    Some(lag) => known.push((lag, replica.node, group)),
+                    None => unknown += 1,
+                }
             }
         }
         let count = plural(known.len() + unknown, "replica");
         let verb = if known.len() + unknown == 1 { "lags" } else { "lag" };
         match known.iter().max_by_key(|(lag, ..)| *lag) {
             Some((lag, node, group)) => {
-                let by = entries(*lag);
+                let by = if *lag == 1 { "1 entry".to_string() } else { format!("{lag} entries") };
                 format!("{count} {verb}, the furthest by {by} (node {node} in group {group})")
             }
             None if unknown > 0 => format!("{count} {verb}, nobody knows how far"),
             None => "no replica lags".to_string(),
         }
     }
-}
-
-/// `1 entry`, `2 entries`.
-pub fn entries(count: i64) -> String {
-    if count == 1 { "1 entry".to_string() } else { format!("{count} entries") }
-}
-
-fn groups(count: usize) -> String {
-    plural(count, "group")
 }
 
 /// `0, 2, 5`. A long list is shortened.

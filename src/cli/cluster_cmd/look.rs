@@ -63,12 +63,11 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
         bail!("its nodes tell of no groups: is it a cluster of Hutong?");
     }
     let full = search.full_disks();
-    let nodes = nodes.into_iter().map(|(id, node)| Node {
-        problem: search.problems.get(&first_broker(id)).cloned(),
-        disk_full: full.contains(&id),
-        ..node
-    });
-    let mut nodes: Vec<Node> = nodes.collect();
+    let mut nodes: Vec<Node> = nodes.into_values().collect();
+    for node in &mut nodes {
+        node.problem = search.problems.get(&first_broker(node.id)).cloned();
+        node.disk_full = full.contains(&node.id);
+    }
     let level = tell_more(&mut nodes, login);
     let cluster_id = printable(&described.cluster_id);
     Ok(Found { cluster_id, level, nodes, groups: search.groups() })
@@ -176,11 +175,8 @@ impl Search {
     /// The named leaders of groups whose leaders haven't answered yet.
     fn leaders_to_ask(&self) -> Vec<i32> {
         let silent = self.known.values().filter(|group| group.error_code != 0);
-        let mut leaders: Vec<i32> = silent.map(|group| *group.leader_id).collect();
-        leaders.sort_unstable();
-        leaders.dedup();
-        leaders.retain(|leader| *leader >= 0 && !self.problems.contains_key(leader));
-        leaders
+        let leaders: BTreeSet<i32> = silent.map(|group| *group.leader_id).collect();
+        leaders.into_iter().filter(|it| *it >= 0 && !self.problems.contains_key(it)).collect()
     }
 
     /// Asks a broker about all groups. It only has the full state of those that it leads.
@@ -221,11 +217,8 @@ impl Search {
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         let connections = self.connections.iter_mut();
         let full = connections.filter_map(|(broker, connection)| {
-            let told = connection.send(&request).ok()?;
-            let is_full = told
-                .results
-                .iter()
-                .any(|dir| ErrorCode(dir.error_code) == ErrorCode::KAFKA_STORAGE_ERROR);
+            let dirs = connection.send(&request).ok()?.results;
+            let is_full = dirs.iter().any(|it| it.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0);
             is_full.then_some(node_of(*broker))
         });
         full.collect()
@@ -244,10 +237,8 @@ impl Search {
     /// The groups that were found, with the answers of their leaders.
     fn groups(&self) -> Vec<Group> {
         let led = |told: &PartitionData| (told.error_code == 0).then(|| led(told));
-        self.known
-            .values()
-            .map(|told| Group { group: told.partition_index, led: led(told) })
-            .collect()
+        let group = |told: &PartitionData| Group { group: told.partition_index, led: led(told) };
+        self.known.values().map(group).collect()
     }
 }
 
@@ -335,13 +326,9 @@ mod tests {
         ]);
         let led = led(&group.with_observers(vec![state(4001, 2, 7_000, -1)]));
         assert_eq!((led.node, led.epoch, led.committed, led.last), (2, 4, 7, 9));
-        let seen: Vec<_> = led
-            .replicas
-            .iter()
-            .map(|replica| (replica.node, led.lag(replica), replica.heard, replica.votes))
-            .collect();
+        let seen = led.replicas.iter().map(|it| (it.node, led.lag(it), it.heard, it.votes));
         assert_eq!(
-            seen,
+            Vec::from_iter(seen),
             [
                 (1, Some(1), true, true),
                 (2, Some(0), true, true),

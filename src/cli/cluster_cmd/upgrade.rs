@@ -45,9 +45,7 @@ impl Cluster<'_> {
                 "the cluster is at level {level}, the newest that its nodes know\n"
             ));
         };
-        let groups = &found.groups;
-        let catalog = groups.iter().find(|group| group.group == CATALOG_GROUP);
-        let leader = catalog.and_then(|group| group.led.as_ref()).context(
+        let (_, leader) = found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(
             "group 0, which decides on the level, has no leader: see 'hutong cluster status'",
         )?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::found::{Found, Group, Led, Node, Replica, list};
-use crate::cli::output::{Table, human_bytes, plural};
+use crate::cli::output::{human_bytes, plural, table};
 use hutong_core::metadata::layout::NodeState;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
@@ -18,22 +18,16 @@ pub fn text(found: &Found) -> String {
         plural(found.groups.len(), "group"),
         found.level.map_or(String::new(), |level| format!(", level {level}"))
     );
-    let headings = ["NODE", "ADDRESS", "SHARDS", "STATE", "LEADS GROUPS", "RELEASE"];
-    let mut nodes = Table::new(0, &headings);
-    for node in &found.nodes {
+    let nodes = found.nodes.iter().map(|node| {
         let led: Vec<i32> = found.led_by(node.id).collect();
         let led = if led.is_empty() { "-".to_string() } else { list(&led) };
         let shards = node.shards.map_or("?".to_string(), |shards| shards.to_string());
-        let (id, at) = (node.id.to_string(), node.address.to_string());
-        nodes.row([id, at, shards, state(node), led, release(node)]);
-    }
-    text.push_str(&nodes.render());
+        [node.id.to_string(), node.address.to_string(), shards, state(node), led, release(node)]
+    });
+    text += &table(0, &["NODE", "ADDRESS", "SHARDS", "STATE", "LEADS GROUPS", "RELEASE"], nodes);
     text.push('\n');
-    let mut groups = Table::new(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"]);
-    for group in &found.groups {
-        groups.row(group_row(group));
-    }
-    text.push_str(&groups.render());
+    let groups = found.groups.iter().map(group_row);
+    text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
     if let Some(level) = found.next_level() {
         text.push_str(&format!("\n{level}\n"));
     }
@@ -70,10 +64,7 @@ fn group_row(group: &Group) -> Vec<String> {
     let Some(led) = &group.led else {
         return vec![number, "none".into(), "-".into(), "-".into(), "-".into()];
     };
-    let replicas = led.replicas.iter().map(|replica| {
-        let node = replica.node;
-        format!("node {node} {}", how_far(led, replica))
-    });
+    let replicas = led.replicas.iter().map(|it| format!("node {} {}", it.node, how_far(led, it)));
     let replicas: Vec<String> = replicas.collect();
     let committed = led.committed.to_string();
     vec![number, led.leader.to_string(), led.epoch.to_string(), committed, replicas.join(", ")]
@@ -127,23 +118,21 @@ pub fn json(found: &Found) -> Value {
 }
 
 fn group_json(group: &Group) -> Value {
-    let replicas = |led: &Led| {
-        let replicas = led.replicas.iter().map(|replica| {
-            json!({
-                "node": replica.node,
-                "broker": replica.broker,
-                "leads": replica.broker == led.leader,
-                "votes": replica.votes,
-                "end": replica.end,
-                "lag": led.lag(replica),
-                "heard": replica.heard,
-                "snapshot": replica.snapshot.map(|it| {
-                    json!({ "bytes": it.bytes, "bytes_max": it.bytes_max })
-                }),
-            })
-        });
-        replicas.collect::<Vec<_>>()
+    let replica = |led: &Led, replica: &Replica| {
+        json!({
+            "node": replica.node,
+            "broker": replica.broker,
+            "leads": replica.broker == led.leader,
+            "votes": replica.votes,
+            "end": replica.end,
+            "lag": led.lag(replica),
+            "heard": replica.heard,
+            "snapshot": replica.snapshot.map(|it| {
+                json!({ "bytes": it.bytes, "bytes_max": it.bytes_max })
+            }),
+        })
     };
+    let replicas = |led: &Led| Vec::from_iter(led.replicas.iter().map(|it| replica(led, it)));
     let led = group.led.as_ref();
     json!({
         "group": group.group,

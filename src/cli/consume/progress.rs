@@ -51,12 +51,8 @@ pub struct Progress {
 impl Progress {
     /// Begins without partitions.
     pub fn new(printer: Printer) -> Progress {
-        Progress {
-            printer: Mutex::new(printer),
-            places: Mutex::default(),
-            is_releasing: AtomicBool::new(false),
-            has_enough: AtomicBool::new(false),
-        }
+        let (places, is_releasing, has_enough) = Default::default();
+        Progress { printer: Mutex::new(printer), places, is_releasing, has_enough }
     }
 
     /// The partitions by their numbers. Nobody does I/O while holding them.

@@ -215,13 +215,8 @@ impl Session<'_> {
             Entry::Occupied(reader) => reader.get().unpark(),
             Entry::Vacant(room) => {
                 let (dialer, progress) = (self.cluster.dialer(broker)?, Arc::clone(&self.progress));
-                room.insert(reader::start(
-                    self.args,
-                    broker,
-                    dialer,
-                    progress,
-                    self.events.clone(),
-                )?);
+                let events = self.events.clone();
+                room.insert(reader::start(self.args, broker, dialer, progress, events)?);
             }
         }
         Ok(broker)

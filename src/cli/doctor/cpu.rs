@@ -39,8 +39,7 @@ fn layout(cpus: &[usize]) -> Check {
         plural(cores, "core"),
         plural(nodes, "NUMA node"),
     );
-    let data =
-        json!({ "allowed": cpus, "cores": cores, "numa_nodes": nodes, "model": model.clone() });
+    let data = json!({ "allowed": cpus, "cores": cores, "numa_nodes": nodes, "model": model });
     let check = if cpus.is_empty() {
         Check::unknown(name, "the kernel doesn't tell which CPUs we may use")
     } else {
@@ -57,10 +56,7 @@ fn model() -> Option<String> {
 
 fn numa_nodes() -> usize {
     let Ok(entries) = fs::read_dir("/sys/devices/system/node") else { return 0 };
-    let is_node = |name: &str| {
-        let number = name.strip_prefix("node");
-        number.is_some_and(|number| number.parse::<u32>().is_ok())
-    };
+    let is_node = |name: &str| name.strip_prefix("node").is_some_and(|n| n.parse::<u32>().is_ok());
     entries.flatten().filter(|entry| is_node(&entry.file_name().to_string_lossy())).count()
 }
 
@@ -76,17 +72,11 @@ fn cores(cpus: &[usize]) -> usize {
 
 /// The numbers as ranges, such as `0-3,8`.
 fn ranges(numbers: &[usize]) -> String {
-    let mut runs: Vec<(usize, usize)> = Vec::new();
-    for &number in numbers {
-        match runs.last_mut() {
-            Some((_, last)) if *last + 1 == number => *last = number,
-            _ => runs.push((number, number)),
-        }
-    }
-    let shown = |&(first, last): &(usize, usize)| {
-        if first == last { first.to_string() } else { format!("{first}-{last}") }
-    };
-    runs.iter().map(shown).collect::<Vec<_>>().join(",")
+    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    runs.collect::<Vec<_>>().join(",")
 }
 
 /// How much CPU time the control groups of this process allow.

@@ -5,9 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::libc::{major, minor};
+use serde::Serialize;
 use serde_json::json;
 
 use super::report::Check;
+
+const NAME: &str = "disk.device";
 
 /// A mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +57,9 @@ fn unescape(text: &str) -> String {
 }
 
 /// What /sys says about a block device.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize)]
 struct Device {
+    #[serde(rename = "device")]
     name: String,
     write_cache: Option<String>,
     fua: Option<bool>,
@@ -65,9 +69,8 @@ struct Device {
 
 /// How the device below a directory makes writes durable.
 pub fn check(directory: &Path, mount: Option<&Mount>) -> Check {
-    let name = "disk.device";
     let Some(device) = find(directory, mount) else {
-        return Check::unknown(name, "no block device is known below this file system");
+        return Check::unknown(NAME, "no block device is known below this file system");
     };
     let cache = device.write_cache.as_deref().unwrap_or("unknown");
     let fua = match device.fua {
@@ -77,26 +80,17 @@ pub fn check(directory: &Path, mount: Option<&Mount>) -> Check {
     };
     let scheduler = device.scheduler.as_deref().unwrap_or("unknown");
     let value = format!("{}, cache {cache}, {fua}, scheduler {scheduler}", device.name);
-    judge(&device, &value).with(json!({
-        "device": device.name,
-        "write_cache": device.write_cache,
-        "fua": device.fua,
-        "rotational": device.rotational,
-        "scheduler": device.scheduler,
-    }))
+    judge(&device, &value).with(json!(device))
 }
 
 fn judge(device: &Device, value: &str) -> Check {
-    let name = "disk.device";
     // `rotational` is shown but not judged. Virtual disks say 1 whatever they are, and the
     // measurement finds out if a disk is slow.
-    if device.write_cache.as_deref() == Some("write back") && device.fua == Some(false) {
-        let advice = "each durable write makes the disk empty its whole cache, because it takes no \
-                      single write past it (FUA): a disk with power-loss protection, which shows \
-                      as `write through`, answers sooner";
-        return Check::warn(name, value, advice);
-    }
-    Check::ok(name, value)
+    let is_slow = device.write_cache.as_deref() == Some("write back") && device.fua == Some(false);
+    let advice = "each durable write makes the disk empty its whole cache, because it takes no \
+                  single write past it (FUA): a disk with power-loss protection, which shows as \
+                  `write through`, answers sooner";
+    Check::ok(NAME, value).warn_if(is_slow, advice)
 }
 
 /// The device that holds the directory's files, or the one that the mount names.
@@ -169,13 +163,8 @@ mod tests {
     #[test]
     fn devices_are_judged() {
         let level = |cache: &str, fua| {
-            let device = Device {
-                write_cache: Some(cache.to_owned()),
-                fua,
-                rotational: Some(true),
-                ..Device::default()
-            };
-            judge(&device, "").level
+            let (write_cache, rotational) = (Some(cache.to_owned()), Some(true));
+            judge(&Device { write_cache, fua, rotational, ..Device::default() }, "").level
         };
         assert_eq!(level("write through", Some(false)), Level::Ok);
         assert_eq!(level("write back", Some(true)), Level::Ok);

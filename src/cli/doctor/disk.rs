@@ -75,12 +75,12 @@ where
 fn to_checks(runs: &Runs) -> Vec<Check> {
     let mut checks = Vec::new();
     for run in &runs.dsync {
-        let name = format!("disk.write_4k_dsync_x{}", run.in_flight);
+        let name = format!("disk.write_4k_dsync_x{}", run.plan.in_flight);
         let value = format!("{}, {}", latency(run), rate(run));
-        let slow = run.in_flight == 1 && run.quantile(0.5) > WRITE_GOOD;
+        let slow = run.plan.in_flight == 1 && run.quantile(0.5) > WRITE_GOOD;
         let advice = "every acknowledged record waits for such a write: use an SSD, best one \
                       with power-loss protection";
-        checks.push(Check::ok(name, value).warn_if(slow, advice).with(numbers(run)));
+        checks.push(Check::ok(&name, value).warn_if(slow, advice).with(numbers(run)));
     }
     let synced = &runs.fdatasync;
     let value = format!("{}, {}", latency(synced), rate(synced));
@@ -104,17 +104,17 @@ fn rate(run: &Run) -> String {
 }
 
 fn throughput(run: &Run) -> String {
-    format!("{}/s", human_bytes((run.per_second() * run.block_bytes as f64) as u64))
+    format!("{}/s", human_bytes((run.per_second() * run.plan.block_bytes as f64) as u64))
 }
 
 fn numbers(run: &Run) -> serde_json::Value {
     let per_second = run.per_second();
     json!({
-        "in_flight": run.in_flight,
-        "block_bytes": run.block_bytes,
+        "in_flight": run.plan.in_flight,
+        "block_bytes": run.plan.block_bytes,
         "operations": run.operations(),
         "per_second": per_second.round(),
-        "bytes_per_second": (per_second * run.block_bytes as f64).round(),
+        "bytes_per_second": (per_second * run.plan.block_bytes as f64).round(),
         "p50_us": run.quantile(0.5).as_secs_f64() * 1e6,
         "p99_us": run.quantile(0.99).as_secs_f64() * 1e6,
     })

@@ -35,21 +35,17 @@ fn parse_version(release: &str) -> Option<Version> {
 }
 
 /// Which kernel runs here.
-pub fn version() -> Vec<Check> {
+pub fn version() -> Check {
     let name = "kernel.version";
     let release = match uname() {
         Ok(names) => names.release().to_string_lossy().into_owned(),
-        Err(error) => return vec![Check::unknown(name, error)],
+        Err(error) => return Check::unknown(name, error),
     };
     let data = json!({ "release": release });
     let Version(major, minor) = KERNEL_MIN;
-    let check = match parse_version(&release) {
-        Some(version) if version < KERNEL_MIN => {
-            Check::warn(name, release, format!("io_uring needs Linux {major}.{minor} or later"))
-        }
-        _ => Check::ok(name, release),
-    };
-    vec![check.with(data)]
+    let is_old = parse_version(&release).is_some_and(|version| version < KERNEL_MIN);
+    let advice = format!("io_uring needs Linux {major}.{minor} or later");
+    Check::ok(name, release).warn_if(is_old, advice).with(data)
 }
 
 /// Whether a ring can be set up and, if not, what forbids it.
@@ -73,16 +69,9 @@ pub fn io_uring(io: Io) -> Check {
 pub fn memory() -> Check {
     let (name, least) = ("limit.memory", ContainerLimits::least_memory());
     let limit = ContainerLimits::of_process().memory;
-    let check = match limit {
-        None => Check::ok(name, "none"),
-        Some(bytes) if bytes >= least => Check::ok(name, human_bytes(bytes)),
-        Some(bytes) => {
-            let least = ByteSize(least);
-            let advice = format!("the kernel may kill a busy node: raise the limit to {least}");
-            Check::warn(name, human_bytes(bytes), advice)
-        }
-    };
-    check.with(json!({ "bytes": limit }))
+    let advice = format!("the kernel may kill a busy node: raise the limit to {}", ByteSize(least));
+    let check = Check::ok(name, limit.map_or("none".to_owned(), human_bytes));
+    check.warn_if(limit.is_some_and(|bytes| bytes < least), advice).with(json!({ "bytes": limit }))
 }
 
 fn may_lock_all() -> bool {

@@ -51,10 +51,7 @@ pub struct Runs {
 
 /// The operations of one kind, and how long they took.
 pub struct Run {
-    /// How many operations were in flight at the same time.
-    pub in_flight: usize,
-    /// The size of each operation, in bytes.
-    pub block_bytes: usize,
+    pub plan: Plan,
     elapsed: Duration,
     nanos: Histogram<u64>,
 }
@@ -85,10 +82,12 @@ enum Operation {
 
 /// The operations of one run, and how long it takes.
 #[derive(Clone, Copy)]
-struct Plan {
+pub struct Plan {
     operation: Operation,
-    in_flight: usize,
-    block_bytes: usize,
+    /// How many operations are in flight at the same time.
+    pub in_flight: usize,
+    /// The size of each operation, in bytes.
+    pub block_bytes: usize,
     time: Duration,
 }
 
@@ -97,27 +96,18 @@ pub async fn measure(path: &Path) -> io::Result<Runs> {
     let plain = DirectFile::open(path, 0).await?;
     let durable = DirectFile::open(path, libc::O_DSYNC).await?;
     let area = fill(&plain).await?;
-    let write = |in_flight| Plan {
-        operation: Operation::Write,
-        in_flight,
-        block_bytes: WRITE_BYTES,
-        time: WRITE_TIME,
-    };
+    let plan =
+        |operation, in_flight, block_bytes, time| Plan { operation, in_flight, block_bytes, time };
     let mut dsync = Vec::new();
-    for in_flight in WRITE_DEPTHS {
-        dsync.push(run(&durable, area, write(in_flight)).await?);
+    for depth in WRITE_DEPTHS {
+        let writes = plan(Operation::Write, depth, WRITE_BYTES, WRITE_TIME);
+        dsync.push(run(&durable, area, writes).await?);
     }
-    let synced = Plan { operation: Operation::WriteAndSync, ..write(1) };
+    let synced = plan(Operation::WriteAndSync, 1, WRITE_BYTES, WRITE_TIME);
     let fdatasync = run(&plain, area, synced).await?;
-    let large = Plan { block_bytes: LARGE_BYTES, time: LARGE_TIME, ..write(LARGE_DEPTH) };
+    let large = plan(Operation::Write, LARGE_DEPTH, LARGE_BYTES, LARGE_TIME);
     let large = run(&durable, area, large).await?;
-    let reads = Plan {
-        operation: Operation::Read,
-        in_flight: READ_DEPTH,
-        block_bytes: READ_BYTES,
-        time: READ_TIME,
-    };
-    let reads = run(&plain, area, reads).await?;
+    let reads = run(&plain, area, plan(Operation::Read, READ_DEPTH, READ_BYTES, READ_TIME)).await?;
     Ok(Runs { dsync, fdatasync, large, reads })
 }
 
@@ -151,13 +141,7 @@ async fn run(file: &Rc<DirectFile>, area: u64, plan: Plan) -> io::Result<Run> {
             Err(error) => failure = Some(error),
         }
     }
-    match failure {
-        Some(error) => Err(error),
-        None => {
-            let (in_flight, block_bytes) = (plan.in_flight, plan.block_bytes);
-            Ok(Run { in_flight, block_bytes, elapsed: begin.elapsed(), nanos })
-        }
-    }
+    failure.map_or(Ok(Run { plan, elapsed: begin.elapsed(), nanos }), Err)
 }
 
 /// Starts one operation after another until the time is over. Each operation uses the next block

@@ -84,11 +84,8 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
         Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
         None => examine(&there, args.io).into_iter().chain(security::checks(&directory)).collect(),
     };
-    print_as(
-        args.json,
-        || report::to_json(&directory, &checks),
-        || report::to_text(&directory, &checks),
-    )?;
+    let json = || report::to_json(&directory, &checks);
+    print_as(args.json, json, || report::to_text(&directory, &checks))?;
     match report::worst(&checks) {
         Level::Bad => Err(FoundBad.into()),
         Level::Ok | Level::Warn => Ok(()),
@@ -144,7 +141,7 @@ fn place(named: Option<&Path>) -> anyhow::Result<Place> {
 
 fn examine(directory: &Path, io: Io) -> Vec<Check> {
     let cpus = cpu::allowed();
-    let mut checks = kernel::version();
+    let mut checks = vec![kernel::version()];
     checks.push(kernel::io_uring(io));
     checks.push(kernel::memlock(cpus.len(), io));
     checks.push(kernel::memory());

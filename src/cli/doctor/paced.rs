@@ -85,10 +85,7 @@ pub async fn write(path: &Path, pace: Pace) -> io::Result<Paced> {
     }
     let mut paced = Rc::into_inner(paced).ok_or_else(|| io::Error::other("a write is left"))?;
     paced.elapsed = begin.elapsed().max(pace.time);
-    match paced.failure.take() {
-        Some(failure) => Err(failure),
-        None => Ok(paced),
-    }
+    paced.failure.take().map_or(Ok(paced), Err)
 }
 
 impl Paced {

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::output::Table;
+use crate::cli::output::table;
 
 /// How good a result is. The levels are ordered, so the worst level of several results is the
 /// greatest.
@@ -48,51 +48,34 @@ pub struct Check {
 
 impl Check {
     /// A result that is fine.
-    pub fn ok(name: impl Into<String>, value: impl Into<String>) -> Check {
-        Check::new(Level::Ok, name, value, None)
+    pub fn ok(name: &str, value: impl Into<String>) -> Check {
+        let (name, value) = (name.to_owned(), value.into());
+        Check { name, level: Level::Ok, value, advice: None, data: Value::Null }
     }
 
     /// A result that could be better, with advice.
-    pub fn warn(
-        name: impl Into<String>,
-        value: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Check {
-        Check::new(Level::Warn, name, value, Some(advice.into()))
+    pub fn warn(name: &str, value: impl Into<String>, advice: impl Into<String>) -> Check {
+        Check { level: Level::Warn, advice: Some(advice.into()), ..Check::ok(name, value) }
     }
 
     /// A result that must become better, with advice.
-    pub fn bad(
-        name: impl Into<String>,
-        value: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Check {
-        Check::new(Level::Bad, name, value, Some(advice.into()))
+    pub fn bad(name: &str, value: impl Into<String>, advice: impl Into<String>) -> Check {
+        Check { level: Level::Bad, ..Check::warn(name, value, advice) }
     }
 
     /// A result that couldn't be determined. That alone is no reason to worry.
-    pub fn unknown(name: impl Into<String>, why: impl Display) -> Check {
+    pub fn unknown(name: &str, why: impl Display) -> Check {
         Check::ok(name, format!("unknown: {why}"))
-    }
-
-    fn new(
-        level: Level,
-        name: impl Into<String>,
-        value: impl Into<String>,
-        advice: Option<String>,
-    ) -> Check {
-        Check { name: name.into(), level, value: value.into(), advice, data: Value::Null }
     }
 
     /// Makes it a warning with this advice, if it could be better.
     pub fn warn_if(self, is_poor: bool, advice: impl Into<String>) -> Check {
-        if is_poor { Check::warn(self.name, self.value, advice) } else { self }
+        if is_poor { Check::warn(&self.name, self.value, advice) } else { self }
     }
 
     /// Adds numbers for scripts.
-    pub fn with(mut self, data: Value) -> Check {
-        self.data = data;
-        self
+    pub fn with(self, data: Value) -> Check {
+        Check { data, ..self }
     }
 }
 
@@ -103,11 +86,9 @@ pub fn worst(checks: &[Check]) -> Level {
 
 /// The checks as a table. The advice comes below the table, so that the columns stay aligned.
 pub fn to_text(directory: &Path, checks: &[Check]) -> String {
-    let mut table = Table::new(0, &["", "CHECK", "FOUND"]);
-    for check in checks {
-        table.row([check.level.name().to_owned(), check.name.clone(), check.value.clone()]);
-    }
-    let mut text = format!("data directory: {}\n\n{}", directory.display(), table.render());
+    let row = |it: &Check| [it.level.name().to_owned(), it.name.clone(), it.value.clone()];
+    let table = table(0, &["", "CHECK", "FOUND"], checks.iter().map(row));
+    let mut text = format!("data directory: {}\n\n{table}", directory.display());
     for check in checks {
         if let Some(advice) = &check.advice {
             text.push_str(&format!("\n{} {}: {advice}\n", check.level.name(), check.name));

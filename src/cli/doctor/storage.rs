@@ -111,11 +111,9 @@ fn judge_space(free: u64, all: u64, shards: u64) -> Check {
         );
         return Check::bad(name, value, advice);
     }
-    if free < needed.saturating_mul(2) || free < all / 10 {
-        let advice = "a full disk stops the node: leave room, or set retention.bytes";
-        return Check::warn(name, value, advice);
-    }
-    Check::ok(name, value)
+    let is_tight = free < needed.saturating_mul(2) || free < all / 10;
+    let advice = "a full disk stops the node: leave room, or set retention.bytes";
+    Check::ok(name, value).warn_if(is_tight, advice)
 }
 
 /// Whether O_DIRECT works, and for which block sizes.
@@ -132,15 +130,15 @@ fn direct(directory: &Path) -> Check {
     let sector = write_direct(&scratch, SECTOR_BYTES);
     let page = write_direct(&scratch, ENTRY_ALIGN_BYTES);
     let said = File::open(scratch.path()).ok().and_then(|file| alignment(&file));
+    let unit = if sector.is_ok() { SECTOR_BYTES } else { ENTRY_ALIGN_BYTES };
     let data = json!({
         "works": page.is_ok(),
-        "smallest_bytes": if sector.is_ok() { SECTOR_BYTES } else { ENTRY_ALIGN_BYTES },
+        "smallest_bytes": unit,
         "memory_align_bytes": said.map(|(memory, _)| memory),
         "offset_align_bytes": said.map(|(_, offset)| offset),
     });
     let check = match page {
         Ok(()) => {
-            let unit = if sector.is_ok() { SECTOR_BYTES } else { ENTRY_ALIGN_BYTES };
             let kernel = said.map_or_else(String::new, |(memory, offset)| {
                 format!("; the kernel says memory {memory}, offsets {offset}")
             });

@@ -38,20 +38,15 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
         })?;
         let code = answer.results.first().map_or(0, |result| result.error_code);
         let name = printable(id);
+        let mut fail = |why: &str| failures.push(format!("can't delete group {name}: {why}"));
         match ErrorCode(code) {
             ErrorCode::NONE => print(&format!("group {name} deleted\n"))?,
             ErrorCode::GROUP_ID_NOT_FOUND if args.if_exists => {
                 print(&format!("there is no group {name}\n"))?
             }
-            ErrorCode::NON_EMPTY_GROUP => {
-                failures.push(format!("can't delete group {name}: it has members, stop them first"))
-            }
-            ErrorCode::GROUP_ID_NOT_FOUND => {
-                failures.push(format!("can't delete group {name}: there is no such group"));
-            }
-            ErrorCode(code) => {
-                failures.push(format!("can't delete group {name}: {}", explained(code)))
-            }
+            ErrorCode::NON_EMPTY_GROUP => fail("it has members, stop them first"),
+            ErrorCode::GROUP_ID_NOT_FOUND => fail("there is no such group"),
+            ErrorCode(code) => fail(&explained(code)),
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("; "));

@@ -8,9 +8,9 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use super::list::field;
-use crate::cli::output::{Table, or_dash, plural, print_each};
+use crate::cli::output::{Column, columns, or_dash, plural, print_each};
 use hutong_client::cluster::Cluster;
-use hutong_client::group::consumer_group::{ConsumerGroup, group};
+use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_protocol::model::text::printable;
@@ -63,20 +63,16 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     let committed = committed(cluster, id)?;
-    let topics: BTreeSet<String> = committed
-        .keys()
-        .chain(group.owners().keys())
-        .map(|(topic, _)| topic.0.to_string())
-        .collect();
-    let topics = if topics.is_empty() {
-        Vec::new()
-    } else {
-        let topics: Vec<String> = topics.into_iter().collect();
-        cluster.metadata(Some(&topics))?.topics
-    };
+    let names = topic_names(committed.keys().chain(group.owners().keys()));
+    let topics = if names.is_empty() { Vec::new() } else { cluster.metadata(Some(&names))?.topics };
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
     Ok(Told { coordinator, group, committed, ends, held_at })
+}
+
+/// The topics of these partitions, each once and in order.
+pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a (TopicName, i32)>) -> Vec<String> {
+    Vec::from_iter(partitions.map(|(topic, _)| topic.0.to_string()).collect::<BTreeSet<_>>())
 }
 
 /// A partition that has a committed offset, or that a member reads.
@@ -131,36 +127,24 @@ fn to_text(told: &Told) -> String {
         told.coordinator,
         or_dash(lag),
     );
-    if !group.members.is_empty() {
-        let headings = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PROTOCOL", "PARTITIONS"];
-        let mut table = Table::new(2, &headings);
-        for member in &group.members {
-            table.row([
-                printable(&member.id),
-                field(member.instance.as_deref().unwrap_or_default()),
-                field(&member.client),
-                field(&member.host),
-                member.kind.to_owned(),
-                member.partitions.len().to_string(),
-            ]);
-        }
-        text.push_str(&table.render());
-    }
-    if !rows.is_empty() {
-        let headings = ["TOPIC", "PARTITION", "COMMITTED", "LATEST", "LAG", "MEMBER"];
-        let mut table = Table::new(2, &headings);
-        for row in &rows {
-            table.row([
-                printable(row.topic),
-                row.partition.to_string(),
-                or_dash(row.committed),
-                or_dash(row.latest),
-                or_dash(row.lag),
-                field(row.member.unwrap_or_default()),
-            ]);
-        }
-        text.push_str(&table.render());
-    }
+    let members: &[Column<Member>] = &[
+        ("MEMBER", |it| printable(&it.id)),
+        ("INSTANCE", |it| field(it.instance.as_deref().unwrap_or_default())),
+        ("CLIENT", |it| field(&it.client)),
+        ("HOST", |it| field(&it.host)),
+        ("PROTOCOL", |it| it.kind.to_owned()),
+        ("PARTITIONS", |it| it.partitions.len().to_string()),
+    ];
+    let partitions: &[Column<Row<'_>>] = &[
+        ("TOPIC", |it| printable(it.topic)),
+        ("PARTITION", |it| it.partition.to_string()),
+        ("COMMITTED", |it| or_dash(it.committed)),
+        ("LATEST", |it| or_dash(it.latest)),
+        ("LAG", |it| or_dash(it.lag)),
+        ("MEMBER", |it| field(it.member.unwrap_or_default())),
+    ];
+    text.extend((!group.members.is_empty()).then(|| columns(2, &group.members, members)));
+    text.extend((!rows.is_empty()).then(|| columns(2, &rows, partitions)));
     text + &open_transactions(&rows)
 }
 
@@ -215,15 +199,12 @@ pub fn to_json(told: &Told) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::protocol::StrBytes;
-
     use super::*;
-    use hutong_client::group::consumer_group::Member;
+    use hutong_client::cluster::topic;
     use hutong_client::topic::offsets::Ends;
 
     #[test]
     fn what_is_behind_counts_from_what_is_committed() {
-        let topic = |name: &'static str| TopicName(StrBytes::from_static_str(name));
         let member = Member {
             id: "m".into(),
             instance: None,

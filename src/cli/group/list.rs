@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::output::{Table, print, print_json};
+use crate::cli::output::{print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_protocol::model::text::printable;
@@ -82,13 +82,11 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if groups.is_empty() {
         return print("there are no groups\n");
     }
-    let mut table = Table::new(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"]);
-    for (id, (broker, group)) in &groups {
-        let [state, kind, protocol] =
-            [&group.group_state, &group.group_type, &group.protocol_type].map(|t| field(t));
-        table.row([printable(id), state, kind, protocol, broker.to_string()]);
-    }
-    print(&table.render())
+    let rows = groups.iter().map(|(id, (broker, it))| {
+        let (state, kind) = (field(&it.group_state), field(&it.group_type));
+        [printable(id), state, kind, field(&it.protocol_type), broker.to_string()]
+    });
+    print(&table(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], rows))
 }
 
 /// The text, or a dash if it is empty. It is, if an older broker doesn't send the field.

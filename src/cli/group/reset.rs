@@ -11,9 +11,10 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use serde_json::json;
 
+use super::describe::topic_names;
 use super::plan::from_file;
 use super::target::{Moment, Partitions};
-use crate::cli::output::{Table, or_dash, plural, print, print_json};
+use crate::cli::output::{or_dash, plural, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
@@ -86,13 +87,10 @@ type Key = (TopicName, i32);
 
 /// Shows the new offsets, and sets them if `--execute` is given.
 pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
-    let file = args.to.from_file.as_deref();
-    let file = file.map(|path| from_file(path, &args.group)).transpose()?;
+    let file = args.to.from_file.as_ref().map(|path| from_file(path, &args.group)).transpose()?;
     let committed = committed(cluster, &args.group)?;
     let chosen = chosen(cluster, args, &committed, file.as_deref())?;
-    let names: BTreeSet<String> = chosen.iter().map(|(topic, _)| topic.0.to_string()).collect();
-    let names: Vec<String> = names.into_iter().collect();
-    let topics = cluster.metadata(Some(&names))?.topics;
+    let topics = cluster.metadata(Some(&topic_names(chosen.iter())))?.topics;
     let ends = offsets(cluster, &topics);
     let at = match args.to.to_time {
         Some(Moment(ms)) => at_time(cluster, &topics, ms),
@@ -256,15 +254,9 @@ fn report(
     new: &BTreeMap<Key, i64>,
     has_members: bool,
 ) -> anyhow::Result<()> {
-    let mut table = Table::new(2, &["TOPIC", "PARTITION", "OLD", "NEW"]);
-    for (key, offset) in new {
-        table.row([
-            printable(&key.0),
-            key.1.to_string(),
-            or_dash(old.get(key)),
-            offset.to_string(),
-        ]);
-    }
+    let rows = new.iter().map(|(key, offset)| {
+        [printable(&key.0), key.1.to_string(), or_dash(old.get(key)), offset.to_string()]
+    });
     let count = plural(new.len(), "offset");
     let group = printable(&args.group);
     let last = if args.execute {
@@ -275,5 +267,5 @@ fn report(
     } else {
         format!("nothing was changed: --execute sets {count} of group {group}\n")
     };
-    print(&format!("{}{last}", table.render()))
+    print(&(table(2, &["TOPIC", "PARTITION", "OLD", "NEW"], rows) + &last))
 }

@@ -24,11 +24,8 @@ impl std::str::FromStr for Partitions {
             return Err(wrong());
         }
         let numbers = numbers.split(',').filter(|number| !number.is_empty());
-        let numbers: Result<Vec<i32>, _> = numbers.map(str::parse).collect();
-        let numbers = numbers.map_err(|_| wrong())?;
-        if numbers.iter().any(|number| *number < 0) {
-            return Err(wrong());
-        }
+        let numbers = numbers.map(|number| number.parse().ok().filter(|number: &i32| *number >= 0));
+        let numbers = numbers.collect::<Option<_>>().ok_or_else(wrong)?;
         Ok(Partitions { topic: topic.to_owned(), numbers })
     }
 }

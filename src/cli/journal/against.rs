@@ -69,14 +69,16 @@ pub struct Against<'a> {
     their_start: Position,
     /// Whether the other node has no more entries to tell of.
     at_end: bool,
-    /// The position where the other node has no valid entry.
-    damaged_there: Option<Position>,
-    compared: Compared,
-    is_done: bool,
+    /// Whether the other node's next entry is damaged.
+    damaged_there: bool,
+    /// The result so far.
+    pub compared: Compared,
+    /// Whether the result is certain, so that more entries would change nothing.
+    pub is_done: bool,
 }
 
 /// The result of a comparison.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compared {
     against: String,
     /// How many entries are equal on both sides.
@@ -87,8 +89,9 @@ pub struct Compared {
     verdict: Verdict,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Verdict {
+    #[default]
     Equal,
     /// The other node has no replica of the group.
     NotKept,
@@ -106,18 +109,8 @@ enum Verdict {
 
 impl<'a> Against<'a> {
     /// Starts a comparison. All entries before `committed` are committed on this side for sure.
-    pub fn new(
-        remote: &'a mut JournalClient,
-        group: RaftGroupId,
-        committed: Position,
-    ) -> Against<'a> {
-        let compared = Compared {
-            against: remote.address().to_owned(),
-            entries: 0,
-            from: None,
-            equal_to: Position(0),
-            verdict: Verdict::Equal,
-        };
+    pub fn new(remote: &'a mut JournalClient, group: RaftGroupId, committed: Position) -> Self {
+        let compared = Compared { against: remote.address().to_owned(), ..Compared::default() };
         Against {
             remote,
             group,
@@ -126,7 +119,7 @@ impl<'a> Against<'a> {
             theirs: VecDeque::new(),
             their_start: Position(0),
             at_end: false,
-            damaged_there: None,
+            damaged_there: false,
             compared,
             is_done: false,
         }
@@ -165,7 +158,7 @@ impl<'a> Against<'a> {
 
     /// Notes that this side has deleted its next entries meanwhile, so that later ones follow.
     pub fn skip(&mut self) {
-        (self.place, self.at_end, self.damaged_there) = (None, false, None);
+        (self.place, self.at_end, self.damaged_there) = (None, false, false);
         self.theirs.clear();
     }
 
@@ -178,13 +171,13 @@ impl<'a> Against<'a> {
     /// whether the node has a replica of the group.
     fn ask(&mut self, first: Position) -> Result<bool> {
         let begin = JournalPlace { group: self.group, at: first, previous_crc: None };
-        while self.theirs.is_empty() && !self.at_end && self.damaged_there.is_none() {
+        while self.theirs.is_empty() && !self.at_end && !self.damaged_there {
             let place = *self.place.get_or_insert(begin);
             let Some(sums) = self.remote.sums(place)? else {
                 self.end(Verdict::NotKept);
                 return Ok(false);
             };
-            self.damaged_there = sums.is_damaged.then_some(sums.next);
+            self.damaged_there = sums.is_damaged;
             // An answer is also empty if its entries were deleted while they were read.
             self.at_end = sums.entries.is_empty() && !sums.is_damaged && sums.next >= sums.start;
             self.their_start = sums.start;
@@ -194,16 +187,6 @@ impl<'a> Against<'a> {
             self.theirs.extend(sums.entries);
         }
         Ok(true)
-    }
-
-    /// Whether the result is certain, so that more entries would change nothing.
-    pub fn is_done(&self) -> bool {
-        self.is_done
-    }
-
-    /// Returns the result, after the last entry of this side.
-    pub fn finish(self) -> Compared {
-        self.compared
     }
 }
 
@@ -221,11 +204,9 @@ impl Compared {
     /// The result as a line for people.
     pub fn to_text(&self) -> String {
         let Compared { against, entries, equal_to, .. } = self;
-        let same = match (self.from, entries) {
-            (Some(from), _) => {
-                format!("entries {entries} are equal, positions {from} to {equal_to}")
-            }
-            (None, _) => "there is no entry that both have".to_owned(),
+        let same = match self.from {
+            Some(from) => format!("entries {entries} are equal, positions {from} to {equal_to}"),
+            None => "there is no entry that both have".to_owned(),
         };
         let told = match &self.verdict {
             Verdict::Equal => same,

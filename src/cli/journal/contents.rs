@@ -36,10 +36,6 @@ pub struct Contents {
 }
 
 impl Contents {
-    pub fn new(segment_bytes: u64) -> Contents {
-        Contents { segment_bytes, segments: BTreeMap::new() }
-    }
-
     /// Adds the next entry.
     pub fn add(&mut self, entry: &Entry<'_>, state: &GroupState) {
         let header = &entry.header;

@@ -5,56 +5,31 @@ use serde_json::{Value, json};
 use super::fields::{list, words};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
-use crate::cli::output::{Table, human_bytes};
+use crate::cli::output::{human_bytes, table};
 use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command};
 use hutong_core::replica::Members;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::Position;
 use hutong_protocol::model::text::printable;
 
-/// Collects the entries to show.
-pub struct Entries<'a> {
-    from: Position,
-    limit: usize,
-    segment_bytes: u64,
-    catalog: &'a Catalog,
-    shown: Vec<Value>,
-}
-
-impl<'a> Entries<'a> {
-    pub fn new(from: Position, limit: usize, segment_bytes: u64, catalog: &'a Catalog) -> Self {
-        Entries { from, limit, segment_bytes, catalog, shown: Vec::new() }
-    }
-
-    /// Adds the next entry if it is to be shown. The caller has checked its checksum.
-    pub fn add(&mut self, entry: &Entry<'_>) {
-        let header = &entry.header;
-        if header.position < self.from || self.shown.len() >= self.limit {
-            return;
-        }
-        let runs: Vec<Value> = entry
-            .runs()
-            .map(|(run, data)| run_to_json(&run, entry.data(data), self.catalog))
-            .collect();
-        self.shown.push(json!({
-            "position": header.position.0,
-            "segment": header.position.0 / self.segment_bytes,
-            "index": header.index.0,
-            "term": header.term.0,
-            "leader": header.leader.0,
-            "appended_at_ms": header.appended_at.0,
-            "bytes": entry.end().0 - header.position.0,
-            "crc_ok": runs.iter().all(|run| run["crc_ok"] != json!(false)),
-            "runs": runs,
-        }));
-    }
-
-    pub fn into_json(self) -> Vec<Value> {
-        self.shown
-    }
+/// An entry for scripts. The caller has checked its checksum.
+pub fn to_json(entry: &Entry<'_>, segment_bytes: u64, catalog: &Catalog) -> Value {
+    let header = &entry.header;
+    let runs: Vec<Value> =
+        entry.runs().map(|(run, data)| run_to_json(&run, entry.data(data), catalog)).collect();
+    json!({
+        "position": header.position.0,
+        "segment": header.position.0 / segment_bytes,
+        "index": header.index.0,
+        "term": header.term.0,
+        "leader": header.leader.0,
+        "appended_at_ms": header.appended_at.0,
+        "bytes": entry.end().0 - header.position.0,
+        "crc_ok": runs.iter().all(|run| run["crc_ok"] != json!(false)),
+        "runs": runs,
+    })
 }
 
 fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
@@ -127,7 +102,7 @@ fn name(command: &Command) -> String {
 /// One line for each entry, and one for each further run in it.
 pub fn to_text(entries: &[Value]) -> String {
     let headings = ["POSITION", "INDEX", "TERM", "APPENDED (MS)", "BYTES", "CRC", "HOLDS"];
-    let mut table = Table::new(2, &headings);
+    let mut rows = Vec::new();
     for entry in entries {
         let number = |field: &str| entry[field].to_string();
         let runs = list(&entry["runs"]);
@@ -137,12 +112,12 @@ pub fn to_text(entries: &[Value]) -> String {
         let mut row: Vec<String> =
             ["position", "index", "term", "appended_at_ms"].map(number).into();
         row.extend([bytes, crc.to_owned(), first]);
-        table.row(row);
+        rows.push(row);
         for run in runs.iter().skip(1) {
-            table.row(std::iter::repeat_n(String::new(), 6).chain([run_to_text(run)]));
+            rows.push([vec![String::new(); 6], vec![run_to_text(run)]].concat());
         }
     }
-    table.render()
+    table(2, &headings, rows)
 }
 
 fn batches(run: &Value) -> String {

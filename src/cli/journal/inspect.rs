@@ -1,24 +1,24 @@
 //! The `hutong journal inspect` command: what lies where in the journals, and why it can't be
 //! deleted yet.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use anyhow::bail;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::blocks::Blocks;
 use super::contents::{Contents, Share, kept_from};
-use super::entries::Entries;
-use super::inspect_report;
 use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
-use crate::cli::output::{print, print_json};
+use super::{entries, inspect_report};
+use crate::cli::output::print_as;
 use hutong_client::command_line::UsageError;
 use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
-use hutong_protocol::model::position::Position;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -67,20 +67,18 @@ pub struct InspectArgs {
 /// Shows each group.
 pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
     let stopped = Stopped::open(&args.directory)?;
-    let facts = stopped.facts();
+    let facts = stopped.dir.facts();
     if let Some(group) = args.group.filter(|group| *group >= facts.groups) {
         let last = facts.groups - 1;
-        let message = format!("there is no group {group}: the groups are 0 to {last}");
-        return Err(UsageError(message).into());
+        bail!(UsageError(format!("there is no group {group}: the groups are 0 to {last}")));
     }
-    let groups = stopped.groups()?;
+    let groups = stopped.dir.groups_here()?;
     if let Some(group) = args.group.filter(|group| !groups.contains(&RaftGroupId(*group))) {
         let here: Vec<String> = groups.iter().map(|group| group.to_string()).collect();
-        let message = format!(
+        bail!(UsageError(format!(
             "group {group} has its replicas on other nodes: the groups of this one are {}",
             here.join(", ")
-        );
-        return Err(UsageError(message).into());
+        )));
     }
     let (states, catalog) = stopped.state(&[])?;
     let asked = |state: &&GroupState| args.group.is_none_or(|group| state.files.group.0 == group);
@@ -96,7 +94,7 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
         .collect();
     let bad = groups.iter().any(|group| !group["bad"].is_null());
     let report = json!({
-        "directory": stopped.path().display().to_string(),
+        "directory": stopped.dir.path().display().to_string(),
         "cluster_id": facts.cluster_id,
         "node_id": facts.node_id,
         "nodes": facts.nodes,
@@ -104,11 +102,7 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
         "group_count": facts.groups,
         "groups": groups,
     });
-    if args.json {
-        print_json(&report)?;
-    } else {
-        print(&inspect_report::to_text(&report))?;
-    }
+    print_as(args.json, || report.clone(), || inspect_report::to_text(&report))?;
     if bad { Err(FoundBad.into()) } else { Ok(()) }
 }
 
@@ -118,14 +112,15 @@ fn inspect_group(
     catalog: &Catalog,
     args: &InspectArgs,
 ) -> Value {
-    let segment_bytes = stopped.facts().segment_bytes;
-    let mut contents = Contents::new(segment_bytes);
-    let limit = if args.entries { args.limit } else { 0 };
-    let mut entries = Entries::new(Position(args.from), limit, segment_bytes, catalog);
+    let segment_bytes = stopped.dir.facts().segment_bytes;
+    let mut contents = Contents { segment_bytes, segments: BTreeMap::new() };
+    let mut shown = Vec::new();
     let walked =
         walk(stopped.node(), segment_bytes, &state.files, &mut stopped.source(), |entry| {
             contents.add(entry, state);
-            entries.add(entry);
+            if args.entries && entry.header.position.0 >= args.from && shown.len() < args.limit {
+                shown.push(entries::to_json(entry, segment_bytes, catalog));
+            }
         });
     let group = state.files.group;
     let bad = walked.as_ref().err().cloned().or_else(|| problem(group, state));
@@ -156,7 +151,7 @@ fn inspect_group(
         "missing": settled.missing_to_json(),
         "partitions": partitions(&settled, &contents),
         "blocks": blocks.shown,
-        "entries": args.entries.then(|| entries.into_json()),
+        "entries": args.entries.then_some(shown),
     })
 }
 
@@ -185,7 +180,7 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
     let empty = Default::default();
     let described = state.files.segments.iter().map(|segment| {
         let held = contents.segments.get(&segment.0).unwrap_or(&empty);
-        let mut topics = std::collections::BTreeMap::<String, Share>::new();
+        let mut topics = BTreeMap::<String, Share>::new();
         for (key, share) in &held.shares {
             let topic = topics.entry(topic_partition(catalog, *key).0).or_default();
             topic.bytes += share.bytes;

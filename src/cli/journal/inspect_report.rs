@@ -9,8 +9,7 @@ use crate::cli::output::{Column, columns, plural};
 
 /// The whole report.
 pub fn to_text(report: &Value) -> String {
-    let groups = list(&report["groups"]);
-    let mut text = format!(
+    let text = format!(
         "{}  node {}  cluster {}  {}, segments of {}\n",
         words(&report["directory"]),
         report["node_id"],
@@ -18,26 +17,19 @@ pub fn to_text(report: &Value) -> String {
         plural(report["group_count"].as_u64().unwrap_or(0) as usize, "group"),
         bytes(&report["segment_bytes"])
     );
-    for group in groups {
-        text.push('\n');
-        text.push_str(&group_to_text(group));
-    }
-    text
+    let groups = list(&report["groups"]).iter().map(group_to_text);
+    [text].into_iter().chain(groups).collect::<Vec<_>>().join("\n")
 }
 
 fn group_to_text(group: &Value) -> String {
     let mut text = format!("group {}\n", group["group"]);
-    let mut line = |label: &str, said: String| {
-        text.push_str(&format!("  {label:<12}{said}\n"));
-    };
+    let mut line = |label: &str, said: String| text += &format!("  {label:<12}{said}\n");
     if !group["bad"].is_null() {
         line("BAD", words(&group["bad"]["problem"]));
     }
     if !group["append_position"].is_null() {
-        line(
-            "journal",
-            format!("ends {}", place(group, "append_position", "last_index", "last_term")),
-        );
+        let end = place(group, "append_position", "last_index", "last_term");
+        line("journal", format!("ends {end}"));
     }
     if !group["torn_tail_bytes"].is_null() {
         let torn = bytes(&group["torn_tail_bytes"]);

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
-use crate::cli::output::{print, print_json};
+use crate::cli::output::print_as;
 use hutong_client::login::Login;
-use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_core::shard::peers::repair_wire::JournalPlace;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
@@ -37,12 +37,9 @@ pub fn compare(node: &str, against: &str, login: &Login, json: bool) -> Result<(
     }
     check_kept(&there, walked.iter().map(|group| &group.compared))?;
     let is_ok = walked.iter().all(|group| group.damaged.is_none() && group.compared.is_equal());
-    if json {
-        let groups: Vec<Value> = walked.iter().map(Walked::to_json).collect();
-        print_json(&json!({ "node": node, "ok": is_ok, "groups": groups }))?;
-    } else {
-        print(&(walked.iter().map(Walked::to_text).collect::<String>() + SCOPE))?;
-    }
+    let groups: Value = walked.iter().map(Walked::to_json).collect();
+    let text = || walked.iter().map(Walked::to_text).collect::<String>() + SCOPE;
+    print_as(json, || json!({ "node": node, "ok": is_ok, "groups": groups }), text)?;
     if is_ok { Ok(()) } else { Err(FoundBad.into()) }
 }
 
@@ -64,13 +61,13 @@ fn walk(
         let until = *until.get_or_insert(sums.end);
         let ends = sums.entries.iter().skip(1).map(|entry| entry.position).chain([sums.next]);
         for (entry, end) in sums.entries.iter().zip(ends) {
-            against.entry(EntrySum { ..*entry }, end)?;
+            against.entry(*entry, end)?;
         }
         let last = sums.entries.last().map(|entry| entry.crc);
         let is_at_end = sums.next >= until || last.is_none() && sums.next >= sums.start;
-        if is_at_end || against.is_done() {
+        if is_at_end || against.is_done {
             let damaged = sums.is_damaged.then_some(sums.next);
-            return Ok(Some(Walked { group, damaged, compared: against.finish() }));
+            return Ok(Some(Walked { group, damaged, compared: against.compared }));
         }
         place = JournalPlace { at: sums.next, previous_crc: last, ..place };
     }

@@ -14,15 +14,15 @@ use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::log::entry::{AppendedEntry, ControlItem};
 use hutong_core::shard::log::partitions::Partitions;
 use hutong_core::shard::start::loss::{Loss, loss_of};
-use hutong_core::shard::start::open::{Replayed, replay_group};
-use hutong_node::data_dir::{DataDir, DirFacts, group_dir};
+use hutong_core::shard::start::open::replay_group;
+use hutong_node::data_dir::{DataDir, group_dir};
 use hutong_node::disk::segment_source::DirSource;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Chain;
 
 /// A data directory that no process uses. None can, as long as this value lives.
 pub struct Stopped {
-    dir: DataDir,
+    pub dir: DataDir,
 }
 
 /// One group, as far as its files can be read.
@@ -57,44 +57,21 @@ impl Stopped {
         Ok(Stopped { dir: DataDir::open_stopped(path)? })
     }
 
-    pub fn facts(&self) -> &DirFacts {
-        self.dir.facts()
-    }
-
-    pub fn path(&self) -> &Path {
-        self.dir.path()
-    }
-
     pub fn node(&self) -> NodeId {
-        NodeId(self.facts().node_id)
-    }
-
-    /// The groups that this node has a replica of.
-    ///
-    /// # Errors
-    /// A message, if the directory can't be listed.
-    pub fn groups(&self) -> anyhow::Result<Vec<RaftGroupId>> {
-        self.dir.groups_here()
+        NodeId(self.dir.facts().node_id)
     }
 
     pub fn source(&self) -> DirSource {
         DirSource::new(self.dir.path())
     }
 
-    /// A group's files.
-    pub fn files(&self, group: RaftGroupId) -> anyhow::Result<GroupFiles> {
-        self.dir.group_files(group)
-    }
-
     /// The state of all groups and the catalog at the end of their journals. The journals of the
     /// groups in `senseless` aren't applied: their checksums are right, but not what they hold.
     pub fn state(&self, senseless: &[RaftGroupId]) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
-        let mut groups = self
-            .groups()?
-            .into_iter()
-            .map(|group| self.group(group, senseless.contains(&group)))
-            .collect::<anyhow::Result<Vec<_>>>()?;
-        let facts = self.facts();
+        let here = self.dir.groups_here()?.into_iter();
+        let groups = here.map(|group| self.group(group, senseless.contains(&group)));
+        let mut groups = groups.collect::<anyhow::Result<Vec<_>>>()?;
+        let facts = self.dir.facts();
         let mut catalog = Catalog::new(facts.groups, &facts.formed(), facts.formed_level());
         if let Some(group) = groups.get_mut(CATALOG_GROUP.0 as usize) {
             catalog = group.catalog.take().unwrap_or(catalog);
@@ -110,30 +87,20 @@ impl Stopped {
     }
 
     fn group(&self, group: RaftGroupId, is_senseless: bool) -> anyhow::Result<GroupState> {
-        let files = self.files(group)?;
-        let segment_bytes = self.facts().segment_bytes;
+        let files = self.dir.group_files(group)?;
+        let segment_bytes = self.dir.facts().segment_bytes;
         let replayed = match is_senseless {
             true => Err(format!("group {group}: its journal can't be applied")),
             false => replay_group(self.node(), segment_bytes, &files, &mut self.source()),
         };
-        let mut state = GroupState {
-            vote: VoteFile::decode(&files.vote).map(|file| file.vote),
-            checkpoint: self.checkpoint(&files),
-            partitions: Partitions::default(),
-            loss: replayed.as_ref().ok().and_then(|found| loss_of(&files, found)),
-            recovered: Err(String::new()),
-            entries: VecDeque::new(),
-            catalog: None,
-            files,
+        let loss = replayed.as_ref().ok().and_then(|found| loss_of(&files, found));
+        let (recovered, (catalog, partitions, entries)) = match replayed {
+            Ok(found) => (Ok(found.recovered), (found.catalog, found.partitions, found.entries)),
+            Err(problem) => (Err(problem), Default::default()),
         };
-        match replayed {
-            Ok(Replayed { catalog, partitions, entries, recovered, .. }) => {
-                state = GroupState { catalog, partitions, entries, ..state };
-                state.recovered = Ok(recovered);
-            }
-            Err(problem) => state.recovered = Err(problem),
-        }
-        Ok(state)
+        let vote = VoteFile::decode(&files.vote).map(|file| file.vote);
+        let checkpoint = self.checkpoint(&files);
+        Ok(GroupState { files, vote, checkpoint, partitions, recovered, loss, entries, catalog })
     }
 
     fn checkpoint(&self, files: &GroupFiles) -> Option<Result<CheckpointFacts, String>> {
@@ -160,15 +127,12 @@ impl GroupState {
             }
         }
         let Some(catalog) = catalog else { return };
+        let keys = self.partitions.iter().map(|partition| partition.key);
         let gone: Vec<PartitionKey> =
-            self.keys().filter(|key| catalog.partition(*key).is_none()).collect();
+            keys.filter(|key| catalog.partition(*key).is_none()).collect();
         for key in gone {
             self.partitions.remove(key);
         }
-    }
-
-    fn keys(&self) -> impl Iterator<Item = PartitionKey> {
-        self.partitions.iter().map(|partition| partition.key)
     }
 
     /// The group's partitions in the order of their keys.

@@ -93,7 +93,7 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
         return running::compare(node, against, &args.login.login()?, args.json);
     };
     let stopped = Stopped::open(directory)?;
-    let facts = stopped.facts();
+    let facts = stopped.dir.facts();
     let mut remote = match &args.against {
         Some(address) => Some(connect(address, &facts.cluster_id, &args.login.login()?)?),
         None => None,
@@ -102,8 +102,8 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
         remote.check_shape(facts.segment_bytes)?;
     }
     let mut checked = Vec::new();
-    for group in stopped.groups()? {
-        checked.push(check_group(&stopped, &stopped.files(group)?, remote.as_mut())?);
+    for group in stopped.dir.groups_here()? {
+        checked.push(check_group(&stopped, &stopped.dir.group_files(group)?, remote.as_mut())?);
     }
     let senseless = checked.iter().filter(|it| it.is_senseless).map(|it| it.group);
     let (states, catalog) = stopped.state(&senseless.collect::<Vec<_>>())?;
@@ -121,7 +121,8 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     let is_ok = checked.iter().all(Checked::is_ok);
     let json = || {
         let groups: Value = checked.iter().map(Checked::to_json).collect();
-        json!({ "directory": stopped.path().display().to_string(), "ok": is_ok, "groups": groups })
+        let directory = stopped.dir.path().display().to_string();
+        json!({ "directory": directory, "ok": is_ok, "groups": groups })
     };
     let scope = if remote.is_some() { SCOPE } else { "" };
     print_as(args.json, json, || checked.iter().map(Checked::to_text).collect::<String>() + scope)?;
@@ -153,7 +154,7 @@ fn check_group(
     files: &GroupFiles,
     remote: Option<&mut JournalClient>,
 ) -> anyhow::Result<Checked> {
-    let segment_bytes = stopped.facts().segment_bytes;
+    let segment_bytes = stopped.dir.facts().segment_bytes;
     let mut checked = Checked::new(files.group, segment_bytes);
     if let Err(why) = VoteFile::decode(&files.vote) {
         checked.found_bad(BadPlace::of_group(files.group, format!("group {}: {why}", files.group)));
@@ -188,7 +189,7 @@ fn check_group(
         checked.found_bad(bad_checkpoint(files.group, &what));
     }
     asked?;
-    checked.compared = against.map(Against::finish);
+    checked.compared = against.map(|it| it.compared);
     Ok(checked)
 }
 
@@ -229,8 +230,9 @@ impl Checked {
     }
 
     fn entry(&mut self, entry: &Entry<'_>) {
+        let position = entry.header.position;
         self.entries += 1;
-        self.bytes += entry.end().0 - entry.header.position.0;
+        self.bytes += entry.end().0 - position.0;
         self.last = (entry.header.index, entry.header.term);
         let mut runs = 0;
         for (run, data) in entry.runs() {
@@ -255,14 +257,11 @@ impl Checked {
                     .map_err(|error| format!("a record that can't be read: {error}")),
             };
             if let Err(what) = checked {
-                self.bad_entry(
-                    entry.header.position,
-                    &format!("partition {}: {what}", run.partition),
-                );
+                self.bad_entry(position, &format!("partition {}: {what}", run.partition));
             }
         }
         if runs != entry.header.run_count {
-            self.bad_entry(entry.header.position, "its directory makes no sense");
+            self.bad_entry(position, "its directory makes no sense");
         }
     }
 

@@ -24,13 +24,9 @@ pub struct BadPlace {
 impl BadPlace {
     /// A problem with an entry.
     pub fn at(group: RaftGroupId, segment: SegmentId, position: Position, what: &str) -> BadPlace {
-        BadPlace {
-            group,
-            segment: Some(segment),
-            position: Some(position),
-            dense_file: None,
-            problem: format!("group {group}, segment {segment}, position {position}: {what}"),
-        }
+        let problem = format!("group {group}, segment {segment}, position {position}: {what}");
+        let (segment, position) = (Some(segment), Some(position));
+        BadPlace { group, segment, position, dense_file: None, problem }
     }
 
     /// A problem with one of the group's other files.
@@ -177,9 +173,7 @@ mod tests {
 
     fn visited(disk: &mut Disk, files: &GroupFiles) -> (Vec<u64>, Option<BadPlace>) {
         let mut seen = Vec::new();
-        let walked = walk(NODE, SEGMENT_BYTES, files, disk, |entry| {
-            seen.push(entry.header.index.0);
-        });
+        let walked = walk(NODE, SEGMENT_BYTES, files, disk, |it| seen.push(it.header.index.0));
         (seen, walked.err())
     }
 

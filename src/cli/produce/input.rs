@@ -74,11 +74,8 @@ fn open<'a>(args: &'a ProduceArgs, path: &Path) -> std::io::Result<Pieces<'a>> {
         None if args.whole => Cut::Nowhere,
         None => Cut::Lines,
     };
-    Pieces::new(
-        input,
-        cut,
-        if args.json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX },
-    )
+    let bytes_max = if args.json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX };
+    Pieces::new(input, cut, bytes_max)
 }
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cli::output::{Table, human_count};
+use crate::cli::output::{human_count, table};
 use crate::cli::top::page::Page;
 use hutong_node::metrics::families;
 use hutong_protocol::model::text::printable;
@@ -80,9 +80,9 @@ impl ConsumerRates {
 /// One line for each group, and below it the partitions that lag furthest behind.
 pub fn text(groups: &[ConsumerRates]) -> String {
     let headings = ["CONSUMER GROUP", "MEMBERS", "TOPIC", "PARTITION", "LAG", "GROWS/S"];
-    let mut table = Table::new(0, &headings);
+    let mut rows = Vec::new();
     for group in groups {
-        table.row([
+        rows.push([
             printable(&group.id),
             human_count(group.members as u64),
             "all".to_owned(),
@@ -94,7 +94,7 @@ pub fn text(groups: &[ConsumerRates]) -> String {
             group.partitions.iter().filter(|partition| partition.lag > 0.0).collect();
         behind.sort_by(|a, b| b.lag.total_cmp(&a.lag));
         for partition in behind.into_iter().take(PARTITIONS_SHOWN) {
-            table.row([
+            rows.push([
                 String::new(),
                 String::new(),
                 printable(&partition.topic),
@@ -104,7 +104,7 @@ pub fn text(groups: &[ConsumerRates]) -> String {
             ]);
         }
     }
-    table.render()
+    table(0, &headings, rows)
 }
 
 fn signed(growth: f64) -> String {

@@ -11,7 +11,7 @@ mod transactions;
 mod view;
 
 use std::io::IsTerminal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 
@@ -65,7 +65,7 @@ pub fn run(args: &TopArgs) -> anyhow::Result<()> {
     let live = std::io::stdout().is_terminal() && !args.once && !args.json;
     let mut before = Page::ask(&args.at)?;
     loop {
-        sleep_until(before.taken + interval);
+        std::thread::sleep(interval.saturating_sub(before.taken.elapsed()));
         let now = Page::ask(&args.at)?;
         let rates = Rates::between(&before, &now);
         if args.json && args.once {
@@ -81,8 +81,4 @@ pub fn run(args: &TopArgs) -> anyhow::Result<()> {
         }
         before = now;
     }
-}
-
-fn sleep_until(moment: Instant) {
-    std::thread::sleep(moment.saturating_duration_since(Instant::now()));
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde::{Serialize, Serializer};
 
 use crate::cli::top::consumers::ConsumerRates;
 use crate::cli::top::page::Page;
@@ -31,46 +32,68 @@ pub struct Rates {
     pub errors: Vec<(String, String, String, f64)>,
 }
 
-/// One shard. The fields whose names end in `_rate` are per second.
+/// One shard, with the names that scripts see. The fields that end in `_rate` are per second.
+#[derive(Serialize)]
 pub struct ShardRates {
     pub shard: String,
     pub up: bool,
     /// How much of a CPU it used. 1 is the most that a shard can use.
     pub cpu: f64,
-    pub connections: f64,
+    pub connections: Gauge,
     pub request_rate: f64,
-    pub record_rate: f64,
-    pub fetched_rate: f64,
-    pub received_rate: f64,
-    pub sent_rate: f64,
-    pub error_rate: f64,
-    pub queued_bytes: f64,
-    pub pending: f64,
-    pub write_rate: f64,
-    pub written_rate: f64,
+    pub received_byte_rate: f64,
+    pub sent_byte_rate: f64,
+    pub appended_record_rate: f64,
+    pub fetched_record_rate: f64,
     pub cache_hit_share: Option<f64>,
+    pub journal_write_rate: f64,
+    pub journal_byte_rate: f64,
+    pub queued_bytes: Gauge,
+    pub pending_responses: Gauge,
     pub turn_rate: f64,
+    pub error_rate: f64,
     /// How long things took, in nanoseconds: first the stages, then turns and journal writes.
+    #[serde(skip)]
     pub times: Vec<(String, Histogram<u64>)>,
 }
 
-/// One group.
+/// One group, with the names that scripts see.
+#[derive(Serialize)]
 pub struct GroupRates {
-    pub shard: String,
     pub group: String,
+    pub shard: String,
     pub leads: bool,
-    pub term: f64,
+    pub term: Gauge,
     /// How many entries each node lacks on its disk, by the node's id. Only the leader knows that.
-    pub replica_lags: Vec<(String, f64)>,
+    pub replica_lag_entries: Gauges,
+    pub partitions: Gauge,
     /// Positions in the journal by name, in bytes.
-    pub positions: Vec<(String, f64)>,
-    pub lags: Vec<(String, f64)>,
-    pub append_rate: f64,
-    pub journal_bytes: f64,
-    pub queued: f64,
-    pub pending: Vec<(String, f64)>,
+    pub positions: Gauges,
+    pub lag_bytes: Gauges,
+    pub append_byte_rate: f64,
+    pub journal_bytes: Gauge,
+    pub queued_batches: Gauge,
+    pub pending_responses: Gauges,
     pub expired_rate: f64,
-    pub partitions: f64,
+}
+
+/// A number of things or bytes. In JSON, a whole number has no fraction.
+pub struct Gauge(pub f64);
+
+impl Serialize for Gauge {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let is_whole = self.0.fract() == 0.0 && self.0.abs() < 1e15;
+        if is_whole { to.serialize_i64(self.0 as i64) } else { to.serialize_f64(self.0) }
+    }
+}
+
+/// Numbers by name, in the broker's order.
+pub struct Gauges(pub Vec<(String, f64)>);
+
+impl Serialize for Gauges {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_map(self.0.iter().map(|(name, number)| (name, Gauge(*number))))
+    }
 }
 
 /// Two pages to compare. `before` is `None` if the process was restarted in between, and then
@@ -132,14 +155,14 @@ impl Between<'_> {
     fn shard(&self, shard: &str) -> ShardRates {
         let labels = [("shard", shard)];
         let rate = |family| self.rate(family, &labels);
-        let number = |family| self.now.number(family, &labels);
+        let number = |family| Gauge(self.now.number(family, &labels));
         let (hits, misses) = (rate(families::CACHE_HITS), rate(families::CACHE_MISSES));
         let turns = self.times(families::TURN, &labels);
         let writes = self.times(families::WRITE_SECONDS, &labels);
         let count = |times: &Option<Histogram<u64>>| {
             times.as_ref().map_or(0.0, |times| times.len() as f64 / self.seconds)
         };
-        let (turn_rate, write_rate) = (count(&turns), count(&writes));
+        let (turn_rate, journal_write_rate) = (count(&turns), count(&writes));
         let stages = STAGES.iter().filter_map(|stage| {
             let labels = [("shard", shard), ("stage", *stage)];
             Some((stage.to_string(), self.times(families::STAGE, &labels)?))
@@ -148,19 +171,19 @@ impl Between<'_> {
         let rest = rest.into_iter().filter_map(|(name, times)| Some((name.to_string(), times?)));
         ShardRates {
             shard: shard.to_string(),
-            up: number(families::SHARD_UP) > 0.0,
+            up: number(families::SHARD_UP).0 > 0.0,
             cpu: rate(families::SHARD_CPU),
             connections: number(families::CONNECTIONS),
             request_rate: rate(families::REQUESTS),
-            record_rate: rate(families::RECORDS),
-            fetched_rate: rate(families::FETCHED_RECORDS),
-            received_rate: rate(families::RECEIVED_BYTES),
-            sent_rate: rate(families::SENT_BYTES),
+            appended_record_rate: rate(families::RECORDS),
+            fetched_record_rate: rate(families::FETCHED_RECORDS),
+            received_byte_rate: rate(families::RECEIVED_BYTES),
+            sent_byte_rate: rate(families::SENT_BYTES),
             error_rate: rate(families::ERRORS),
             queued_bytes: number(families::QUEUED_BYTES),
-            pending: number(families::PENDING),
-            write_rate,
-            written_rate: rate(families::ENTRY_BYTES),
+            pending_responses: number(families::PENDING),
+            journal_write_rate,
+            journal_byte_rate: rate(families::ENTRY_BYTES),
             cache_hit_share: (hits + misses > 0.0).then(|| hits / (hits + misses)),
             turn_rate,
             times: stages.chain(rest).collect(),
@@ -174,27 +197,26 @@ impl Between<'_> {
 
     fn group(&self, shard: &str, group: String) -> GroupRates {
         let labels = [("shard", shard), ("group", group.as_str())];
-        let number = |family| self.now.number(family, &labels);
+        let number = |family| Gauge(self.now.number(family, &labels));
         let by = |family: &'static Family, label: &str| {
             let values = self.now.values(family, label, &labels);
             let numbers = values.into_iter().map(|value| {
-                let all = [labels[0], labels[1], (label, value.as_str())];
-                let number = self.now.number(family, &all);
-                (value.clone(), number)
+                let number = self.now.number(family, &[labels[0], labels[1], (label, &value)]);
+                (value, number)
             });
-            numbers.collect::<Vec<_>>()
+            Gauges(numbers.collect())
         };
         GroupRates {
-            leads: number(families::LEADS) > 0.0,
+            leads: number(families::LEADS).0 > 0.0,
             term: number(families::TERM),
-            replica_lags: by(families::REPLICA_LAG, "node"),
+            replica_lag_entries: by(families::REPLICA_LAG, "node"),
             positions: by(families::POSITION, "position"),
-            lags: by(families::LAG, "position"),
-            append_rate: self
+            lag_bytes: by(families::LAG, "position"),
+            append_byte_rate: self
                 .rate(families::POSITION, &[labels[0], labels[1], ("position", "append")]),
             journal_bytes: number(families::JOURNAL_BYTES),
-            queued: number(families::QUEUED),
-            pending: by(families::PENDING, "level"),
+            queued_batches: number(families::QUEUED),
+            pending_responses: by(families::PENDING, "level"),
             expired_rate: self.rate(families::EXPIRED, &labels),
             partitions: number(families::PARTITIONS),
             shard: shard.to_string(),

@@ -8,17 +8,13 @@ pub fn frame(text: &str) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let mut frame = "\x1b[H".to_string();
     let room = rows.saturating_sub(1);
-    let (shown, hint) = if lines.len() > room {
-        (&lines[..room.saturating_sub(1)], true)
-    } else {
-        (&lines[..], false)
-    };
+    let shown = if lines.len() > room { &lines[..room.saturating_sub(1)] } else { &lines[..] };
     for line in shown {
         frame.extend(line.chars().take(columns));
         // Clears what the last frame left in this line.
         frame.push_str("\x1b[K\n");
     }
-    if hint {
+    if shown.len() < lines.len() {
         frame.push_str(&format!("... {} more lines\x1b[K\n", lines.len() - shown.len()));
     }
     frame.push_str("\x1b[J");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::output::{Table, human_age, human_count};
+use crate::cli::output::{human_age, human_count, table};
 use crate::cli::top::page::Page;
 use crate::cli::top::view::per_second;
 use hutong_node::metrics::families::{self, Family};
@@ -52,8 +52,7 @@ impl TransactionRates {
             ("ABORTS/S", per_second(self.abort_rate)),
             ("TIME-OUTS/S", per_second(self.timeout_rate)),
         ];
-        let mut table = Table::new(0, &columns.each_ref().map(|(heading, _)| *heading));
-        table.row(columns.map(|(_, cell)| cell));
-        (*self != TransactionRates::default()).then(|| table.render())
+        let headings = columns.each_ref().map(|(heading, _)| *heading);
+        (*self != Self::default()).then(|| table(0, &headings, [columns.map(|(_, cell)| cell)]))
     }
 }

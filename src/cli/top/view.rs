@@ -6,10 +6,10 @@ use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
 use crate::cli::output::{
-    Column, Table, columns, human_age, human_bytes, human_count, human_duration, or_dash,
+    Column, columns, human_age, human_bytes, human_count, human_duration, or_dash, table,
 };
 use crate::cli::top::consumers;
-use crate::cli::top::rates::{GroupRates, Rates, ShardRates};
+use crate::cli::top::rates::{Gauge, Gauges, GroupRates, Rates, ShardRates};
 use hutong_protocol::model::text::printable;
 
 /// The percentiles that are shown, and their headings.
@@ -59,30 +59,27 @@ fn bytes_per_second(rate: f64) -> String {
 const SHARDS: &[Column<ShardRates>] = &[
     ("SHARD", |it| printable(&it.shard)),
     ("CPU", |it| format!("{:.0}%", it.cpu * 100.0)),
-    ("CLIENTS", |it| human_count(it.connections as u64)),
+    ("CLIENTS", |it| human_count(it.connections.0 as u64)),
     ("REQUESTS/S", |it| per_second(it.request_rate)),
-    ("IN", |it| bytes_per_second(it.received_rate)),
-    ("OUT", |it| bytes_per_second(it.sent_rate)),
-    ("APPENDED/S", |it| per_second(it.record_rate)),
-    ("FETCHED/S", |it| per_second(it.fetched_rate)),
+    ("IN", |it| bytes_per_second(it.received_byte_rate)),
+    ("OUT", |it| bytes_per_second(it.sent_byte_rate)),
+    ("APPENDED/S", |it| per_second(it.appended_record_rate)),
+    ("FETCHED/S", |it| per_second(it.fetched_record_rate)),
     ("CACHED", |it| or_dash(it.cache_hit_share.map(|share| format!("{:.0}%", share * 100.0)))),
-    ("WRITES/S", |it| per_second(it.write_rate)),
-    ("WRITTEN", |it| bytes_per_second(it.written_rate)),
-    ("QUEUED", |it| human_bytes(it.queued_bytes as u64)),
-    ("WAITING", |it| human_count(it.pending as u64)),
+    ("WRITES/S", |it| per_second(it.journal_write_rate)),
+    ("WRITTEN", |it| bytes_per_second(it.journal_byte_rate)),
+    ("QUEUED", |it| human_bytes(it.queued_bytes.0 as u64)),
+    ("WAITING", |it| human_count(it.pending_responses.0 as u64)),
     ("TURNS/S", |it| per_second(it.turn_rate)),
     ("ERRORS/S", |it| per_second(it.error_rate)),
 ];
 
 fn shards(shards: &[ShardRates]) -> String {
-    let mut table = Table::new(0, &Vec::from_iter(SHARDS.iter().map(|column| column.0)));
-    for shard in shards {
-        match shard.up {
-            true => table.row(SHARDS.iter().map(|(_, cell)| cell(shard))),
-            false => table.row([printable(&shard.shard), "does not answer".to_string()]),
-        }
-    }
-    table.render()
+    let rows = shards.iter().map(|shard| match shard.up {
+        true => SHARDS.iter().map(|(_, cell)| cell(shard)).collect(),
+        false => vec![printable(&shard.shard), "does not answer".to_string()],
+    });
+    table(0, &Vec::from_iter(SHARDS.iter().map(|column| column.0)), rows)
 }
 
 /// One line for each stage of each shard: percentiles, and a histogram that reaches from 1 us to 10
@@ -91,7 +88,7 @@ fn times(shards: &[ShardRates]) -> String {
     let mut headings = vec!["SHARD", "STAGE", "COUNT"];
     headings.extend(PERCENTILES.iter().map(|(name, _)| *name));
     headings.extend(["max", " 1us      1ms      1s"]);
-    let mut table = Table::new(0, &headings);
+    let mut rows = Vec::new();
     for shard in shards {
         for (stage, times) in &shard.times {
             let mut row = vec![printable(&shard.shard), stage.clone(), human_count(times.len())];
@@ -102,10 +99,10 @@ fn times(shards: &[ShardRates]) -> String {
                 row.extend(PERCENTILES.iter().map(|(_, percentile)| at(*percentile)));
                 row.extend([nanos(times.max()), bars(times)]);
             }
-            table.row(row);
+            rows.push(row);
         }
     }
-    table.render()
+    table(0, &headings, rows)
 }
 
 fn nanos(nanos: u64) -> String {
@@ -139,31 +136,31 @@ const GROUPS: &[Column<GroupRates>] = &[
     ("GROUP", |it| printable(&it.group)),
     ("SHARD", |it| printable(&it.shard)),
     ("ROLE", |it| if it.leads { "leader" } else { "follower" }.to_string()),
-    ("TERM", |it| human_count(it.term as u64)),
-    ("PARTITIONS", |it| human_count(it.partitions as u64)),
+    ("TERM", |it| human_count(it.term.0 as u64)),
+    ("PARTITIONS", |it| human_count(it.partitions.0 as u64)),
     ("APPEND", |it| human_count(named(&it.positions, "append"))),
-    ("GROWS", |it| bytes_per_second(it.append_rate)),
-    ("FLUSH LAG", |it| human_bytes(named(&it.lags, "flush"))),
-    ("COMMIT LAG", |it| human_bytes(named(&it.lags, "commit"))),
-    ("REPLICAS LACK", |it| replicas_lack(&it.replica_lags)),
-    ("JOURNAL", |it| human_bytes(it.journal_bytes as u64)),
-    ("QUEUED", |it| human_count(it.queued as u64)),
-    ("WAITING", |it| waiting(&it.pending)),
+    ("GROWS", |it| bytes_per_second(it.append_byte_rate)),
+    ("FLUSH LAG", |it| human_bytes(named(&it.lag_bytes, "flush"))),
+    ("COMMIT LAG", |it| human_bytes(named(&it.lag_bytes, "commit"))),
+    ("REPLICAS LACK", |it| replicas_lack(&it.replica_lag_entries)),
+    ("JOURNAL", |it| human_bytes(it.journal_bytes.0 as u64)),
+    ("QUEUED", |it| human_count(it.queued_batches.0 as u64)),
+    ("WAITING", |it| waiting(&it.pending_responses)),
     ("EXPIRED/S", |it| per_second(it.expired_rate)),
 ];
 
-fn named(numbers: &[(String, f64)], name: &str) -> u64 {
+fn named(Gauges(numbers): &Gauges, name: &str) -> u64 {
     numbers.iter().find(|(other, _)| other == name).map_or(0, |(_, number)| *number as u64)
 }
 
 /// The largest number of entries that a replica lacks, or a dash if this node doesn't know.
-fn replicas_lack(lags: &[(String, f64)]) -> String {
+fn replicas_lack(Gauges(lags): &Gauges) -> String {
     let worst = lags.iter().map(|(_, lag)| *lag).reduce(f64::max);
     worst.map_or("-".to_string(), |lag| human_count(lag as u64))
 }
 
 /// For example `12 durable, 3 received`.
-fn waiting(pending: &[(String, f64)]) -> String {
+fn waiting(Gauges(pending): &Gauges) -> String {
     let some = pending.iter().filter(|(_, count)| *count > 0.0);
     let texts =
         some.map(|(level, count)| format!("{} {}", human_count(*count as u64), printable(level)));
@@ -172,16 +169,10 @@ fn waiting(pending: &[(String, f64)]) -> String {
 }
 
 fn errors(rates: &Rates) -> String {
-    let mut table = Table::new(0, &["SHARD", "API", "ERROR", "PER SECOND"]);
-    for (shard, api, error, rate) in &rates.errors {
-        table.row([printable(shard), printable(api), printable(error), per_second(*rate)]);
-    }
-    table.render()
-}
-
-/// Writes a whole number without a fraction.
-fn number(number: f64) -> Value {
-    if number.fract() == 0.0 && number.abs() < 1e15 { json!(number as i64) } else { json!(number) }
+    let rows = rates.errors.iter().map(|(shard, api, error, rate)| {
+        [printable(shard), printable(api), printable(error), per_second(*rate)]
+    });
+    table(0, &["SHARD", "API", "ERROR", "PER SECOND"], rows)
 }
 
 /// The report for scripts: rates per second, times in nanoseconds.
@@ -192,11 +183,11 @@ pub fn json(rates: &Rates) -> Value {
         "interval_seconds": rates.took.as_secs_f64(),
         "uptime_seconds": rates.uptime.as_secs_f64(),
         "cpu": rates.cpu,
-        "resident_bytes": number(rates.resident_bytes),
-        "data_dir_free_bytes": number(rates.disk_free),
-        "data_dir_size_bytes": number(rates.disk_size),
+        "resident_bytes": Gauge(rates.resident_bytes),
+        "data_dir_free_bytes": Gauge(rates.disk_free),
+        "data_dir_size_bytes": Gauge(rates.disk_size),
         "shards": rates.shards.iter().map(shard_json).collect::<Vec<_>>(),
-        "groups": rates.groups.iter().map(group_json).collect::<Vec<_>>(),
+        "groups": rates.groups,
         "transactions": rates.transactions,
         "consumer_groups": consumers::json(&rates.consumer_groups),
         "errors": rates.errors.iter().map(|(shard, api, error, rate)| {
@@ -213,48 +204,9 @@ fn shard_json(shard: &ShardRates) -> Value {
         }
         (stage.replace(' ', "_"), told)
     });
-    json!({
-        "shard": shard.shard,
-        "up": shard.up,
-        "cpu": shard.cpu,
-        "connections": number(shard.connections),
-        "request_rate": shard.request_rate,
-        "received_byte_rate": shard.received_rate,
-        "sent_byte_rate": shard.sent_rate,
-        "appended_record_rate": shard.record_rate,
-        "fetched_record_rate": shard.fetched_rate,
-        "cache_hit_share": shard.cache_hit_share,
-        "journal_write_rate": shard.write_rate,
-        "journal_byte_rate": shard.written_rate,
-        "queued_bytes": number(shard.queued_bytes),
-        "pending_responses": number(shard.pending),
-        "turn_rate": shard.turn_rate,
-        "error_rate": shard.error_rate,
-        "nanoseconds": times.collect::<Map<_, _>>(),
-    })
-}
-
-fn group_json(group: &GroupRates) -> Value {
-    let map = |list: &[(String, f64)]| {
-        list.iter()
-            .map(|(name, number)| (name.clone(), self::number(*number)))
-            .collect::<Map<_, _>>()
-    };
-    json!({
-        "group": group.group,
-        "shard": group.shard,
-        "leads": group.leads,
-        "term": number(group.term),
-        "replica_lag_entries": map(&group.replica_lags),
-        "partitions": number(group.partitions),
-        "positions": map(&group.positions),
-        "lag_bytes": map(&group.lags),
-        "append_byte_rate": group.append_rate,
-        "journal_bytes": number(group.journal_bytes),
-        "queued_batches": number(group.queued),
-        "pending_responses": map(&group.pending),
-        "expired_rate": group.expired_rate,
-    })
+    let mut told = json!(shard);
+    told["nanoseconds"] = times.collect::<Map<_, _>>().into();
+    told
 }
 
 #[cfg(test)]

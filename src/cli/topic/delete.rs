@@ -4,7 +4,6 @@ use anyhow::ensure;
 use clap::Args;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 
 use super::server_error;
 use crate::cli::output::print;
@@ -42,16 +41,12 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
     let answer = cluster.ask_controller(&request, |answer| {
         answer.responses.iter().map(|topic| topic.error_code).collect()
     })?;
-    report(&answer.responses, args.if_exists)
-}
-
-fn report(results: &[DeletableTopicResult], if_exists: bool) -> anyhow::Result<()> {
     let mut failures = Vec::new();
-    for result in results {
+    for result in &answer.responses {
         let name = result.name.as_ref().map(|name| printable(name)).unwrap_or_default();
         match ErrorCode(result.error_code) {
             ErrorCode::NONE => print(&format!("topic {name} deleted\n"))?,
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if if_exists => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if args.if_exists => {
                 print(&format!("there is no topic {name}\n"))?;
             }
             ErrorCode(code) => {

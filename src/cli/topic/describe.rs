@@ -4,13 +4,13 @@ use anyhow::bail;
 use clap::Args;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::metadata_response::{
-    MetadataResponsePartition, MetadataResponseTopic,
+    MetadataResponsePartition as Partition, MetadataResponseTopic,
 };
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
 use super::server_error;
-use crate::cli::output::{Table, human_bytes, plural, print, print_each};
+use crate::cli::output::{human_bytes, plural, print, print_each, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::error_name;
 use hutong_client::topic::metadata::{name, replicas};
@@ -84,57 +84,53 @@ fn to_text(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
     let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
     let headings =
         ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", "SIZE", ""];
-    let mut table = Table::new(2, &headings);
-    for partition in &topic.partitions {
-        let bytes = sizes.of_partition(topic, partition.partition_index);
-        table.row(partition_row(partition, ends(topic, partition, offsets), bytes));
-    }
-    text.push_str(&table.render());
+    let rows = topic.partitions.iter().map(|it| {
+        partition_row(it, ends(topic, it, offsets), sizes.of_partition(topic, it.partition_index))
+    });
+    text += &table(2, &headings, rows);
     let Some(set) = set else { return text + "  its settings need the right DESCRIBE_CONFIGS\n" };
     if !set.is_empty() {
-        let mut table = Table::new(2, &["SETTING", "VALUE", "SET BY"]);
-        for setting in set {
-            let value = printable(&value(setting));
-            table.row([printable(&setting.name), value, source(setting).to_owned()]);
-        }
-        text.push_str(&table.render());
+        let rows =
+            set.iter().map(|it| [printable(&it.name), printable(&value(it)), source(it).into()]);
+        text += &table(2, &["SETTING", "VALUE", "SET BY"], rows);
     }
     text
 }
 
 fn ends<'a>(
     topic: &MetadataResponseTopic,
-    partition: &MetadataResponsePartition,
+    partition: &Partition,
     offsets: &'a Offsets,
 ) -> Option<&'a Result<Ends, String>> {
     offsets.get(&(topic.name.clone()?, partition.partition_index))
 }
 
 fn partition_row(
-    partition: &MetadataResponsePartition,
+    partition: &Partition,
     ends: Option<&Result<Ends, String>>,
     bytes: Option<u64>,
 ) -> [String; 9] {
     let known = |number: i32| if number >= 0 { number.to_string() } else { "-".to_owned() };
-    let (earliest, latest, mut note) = match ends {
-        Some(Ok(ends)) => (ends.earliest.to_string(), ends.latest.to_string(), String::new()),
-        Some(Err(error)) => ("?".to_owned(), "?".to_owned(), printable(error)),
-        None => ("?".to_owned(), "?".to_owned(), String::new()),
-    };
-    if partition.error_code != 0 {
-        note = error_name(partition.error_code);
-    }
+    let offsets = ends.and_then(|ends| ends.as_ref().ok());
+    let or_unknown = |text: Option<String>| text.unwrap_or("?".to_owned());
     [
         partition.partition_index.to_string(),
         known(*partition.leader_id),
         known(partition.leader_epoch),
         ids(&partition.replica_nodes),
         ids(&partition.isr_nodes),
-        earliest,
-        latest,
-        bytes.map_or_else(|| "?".to_owned(), human_bytes),
-        note,
+        or_unknown(offsets.map(|it| it.earliest.to_string())),
+        or_unknown(offsets.map(|it| it.latest.to_string())),
+        or_unknown(bytes.map(human_bytes)),
+        printable(&error(partition, ends).unwrap_or_default()),
     ]
+}
+
+fn error(partition: &Partition, ends: Option<&Result<Ends, String>>) -> Option<String> {
+    match partition.error_code {
+        0 => ends?.as_ref().err().cloned(),
+        code => Some(error_name(code)),
+    }
 }
 
 fn ids(brokers: &[BrokerId]) -> String {
@@ -145,10 +141,6 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());
-        let error = match partition.error_code {
-            0 => ends.and_then(|ends| ends.as_ref().err()).cloned(),
-            code => Some(error_name(code)),
-        };
         json!({
             "partition": partition.partition_index,
             "leader": *partition.leader_id,
@@ -159,7 +151,7 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
             "earliest": known.map(|ends| ends.earliest),
             "latest": known.map(|ends| ends.latest),
             "bytes": sizes.of_partition(topic, partition.partition_index),
-            "error": error,
+            "error": error(partition, ends),
         })
     });
     let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::output::{Table, print, print_json};
+use crate::cli::output::{print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
 
@@ -37,11 +37,9 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if topics.is_empty() {
         return print("there are no topics\n");
     }
-    let mut table = Table::new(0, &["TOPIC", "PARTITIONS", "REPLICAS", ""]);
-    for topic in &topics {
-        let (partitions, replicas) = (topic.partitions.len(), replicas(topic));
-        let internal = if topic.is_internal { "internal" } else { "" };
-        table.row([name(topic), partitions.to_string(), replicas.to_string(), internal.to_owned()]);
-    }
-    print(&table.render())
+    let rows = topics.iter().map(|it| {
+        let internal = if it.is_internal { "internal" } else { "" };
+        [name(it), it.partitions.len().to_string(), replicas(it).to_string(), internal.to_owned()]
+    });
+    print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", ""], rows))
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::ids;
 use super::partitions::{Open, open_in};
 use crate::cli::complain;
-use crate::cli::output::{Table, human_age, or_dash, print, print_each, print_json};
+use crate::cli::output::{human_age, or_dash, print, print_each, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::coordinator::Subject;
 use hutong_protocol::model::text::printable;
@@ -96,11 +96,10 @@ fn to_text(Told { coordinator, found, starts }: &Told) -> String {
         found.producer_epoch,
     );
     if !starts.is_empty() {
-        let mut table = Table::new(2, &["TOPIC", "PARTITION", "START OFFSET"]);
-        for ((topic, partition), start) in starts {
-            table.row([printable(topic), partition.to_string(), or_dash(*start)]);
-        }
-        text.push_str(&table.render());
+        let rows = starts.iter().map(|((topic, partition), start)| {
+            [printable(topic), partition.to_string(), or_dash(*start)]
+        });
+        text += &table(2, &["TOPIC", "PARTITION", "START OFFSET"], rows);
     }
     text
 }
@@ -146,18 +145,16 @@ fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result
     if open.is_empty() {
         return print("no transaction is open there\n");
     }
-    let headings = ["PARTITION", "START OFFSET", "TRANSACTIONAL ID", "PRODUCER", "EPOCH"];
-    let mut table = Table::new(0, &headings);
-    for Open { partition, producer, .. } in &open {
-        table.row([
+    let rows = open.iter().map(|Open { partition, producer, .. }| {
+        [
             partition.to_string(),
             producer.current_txn_start_offset.to_string(),
             names.get(&producer.producer_id.0).map_or("-".to_owned(), |id| printable(id)),
             producer.producer_id.to_string(),
             producer.producer_epoch.to_string(),
-        ]);
-    }
-    print(&table.render())
+        ]
+    });
+    print(&table(0, &["PARTITION", "START OFFSET", "TRANSACTIONAL ID", "PRODUCER", "EPOCH"], rows))
 }
 
 /// The transactional id of each producer id, as far as the user may know it.

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::ids::{self, Listed, OPEN_STATES};
 use crate::cli::group::list::one_of;
 use crate::cli::group::target::age;
-use crate::cli::output::{Table, human_age, print, print_json};
+use crate::cli::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::{Cluster, text};
 use hutong_protocol::model::text::printable;
 
@@ -76,18 +76,11 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
         let such = if request.state_filters.is_empty() { "" } else { "such " };
         return print(&format!("there are no {such}transactions\n"));
     }
-    let headings = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PRODUCER", "COORDINATOR"];
-    let mut table = Table::new(0, &headings);
-    for (id, it) in &listed {
-        table.row([
-            printable(id),
-            printable(&it.state),
-            ages.get(id).copied().map_or("-".to_owned(), human_age),
-            it.producer_id.to_string(),
-            it.coordinator.to_string(),
-        ]);
-    }
-    print(&table.render())
+    let rows = listed.iter().map(|(id, Listed { coordinator, state, producer_id })| {
+        let age = or_dash(ages.get(id).copied().map(human_age));
+        [printable(id), printable(state), age, producer_id.to_string(), coordinator.to_string()]
+    });
+    print(&table(0, &["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PRODUCER", "COORDINATOR"], rows))
 }
 
 /// The ages of the open transactions, which a list doesn't tell.

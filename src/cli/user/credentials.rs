@@ -30,11 +30,8 @@ pub fn read(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<String
     let answer = cluster.controller()?.send(&request)?;
     check(answer.error_code, answer.error_message.as_ref()).context(FAILED)?;
     let mut users = BTreeMap::new();
-    for user in answer
-        .results
-        .iter()
-        .filter(|user| ErrorCode(user.error_code) != ErrorCode::RESOURCE_NOT_FOUND)
-    {
+    let results = answer.results.iter();
+    for user in results.filter(|it| ErrorCode(it.error_code) != ErrorCode::RESOURCE_NOT_FOUND) {
         check(user.error_code, user.error_message.as_ref()).context(FAILED)?;
         let mechanisms = user.credential_infos.iter().filter_map(|info| {
             Some((Hash::from_code(info.mechanism)?, u32::try_from(info.iterations).ok()?))

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::credentials::{self, Mechanisms};
 use super::name;
 use crate::cli::access_settings::AccessSettings;
-use crate::cli::output::{Table, print, print_json};
+use crate::cli::output::{print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::{Mechanism, principal_of};
@@ -78,15 +78,14 @@ fn users(cluster: &mut Cluster, name: Option<&str>) -> Result<Vec<User>> {
 }
 
 fn to_text(users: &[User]) -> String {
-    let mut table = Table::new(0, &["USER", "SUPER", "MECHANISMS (ITERATIONS)"]);
-    for user in users {
+    let rows = users.iter().map(|user| {
         let is_super = user.is_super.map_or("?", |is_super| if is_super { "yes" } else { "no" });
         let shown =
             |(hash, count): (&_, _)| format!("{} ({count})", Mechanism::Scram(*hash).name());
         let mechanisms: Vec<String> = user.mechanisms.iter().map(shown).collect();
-        table.row([printable(&user.name), is_super.to_owned(), mechanisms.join(", ")]);
-    }
-    table.render()
+        [printable(&user.name), is_super.to_owned(), mechanisms.join(", ")]
+    });
+    table(0, &["USER", "SUPER", "MECHANISMS (ITERATIONS)"], rows)
 }
 
 fn to_json(user: &User) -> Value {

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::path::Path;
+use std::ptr;
 
 use serde::Serialize;
 
@@ -44,9 +45,10 @@ pub fn run(args: &Diff) -> Result<(String, Vec<String>), Error> {
     }
     let mut warnings: Vec<String> = [&a, &b].into_iter().filter_map(Totals::warning).collect();
     let pairs = pairs(&a, &b)?;
+    let is_paired =
+        |total: &Total| pairs.iter().any(|(x, y)| ptr::eq(*x, total) || ptr::eq(*y, total));
     for (log, other) in [(&a, &b), (&b, &a)] {
-        let alone =
-            log.tags.iter().filter(|x| !pairs.iter().any(|(a, b)| same(a, x) || same(b, x)));
+        let alone = log.tags.iter().filter(|total| !is_paired(total));
         warnings.extend(alone.map(|total| {
             let (has, not) = (log.path.display(), other.path.display());
             format!("{has} has {}, {not} has not; left out", total.name())
@@ -54,34 +56,21 @@ pub fn run(args: &Diff) -> Result<(String, Vec<String>), Error> {
     }
     let summary = |total: &Total| Summary::of_unit(&total.histogram, args.select.unit);
     let out = if args.json {
-        let pairs: Vec<Pair> = pairs
-            .iter()
-            .map(|(x, y)| {
-                let (left, right) = (summary(x), summary(y));
-                Pair {
-                    tag: x.tag(),
-                    a: Side { file: &a.path, summary: left },
-                    b: Side { file: &b.path, summary: right },
-                    ratio: ratios(&left, &right),
-                }
-            })
-            .collect();
-        serde_json::to_string_pretty(&pairs).expect("plain data") + "\n"
+        let pairs = pairs.iter().map(|(x, y)| Pair {
+            tag: x.tag(),
+            a: Side { file: &a.path, summary: summary(x) },
+            b: Side { file: &b.path, summary: summary(y) },
+            ratio: ratios(&summary(x), &summary(y)),
+        });
+        serde_json::to_string_pretty(&Vec::from_iter(pairs)).expect("plain data") + "\n"
     } else {
-        let texts: Vec<String> = pairs
-            .iter()
-            .map(|(x, y)| {
-                let heads = [headline(&a.path, x), headline(&b.path, y)];
-                format!("A  {}\nB  {}\n\n{}", heads[0], heads[1], table(&summary(x), &summary(y)))
-            })
-            .collect();
-        texts.join("\n")
+        let texts = pairs.iter().map(|(x, y)| {
+            let heads = [headline(&a.path, x), headline(&b.path, y)];
+            format!("A  {}\nB  {}\n\n{}", heads[0], heads[1], table(&summary(x), &summary(y)))
+        });
+        Vec::from_iter(texts).join("\n")
     };
     Ok((out, warnings))
-}
-
-fn same(a: &Total, b: &Total) -> bool {
-    std::ptr::eq(a, b)
 }
 
 /// The tags that both logs have. If each log has only one tag, these two are compared, whatever
@@ -90,11 +79,8 @@ fn pairs<'a>(a: &'a Totals, b: &'a Totals) -> Result<Vec<(&'a Total, &'a Total)>
     if let ([x], [y]) = (&a.tags[..], &b.tags[..]) {
         return Ok(vec![(x, y)]);
     }
-    let pairs: Vec<_> = a
-        .tags
-        .iter()
-        .filter_map(|x| b.tags.iter().find(|y| y.tag == x.tag).map(|y| (x, y)))
-        .collect();
+    let pair = |x: &'a Total| Some((x, b.tags.iter().find(|y| y.tag == x.tag)?));
+    let pairs: Vec<_> = a.tags.iter().filter_map(pair).collect();
     if pairs.is_empty() {
         return Err(Error::NothingInCommon {
             a: a.path.clone(),

@@ -42,9 +42,8 @@ struct Tag<'a> {
 /// A log can't be read, or has no such tag.
 pub fn run(args: &Show) -> Result<(String, Vec<String>), Error> {
     let tag = args.select.tag.as_deref();
-    let logs: Result<Vec<Totals>, Error> =
-        args.files.iter().map(|path| Totals::read(path, tag)).collect();
-    let logs = logs?;
+    let logs = args.files.iter().map(|path| Totals::read(path, tag));
+    let logs = logs.collect::<Result<Vec<_>, _>>()?;
     let warnings = logs.iter().filter_map(Totals::warning).collect();
     let unit = args.select.unit;
     let out = if args.json {
@@ -71,18 +70,11 @@ fn text(log: &Totals, unit: Unit) -> String {
     if log.tags.is_empty() {
         return format!("{}: no intervals\n", log.path.display());
     }
-    let texts: Vec<String> = log
-        .tags
-        .iter()
-        .map(|total| {
-            format!(
-                "{}\n\n{}",
-                headline(&log.path, total),
-                table(total, unit) + &distribution(&total.histogram, unit)
-            )
-        })
-        .collect();
-    texts.join("\n")
+    let texts = log.tags.iter().map(|total| {
+        let (table, bars) = (table(total, unit), distribution(&total.histogram, unit));
+        format!("{}\n\n{table}{bars}", headline(&log.path, total))
+    });
+    Vec::from_iter(texts).join("\n")
 }
 
 /// The name of the log and the tag, and how many intervals there are.
@@ -131,12 +123,8 @@ fn distribution(histogram: &Histogram<u64>, unit: Unit) -> String {
     for (bound, count) in rows {
         let share = count as f64 / histogram.len() as f64;
         let bar = bar(count as f64 / most);
-        let line = format!(
-            "  {:<9}{:>12}{:>10}  {bar}",
-            units::tick(bound),
-            units::count(count),
-            percent(share)
-        );
+        let (bound, count) = (units::tick(bound), units::count(count));
+        let line = format!("  {bound:<9}{count:>12}{:>10}  {bar}", percent(share));
         writeln!(text, "{}", line.trim_end()).expect("a string");
     }
     text

@@ -13,25 +13,20 @@ pub fn duration(ns: f64) -> String {
         return "0 ns".to_string();
     }
     // A number that would be rounded to 1000 gets the next unit and becomes 1.00.
-    let (unit, in_ns) = if ns < 999.5 {
-        ("ns", 1.0)
-    } else if ns < 999_500.0 {
-        ("us", 1e3)
-    } else if ns < 999_500_000.0 {
-        ("ms", 1e6)
-    } else {
-        ("s", 1e9)
+    let (unit, in_ns) = match ns {
+        ..999.5 => ("ns", 1.0),
+        ..999_500.0 => ("us", 1e3),
+        ..999_500_000.0 => ("ms", 1e6),
+        _ => ("s", 1e9),
     };
     let value = ns / in_ns;
     if unit == "ns" && value >= 1.0 && value.fract() == 0.0 {
         return format!("{value} ns");
     }
-    let digits = if value < 9.995 {
-        2
-    } else if value < 99.95 {
-        1
-    } else {
-        0
+    let digits = match value {
+        ..9.995 => 2,
+        ..99.95 => 1,
+        _ => 0,
     };
     format!("{value:.digits$} {unit}")
 }

@@ -237,19 +237,8 @@ fn a_picture_is_xml_with_each_runs_name() {
     let a = folder.log("a.hlog", 0, &[Some("produce"), Some("e2e")], 1);
     let b = folder.log("b.hlog", 5, &[None], 4);
     let svg = folder.name("p.svg");
-    let said = prints(&[
-        "plot",
-        &a,
-        &b,
-        "-o",
-        &svg,
-        "--label",
-        "老张 <&>",
-        "--label",
-        "li",
-        "--title",
-        "A \"t\"",
-    ]);
+    let names = ["--label", "老张 <&>", "--label", "li", "--title", "A \"t\""];
+    let said = prints(&[&["plot", &a, &b, "-o", &svg][..], &names].concat());
     assert_eq!(said, format!("{svg}: 3 runs\n"));
     let text = fs::read_to_string(&svg).unwrap();
     let picture = roxmltree::Document::parse(&text).unwrap();

@@ -251,8 +251,8 @@ impl Fields<'_> {
 }
 
 fn number(text: &str, what: &str) -> Result<f64, String> {
-    let number: f64 = text.parse().map_err(|_| format!("its {what} {text:?} is no number"))?;
-    number.is_finite().then_some(number).ok_or_else(|| format!("its {what} {text:?} is no number"))
+    let number = text.parse().ok().filter(|number: &f64| number.is_finite());
+    number.ok_or_else(|| format!("its {what} {text:?} is no number"))
 }
 
 /// Reads the seconds of `#[StartTime: 1441812279.474 (seconds since epoch), ...]`.

@@ -20,10 +20,6 @@ fn compressed(values: &[u64]) -> String {
     STANDARD.encode(bytes)
 }
 
-fn uncompressed(values: &[u64]) -> String {
-    STANDARD.encode(uncompressed_bytes(values))
-}
-
 fn uncompressed_bytes(values: &[u64]) -> Vec<u8> {
     let mut bytes = Vec::new();
     V2Serializer::new().serialize(&histogram(values), &mut bytes).unwrap();
@@ -50,7 +46,7 @@ fn a_log_of_the_java_writer() {
          #[StartTime: 1441812279.474 (seconds since epoch), Wed Sep 09 08:24:39 PDT 2015]\n\
          {LEGEND}\n0.127,1.007,2.769,{}\nTag=A,1.134,0.999,0.442,{}\n",
         compressed(&[1_000, 2_769_000]),
-        uncompressed(&[442_000]),
+        STANDARD.encode(uncompressed_bytes(&[442_000])),
     );
     let intervals = read(&text);
     assert_eq!(intervals.len(), 2);

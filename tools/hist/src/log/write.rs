@@ -102,14 +102,8 @@ impl<W: Write> LogWriter<W> {
     /// # Errors
     /// The file can't be written.
     pub fn comment(&mut self, text: &str) -> Result<(), WriteError> {
-        let mut lines = String::new();
-        for line in text.lines() {
-            // The space keeps a comment from being read as a start time.
-            lines.push_str("# ");
-            lines.push_str(line);
-            lines.push('\n');
-        }
-        self.put(lines.as_bytes())
+        // The space keeps a comment from being read as a start time.
+        self.put(text.lines().map(|line| format!("# {line}\n")).collect::<String>().as_bytes())
     }
 
     /// Writes one interval. `tag` names what was measured, `since_start` says how long after the
