@@ -19,32 +19,34 @@ use hutong::kafka::record_batch::{Producer, build_batch};
 use hutong::runtime::data_dir::DataDir;
 use hutong_testkit::requests::{delete_before, produce_batch};
 use hutong_testkit::transactions::produced;
-use hutong_testkit::{CORRELATION_ID, decode, frame};
+use hutong_testkit::{CORRELATION_ID, TempDir, decode, frame};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
 
 /// A data directory that is deleted at the end of the test.
-struct TestDir(PathBuf);
+struct TestDir {
+    path: PathBuf,
+    _above: TempDir,
+}
 
 impl TestDir {
-    fn new(name: &str) -> TestDir {
-        let path = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        TestDir(path)
+    fn new() -> TestDir {
+        let above = TempDir::default();
+        TestDir { path: above.join("data"), _above: above }
     }
 
     fn serve_command(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
         command.args(["serve", "--listen", "127.0.0.1:0", "--shards", "1", "--no-pin"]);
         command.args(["--segment-bytes", &SEGMENT_BYTES.to_string()]);
-        command.arg("--data-dir").arg(&self.0);
+        command.arg("--data-dir").arg(&self.path);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         command
     }
 
     fn journal(&self, command: &str, more: &[&str]) -> Output {
         let mut journal = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        journal.args(["journal", command]).arg(&self.0).args(more).output().unwrap()
+        journal.args(["journal", command]).arg(&self.path).args(more).output().unwrap()
     }
 
     /// Runs the command, and returns its JSON output and exit code.
@@ -58,7 +60,7 @@ impl TestDir {
     /// Flips a bit of the byte at this position in group 0's journal.
     fn flip(&self, position: u64) {
         let name = format!("group-0/segment-{:020}.journal", position / SEGMENT_BYTES);
-        let file = File::options().read(true).write(true).open(self.0.join(name)).unwrap();
+        let file = File::options().read(true).write(true).open(self.path.join(name)).unwrap();
         let mut byte = [0];
         file.read_exact_at(&mut byte, position % SEGMENT_BYTES).unwrap();
         file.write_all_at(&[byte[0] ^ 1], position % SEGMENT_BYTES).unwrap();
@@ -67,7 +69,7 @@ impl TestDir {
     /// All files with their contents, except for incomplete ones, which every start deletes.
     fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut files = BTreeMap::new();
-        for dir in [self.0.clone(), self.0.join("group-0")] {
+        for dir in [self.path.clone(), self.path.join("group-0")] {
             for entry in fs::read_dir(dir).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_file() && path.extension().is_none_or(|kind| kind != "tmp") {
@@ -76,12 +78,6 @@ impl TestDir {
             }
         }
         files
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -173,7 +169,7 @@ fn assert_refused(output: &Output, parts: &[&str]) {
 
 #[test]
 fn a_journal_is_inspected_verified_and_its_damage_named() {
-    let dir = TestDir::new("journal");
+    let dir = TestDir::new();
     let mut broker = Broker::start(&dir);
     broker.create_topic("orders");
     broker.create_topic("audit");
@@ -247,7 +243,7 @@ fn assert_inspected(inspected: &Value) {
 
 #[test]
 fn a_node_with_damage_in_the_middle_does_not_start_and_changes_nothing() {
-    let dir = TestDir::new("damage");
+    let dir = TestDir::new();
     let mut broker = Broker::start(&dir);
     broker.create_topic("orders");
     for _ in 0..8 {
@@ -275,20 +271,20 @@ fn a_node_with_damage_in_the_middle_does_not_start_and_changes_nothing() {
 
 #[test]
 fn what_is_no_data_directory_is_refused_and_left_alone() {
-    let dir = TestDir::new("nothing");
+    let dir = TestDir::new();
     assert_refused(&dir.journal("verify", &[]), &["can't open"]);
-    fs::create_dir(&dir.0).unwrap();
+    fs::create_dir(&dir.path).unwrap();
     for command in ["inspect", "verify"] {
         assert_refused(&dir.journal(command, &[]), &["is no data directory", "hutong.json"]);
     }
-    assert_eq!(names(&dir.0), Vec::<String>::new());
+    assert_eq!(names(&dir.path), Vec::<String>::new());
 }
 
 #[test]
 fn of_a_cluster_there_are_the_groups_of_the_node() {
-    let dir = TestDir::new("of-a-cluster");
+    let dir = TestDir::new();
     let settings = RawConfig {
-        data_dir: Some(dir.0.clone()),
+        data_dir: Some(dir.path.clone()),
         cluster_id: Some("c1".into()),
         peers: Some("0@127.0.0.1:9092,1@b:9092,2@c:9092,3@d:9092".parse().unwrap()),
         groups: Some(5),

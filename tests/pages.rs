@@ -271,9 +271,7 @@ fn a_partition_is_as_drawn() {
 #[test]
 fn the_directory_has_the_files_and_fields_that_are_drawn() {
     let page = page();
-    let dir = std::env::temp_dir().join(format!("hutong-format-page-{}", std::process::id()));
-    let _ = fs::remove_dir_all(&dir);
-    fs::create_dir_all(&dir).unwrap();
+    let dir = hutong_testkit::TempDir::default();
     let json = |nth: usize| {
         let text = page.split("```json").nth(nth).and_then(|rest| rest.split("```").next());
         let text = text.expect("the page has two files as JSON");
@@ -305,7 +303,6 @@ fn the_directory_has_the_files_and_fields_that_are_drawn() {
         .map(|line| of_any_group(line.split(' ').next().unwrap()))
         .collect();
     let found: BTreeSet<String> = names(&dir, &dir).iter().map(|it| of_any_group(it)).collect();
-    fs::remove_dir_all(&dir).unwrap();
     let missing: Vec<&String> = found.difference(&drawn).collect();
     assert!(missing.is_empty(), "the page doesn't draw {missing:?}");
     let spare = drawn.iter().filter_map(|name| name.strip_prefix("group-0/spare-"));

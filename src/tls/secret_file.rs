@@ -80,11 +80,10 @@ mod tests {
 
     #[test]
     fn a_file_that_should_be_small_is_refused_when_it_is_large() {
-        let path = std::env::temp_dir().join(format!("hutong-small-{}", std::process::id()));
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         for extra in [0, 1] {
             std::fs::write(&path, vec![b'a'; SECURITY_FILE_BYTES_MAX + extra]).unwrap();
             assert_eq!(read_small(&path).is_ok(), extra == 0);
         }
-        std::fs::remove_file(&path).unwrap();
     }
 }

@@ -96,11 +96,10 @@ fn at_rest(nodes: &Nodes, bootstrap: &str, well: &str) -> Value {
     loop {
         let (code, told) = report(bootstrap);
         let mut leaders = groups(&told).iter().zip(1..);
-        let are_coordinator =
-            leaders.all(|(group, coordinator)| group["leader_node"] == coordinator);
+        let are_preferred = leaders.all(|(group, node)| group["leader_node"] == node);
         let differs = groups(&told).iter().flat_map(|group| differs_by_metrics(nodes, group));
         let differs: Vec<String> = differs.collect();
-        if code == 0 && verdict(&told) == well && are_coordinator && differs.is_empty() {
+        if code == 0 && verdict(&told) == well && are_preferred && differs.is_empty() {
             return told;
         }
         assert!(Instant::now() < by, "{told}: {differs:?}");

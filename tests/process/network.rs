@@ -77,12 +77,11 @@ impl Network {
     }
 
     fn try_new(nodes: usize) -> Result<Network, String> {
-        let coordinator =
-            File::open("/proc/thread-self/ns/net").map_err(|error| error.to_string())?;
+        let origin = File::open("/proc/thread-self/ns/net").map_err(|error| error.to_string())?;
         unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|error| format!("no network namespace can be made: {error}"))?;
         Network::around_this_thread(nodes).inspect_err(|_| {
-            Namespace(Arc::new(coordinator)).enter().expect("it came from there");
+            Namespace(Arc::new(origin)).enter().expect("it came from there");
         })
     }
 

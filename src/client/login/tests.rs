@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 use clap::Parser;
@@ -14,23 +13,17 @@ const SASL: &str = "security.protocol=SASL_PLAINTEXT\n";
 const BEARER: &str = "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url";
 
 /// A file that is removed when this is dropped.
-struct Saved(PathBuf);
+struct Saved(tempfile::NamedTempFile);
 
 impl Saved {
     fn new(name: &str, bytes: impl AsRef<[u8]>) -> Saved {
-        let path = std::env::temp_dir().join(format!("hutong-login-{}-{name}", std::process::id()));
-        std::fs::write(&path, bytes).unwrap();
-        Saved(path)
+        let file = tempfile::NamedTempFile::with_suffix(name).unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        Saved(file)
     }
 
     fn path(&self) -> &str {
-        self.0.to_str().unwrap()
-    }
-}
-
-impl Drop for Saved {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        self.0.path().to_str().unwrap()
     }
 }
 

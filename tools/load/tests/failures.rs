@@ -6,9 +6,10 @@ mod common;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use common::{LOAD, Scratch, Server, complaints, json, load};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+use common::{LOAD, Scratch, Server, complaints, json, load};
 
 /// An address where nobody listens.
 fn nobody() -> String {
@@ -18,7 +19,7 @@ fn nobody() -> String {
 
 #[test]
 fn the_file_of_properties_names_the_broker() {
-    let (scratch, address) = (Scratch::new(), nobody());
+    let (scratch, address) = (Scratch::default(), nobody());
     let file = scratch.file("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={address}\n")).unwrap();
     for command in ["produce", "consume", "e2e", "commits", "heartbeats", "handshakes"] {
@@ -52,7 +53,7 @@ fn a_log_that_cant_be_written() {
 
 #[test]
 fn a_disk_that_fills_up_ends_the_run_and_keeps_what_was_measured() {
-    let (sink, scratch) = (Server::sink(&[]), Scratch::new());
+    let (sink, scratch) = (Server::sink(&[]), Scratch::default());
     // The shell's limit on the size of files takes the place of a full disk.
     let script = "trap '' XFSZ; ulimit -f 1; exec \"$@\"";
     let output = Command::new("sh")
@@ -131,7 +132,7 @@ fn a_signal_ends_a_run_and_keeps_what_was_measured() {
 
 #[test]
 fn what_was_asked_wrongly_is_told_with_exit_code_2() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::default();
     let file = scratch.file("w.toml");
     std::fs::write(&file, "topics = 1\npartitons = 3\n").unwrap();
     for (args, wanted) in [

@@ -20,10 +20,10 @@ struct Secured {
 
 impl Secured {
     fn start(flags: &str) -> Option<Secured> {
-        let (binary, files) = (broker_binary()?, Scratch::new());
+        let (binary, files) = (broker_binary()?, Scratch::default());
         let hutong = |line: &str| {
             let mut command = Command::new(&binary);
-            command.current_dir(&files.0).args(line.split_whitespace());
+            command.current_dir(&*files.0).args(line.split_whitespace());
             command
         };
         std::fs::write(files.file("password"), "open sesame\n").unwrap();
@@ -44,7 +44,7 @@ impl Secured {
     fn run(&self, mut command: Command, line: &str, login: &str) -> Output {
         command.args(line.split_whitespace()).args(login.split_whitespace());
         command.args(["--bootstrap", &self.broker.address]);
-        command.current_dir(&self.files.0).output().unwrap()
+        command.current_dir(&*self.files.0).output().unwrap()
     }
 
     fn hutong(&self, line: &str) {

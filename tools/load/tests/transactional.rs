@@ -22,7 +22,7 @@ fn run(broker: &Server, line: &str) -> Output {
 
 #[test]
 fn the_transactions_that_are_counted_are_in_the_topic() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::default();
     let Some(broker) = broker(&scratch) else { return };
     for (version, aborts) in [(1, 0), (2, 0), (2, 100)] {
         let topic = format!("--topic t{version}-{aborts}");
@@ -49,7 +49,7 @@ fn the_transactions_that_are_counted_are_in_the_topic() {
 
 #[test]
 fn verify_finds_nothing_until_the_outcomes_are_swapped() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::default();
     let Some(broker) = broker(&scratch) else { return };
     let state = scratch.file("state");
     let line = "--transactions --partitions 4 --producers 4 --batch-records 1 --duration 1h";

@@ -13,7 +13,7 @@ const SHORT: [&str; 4] = ["--warmup", "0s", "--duration", "800ms"];
 
 #[test]
 fn produce_tells_what_it_did_and_keeps_a_log() {
-    let (sink, scratch) = (Server::sink(&["--partitions", "3"]), Scratch::new());
+    let (sink, scratch) = (Server::sink(&["--partitions", "3"]), Scratch::default());
     let hlog = scratch.file("a.hlog");
     let mut args = vec!["produce", "--brokers", &sink.address, "--partitions", "3", "--json"];
     args.extend(SHORT);
@@ -62,7 +62,7 @@ fn consume_reads_each_record_once_and_ends_at_the_end() {
 
 #[test]
 fn records_go_through_a_broker_and_back() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::default();
     let Some(broker) = Server::broker(&scratch.0.join("data")) else { return };
     let mut args = vec!["e2e", "--brokers", &broker.address, "--partitions", "4", "--json"];
     args.extend(SHORT);
@@ -80,7 +80,7 @@ fn records_go_through_a_broker_and_back() {
 
 #[test]
 fn a_backlog_is_built_and_drained() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::default();
     let Some(broker) = Server::broker(&scratch.0.join("data")) else { return };
     let file = scratch.file("w.toml");
     let workload = "topics = 2\npartitionsPerTopic = 2\nsubscriptionsPerTopic = 2\n\

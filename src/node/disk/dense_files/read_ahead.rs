@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn overlapping_reads_in_a_row_are_served_and_others_are_left_to_the_caller() {
-        let path = std::env::temp_dir().join(format!("hutong-ahead-{}", std::process::id()));
+        let dir = hutong_testkit::TempDir::default();
+        let path = dir.join("file");
         let mut bytes: Vec<u8> = (0..5_u32 << 20).flat_map(u32::to_le_bytes).collect();
         std::fs::write(&path, &bytes).unwrap();
         bytes.resize(32 << 20, 0);
@@ -105,6 +106,5 @@ mod tests {
             at += read.len() as u64 - 4096;
         }
         assert!(!ahead.read(&path.with_extension("other"), at, &mut [0; 4096]));
-        std::fs::remove_file(&path).unwrap();
     }
 }

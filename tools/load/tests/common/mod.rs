@@ -8,26 +8,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub const LOAD: &str = env!("CARGO_BIN_EXE_hutong-load");
 
 /// A directory that is deleted when this value is dropped.
-pub struct Scratch(pub PathBuf);
+#[derive(Default)]
+pub struct Scratch(pub hutong_testkit::TempDir);
 
 impl Scratch {
-    pub fn new() -> Scratch {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("hutong-load-test-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Scratch(path)
-    }
-
     pub fn file(&self, name: &str) -> String {
         self.0.join(name).to_str().unwrap().to_owned()
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
