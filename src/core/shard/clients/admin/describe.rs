@@ -124,7 +124,7 @@ impl<P: Page> Admin<'_, P> {
         });
         let response = MetadataResponse::default()
             .with_brokers(brokers.collect())
-            .with_cluster_id(Some(text(&self.cluster.id().to_string())))
+            .with_cluster_id(Some(text(self.cluster.id())))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
@@ -245,7 +245,7 @@ impl<P: Page> Admin<'_, P> {
         const BROKERS: i8 = 1;
         let listener = self.connections.listener(ticket.connection());
         let mut response = DescribeClusterResponse::default()
-            .with_cluster_id(text(&self.cluster.id().to_string()))
+            .with_cluster_id(text(self.cluster.id()))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
