@@ -87,6 +87,7 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
         ),
         24..=28 | 61 | 65 | 66 => transaction_body(key, version),
         68 | 69 => consumer_body(key, version),
+        74 => frame(version, &ListConfigResourcesRequest::default()),
         75 => frame(version, &describe_partitions(BOTH)),
         _ => panic!("API {key} is offered and not tried here"),
     }

@@ -15,6 +15,7 @@
 //! - `retry`: how long these two keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
+//! - `settings`: the settings of topics and groups, as users type and see them
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
 //! - `cert/`: `hutong cert` makes and shows certificates
@@ -43,6 +44,7 @@ mod produce;
 mod quota;
 mod retry;
 mod serve;
+mod settings;
 mod top;
 mod topic;
 mod transaction;

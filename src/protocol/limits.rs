@@ -326,6 +326,9 @@ pub const CLOCKS_APART_MS_MAX: u64 = 300_000;
 /// The longest id of a consumer group or of a static member, and the longest name of a protocol.
 pub const CONSUMER_GROUP_NAME_BYTES_MAX: usize = 1024;
 
+/// How many consumer groups may have settings of their own.
+pub const CONFIGURED_GROUPS_MAX: usize = 10_000;
+
 /// How many characters a consumer may store with an offset. Kafka's name for this limit is
 /// `offset.metadata.max.bytes`, although it counts characters.
 pub const OFFSET_METADATA_CHARS_MAX: usize = 4096;

@@ -26,7 +26,6 @@ const G: &str = "ledger";
 const MODERN: &str = "modern";
 /// No topic or group has this name.
 const ABSENT: &str = "absent";
-const INVALID_CONFIG: i16 = 40;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
 type Right = (i8, On<'static>);
@@ -210,10 +209,7 @@ fn config_cases(api: &str, v: i16) -> Option<Vec<Case>> {
         "IncrementalAlterConfigs" => Some(case(v, &[(ALTER_CONFIGS, on)], set(on, key, "50000"))),
         _ => None,
     };
-    let mut cases: Vec<Case> = keys.into_iter().map(one).collect::<Option<_>>()?;
-    // In Hutong, the settings of a single group can't be changed.
-    cases[1].tolerated = INVALID_CONFIG;
-    Some(cases)
+    keys.into_iter().map(one).collect()
 }
 
 fn cluster_case(api: &str, v: i16) -> Option<Case> {
@@ -236,6 +232,9 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
         "DeleteAcls" => case(v, alter, delete_acl(&allow("keeper", READ, Topic(T)))),
         "DescribeUserScramCredentials" => case(v, describe, all_users()),
         "AlterUserScramCredentials" => case(v, alter, delete_user("keeper", SHA_256)),
+        "ListConfigResources" => {
+            case(v, &[(DESCRIBE_CONFIGS, Cluster)], ListConfigResourcesRequest::default())
+        }
         "DescribeClientQuotas" => {
             case(v, &[(DESCRIBE_CONFIGS, Cluster)], DescribeClientQuotasRequest::default())
         }

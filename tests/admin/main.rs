@@ -1,6 +1,7 @@
 //! Tests the answers of a shard to admin clients, through its inputs and outputs.
 
 mod compacted;
+mod groups;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -264,17 +265,6 @@ fn settings_of_one_broker_leave_those_of_all_alone() {
     };
     assert_eq!(replace(broker, "0"), ("4".to_owned(), "7".to_owned()));
     assert_eq!(replace(broker, ""), ("1".to_owned(), "7".to_owned()));
-}
-
-#[test]
-fn a_group_is_told_the_settings_of_all_groups() {
-    let broker = &mut Node::plain();
-    let described = describe(broker, Group("any"));
-    let session = "consumer.session.timeout.ms";
-    assert_eq!(synonyms(&described, session), [(5, "45000".to_owned())]);
-    assert_eq!(change(broker, Group("any"), SET, session, "50000"), ErrorCode::INVALID_CONFIG);
-    assert_eq!(change(broker, Group("any"), DELETE, session, ""), ErrorCode::NONE);
-    assert_eq!(describe(broker, Group("")).error_code, ErrorCode::INVALID_REQUEST.code());
 }
 
 #[test]

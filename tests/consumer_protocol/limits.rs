@@ -38,6 +38,32 @@ scripts! {
         one: UNKNOWN_MEMBER_ID
     ";
 
+    a_group_has_a_session_of_its_own: "
+        > topic a 1
+        > join one a
+        one: epoch 1, a:0
+        > set-own consumer.session.timeout.ms=6000
+        > beat one
+        one: epoch 1
+        > wait 5
+        > beat one
+        one: epoch 1
+        > wait 7
+        > beat one
+        one: UNKNOWN_MEMBER_ID
+    ";
+
+    a_new_coordinator_keeps_to_the_session_of_the_group: "
+        > topic a 1
+        > set-own consumer.session.timeout.ms=120000
+        > join one a
+        one: epoch 1, a:0
+        > reboot
+        > wait 100
+        > beat one
+        one: epoch 1
+    ";
+
     the_assignors_may_be_others: "
         > topic a 2
         > set group.consumer.assignors=range

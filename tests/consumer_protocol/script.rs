@@ -24,6 +24,7 @@
 //! describe | describe-classic | list [TYPE] | delete
 //! delete-offsets T
 //! set NAME=VALUE                 changes a setting of all brokers
+//! set-own NAME=VALUE             changes a setting of the group
 //! days N                         N days pass at once
 //! wait SECONDS                   time passes in which no member sends anything
 //! kill                           kills the coordinator's node
@@ -208,7 +209,8 @@ impl Run {
                 self.say(format!("delete: {}", name_of(code)));
             }
             "delete-offsets" => self.delete_offsets(args[0]),
-            "set" => self.set(args[0]),
+            "set" => self.set(On::Cluster, args[0]),
+            "set-own" => self.set(On::Group(GROUP), args[0]),
             "days" => self.cluster.pass_days(args[0].parse().expect("days")),
             "wait" => self.cluster.run_ms(1000 * args[0].parse::<u64>().expect("seconds")),
             "kill" => {
@@ -607,8 +609,8 @@ impl Run {
         self.say(format!("delete-offsets: {}", name_of(code)));
     }
 
-    fn set(&mut self, setting: &str) {
+    fn set(&mut self, on: On, setting: &str) {
         let (name, value) = setting.split_once('=').expect("NAME=VALUE");
-        assert_eq!(self.ask(1, &set(On::Cluster, name, value)).responses[0].error_code, 0);
+        assert_eq!(self.ask(1, &set(on, name, value)).responses[0].error_code, 0);
     }
 }

@@ -11,7 +11,9 @@ use std::path::Path;
 use clap::{Arg, Command};
 use hutong::kafka::api::APIS;
 use hutong::limits;
-use hutong::metadata::{BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, TopicConfig};
+use hutong::metadata::{
+    BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs, TopicConfig,
+};
 use hutong::model::release::FeatureLevel;
 use hutong::runtime::metrics::families::FAMILIES;
 use hutong::shard::clients::access::needs::NEEDS;
@@ -48,6 +50,10 @@ fn with_parts(page: &str) -> String {
             "commands" => commands(),
             "serve" => serve(),
             "cluster-settings" => settings(cluster_settings()),
+            "group-settings" => {
+                let brokers = BrokerConfig::default();
+                settings(GroupConfigs::default().describe("", &brokers, FeatureLevel::NEWEST))
+            }
             "topic-settings" => settings(topic_settings(true)),
             "topic-settings-without-effect" => {
                 let names = topic_settings(false).into_iter().map(|it| format!("`{}`", it.name));
@@ -201,6 +207,7 @@ fn limit(name: &str) -> String {
     let digits = value_of! {
         ABORTED_TRANSACTIONS_MAX ACLS_BYTES_MAX ACLS_MAX ACLS_PER_CHANGE_MAX
         CHECKPOINT_JOURNAL_BYTES CLASSIC_PROTOCOLS_MAX COMMIT_METADATA_BYTES_MAX
+        CONFIGURED_GROUPS_MAX
         CONNECTION_UNSENT_BYTES_MAX CONSOLE_DECOMPRESSED_BYTES_MAX CONSOLE_QUEUE_BYTES_MAX
         CONSUMER_GROUPS_BYTES_MAX CONSUMER_GROUPS_MAX CONSUMER_GROUP_BATCH_BYTES_MAX
         CONSUMER_GROUP_BYTES_MAX CONSUMER_GROUP_MEMBERS_MAX CONSUMER_GROUP_NAME_BYTES_MAX

@@ -141,6 +141,15 @@ fn the_command_line_sees_it(broker: &Broker, protocol: Protocol) {
     group(&format!("{reset} --execute")).expect(0, "6 offsets of group group set");
     assert_eq!(committed(&broker.address()), vec![20; 6]);
 
+    assert_eq!(described[0]["configs"], serde_json::json!({}));
+    let alter = format!("alter {GROUP} --config consumer.session.timeout.ms");
+    group(&format!("{alter}=5")).expect(1, "must be from 6000 to 1800000");
+    group(&format!("{alter}=7000")).expect(0, "group group: 1 setting changed");
+    // Another shard may answer, whose catalog is a moment behind.
+    wait_until("the setting is shown", PATIENCE, || {
+        group(&format!("describe {GROUP}")).said().contains("session.timeout.ms  7000   group")
+    });
+
     group("describe nobody").expect(1, "there is no such group");
     group("delete nobody").expect(1, "can't delete group nobody");
 }

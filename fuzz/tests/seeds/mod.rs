@@ -75,6 +75,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         68 heartbeat(),
         69 messages::ConsumerGroupDescribeRequest::default()
             .with_group_ids(vec![messages::GroupId(StrBytes::from_static_str("group"))]),
+        74 messages::ListConfigResourcesRequest::default(),
         75 messages::DescribeTopicPartitionsRequest::default(),
     }
     assert!(seeds.len() > APIS.len());

@@ -9,9 +9,11 @@ use serde_json::{Value, json};
 
 use super::list::field;
 use crate::cli::output::{Column, columns, or_dash, plural, print_each};
+use crate::cli::settings;
 use hutong_client::cluster::Cluster;
 use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
+use hutong_client::group::settings::settings;
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_protocol::model::text::printable;
 
@@ -25,7 +27,8 @@ use hutong_protocol::model::text::printable;
                   where nothing is committed. The first line \
                   has the sum, and how many partitions have a reader that never committed: it may \
                   be stuck at its first record. Consumers of committed records wait where a \
-                  transaction is open, which a line below the table tells.\n\n\
+                  transaction is open, which a line below the table tells. Settings that the \
+                  group has of its own come last, if you have the right DESCRIBE_CONFIGS.\n\n\
                   Examples:\n\n  \
                   hutong group describe billing\n  \
                   hutong group describe billing --json | jq '[.[].partitions[].lag] | add'"
@@ -53,9 +56,19 @@ pub struct Told {
 /// couldn't be described.
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let told = args.groups.iter().map(|id| {
-        tell(cluster, id).with_context(|| format!("can't describe group {}", printable(id)))
+        let told = tell(cluster, id).and_then(|told| Ok((told, settings(cluster, id)?)));
+        told.with_context(|| format!("can't describe group {}", printable(id)))
     });
-    print_each(told, args.json, to_json, to_text)
+    print_each(
+        told,
+        args.json,
+        |(told, set)| {
+            let mut json = to_json(told);
+            json["configs"] = set.as_deref().map(settings::to_json).into();
+            json
+        },
+        |(told, set)| to_text(told) + &settings::to_text(set.as_deref().unwrap_or_default()),
+    )
 }
 
 /// Asks for a group's members and offsets, and for the ends of its partitions.

@@ -1,8 +1,9 @@
-//! The `hutong group` command: lists, describes, resets and deletes consumer groups over the Kafka
-//! protocol.
+//! The `hutong group` command: lists, describes, changes, resets and deletes consumer groups over
+//! the Kafka protocol.
 //!
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
+mod alter;
 mod delete;
 mod describe;
 pub(super) mod list;
@@ -16,12 +17,13 @@ use hutong_client::cluster::{Cluster, ConnectArgs};
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show consumer groups, set their offsets, and delete them",
-    long_about = "Show consumer groups, set their offsets, and delete them, here or in any \
-                  Kafka cluster.\n\n\
+    about = "Show consumer groups, change their settings and offsets, and delete them",
+    long_about = "Show consumer groups, change their settings and offsets, and delete them, here \
+                  or in any Kafka cluster.\n\n\
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group describe billing\n  \
+                  hutong group alter billing --config consumer.session.timeout.ms=10000\n  \
                   hutong group reset-offsets billing --all-topics --to-earliest\n  \
                   hutong group reset-offsets billing --topic orders:0,3 --shift-by -100\n  \
                   hutong group delete billing --bootstrap 10.0.0.7:9092"
@@ -37,6 +39,7 @@ pub struct GroupArgs {
 enum GroupCommand {
     List(list::ListArgs),
     Describe(describe::DescribeArgs),
+    Alter(alter::AlterArgs),
     ResetOffsets(reset::ResetArgs),
     Delete(delete::DeleteArgs),
 }
@@ -47,6 +50,7 @@ pub fn run(args: GroupArgs) -> anyhow::Result<()> {
     match args.command {
         GroupCommand::List(args) => list::run(&mut cluster, &args),
         GroupCommand::Describe(args) => describe::run(&mut cluster, &args),
+        GroupCommand::Alter(args) => alter::run(&mut cluster, &args),
         GroupCommand::ResetOffsets(args) => reset::run(&mut cluster, &args),
         GroupCommand::Delete(args) => delete::run(&mut cluster, &args),
     }

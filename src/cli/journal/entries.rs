@@ -89,6 +89,7 @@ fn name(command: &Command) -> String {
         Command::CreatePartitions { .. } => "create partitions",
         Command::AlterTopicConfig { .. } => "alter topic config",
         Command::AlterBrokerConfig { .. } => "alter broker config",
+        Command::AlterGroupConfig { .. } => "alter group config",
         Command::AllocateProducerIds { .. } => "allocate producer ids",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",

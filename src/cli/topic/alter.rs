@@ -2,21 +2,14 @@
 
 use anyhow::Context;
 use clap::Args;
+use kafka_protocol::messages::CreatePartitionsRequest;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
 
-use super::Setting;
 use crate::cli::output::{plural, print};
-use hutong_client::cluster::{Cluster, text, topic};
+use crate::cli::settings::{self, Setting};
+use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::check;
 use hutong_client::topic::settings::RESOURCE_TOPIC;
-
-/// The operations of `IncrementalAlterConfigs` that are used here.
-const OPERATION_SET: i8 = 0;
-const OPERATION_DELETE: i8 = 1;
 
 #[derive(Debug, Args)]
 #[command(
@@ -50,7 +43,8 @@ pub struct AlterArgs {
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let settings = args.config.len() + args.delete_config.len();
     if settings > 0 {
-        alter_settings(cluster, args)?;
+        settings::alter(cluster, RESOURCE_TOPIC, &args.name, &args.config, &args.delete_config)
+            .with_context(|| format!("can't change the settings of topic {}", args.name))?;
         print(&format!("topic {}: {} changed\n", args.name, plural(settings, "setting")))?;
         if args.config.iter().any(asks_for_compaction) {
             print(
@@ -68,32 +62,6 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
 
 fn asks_for_compaction(setting: &Setting) -> bool {
     setting.key == "cleanup.policy" && setting.value.split(',').any(|it| it.trim() == "compact")
-}
-
-fn alter_settings(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
-    let set = args.config.iter().map(|setting| {
-        AlterableConfig::default()
-            .with_name(text(&setting.key))
-            .with_config_operation(OPERATION_SET)
-            .with_value(Some(text(&setting.value)))
-    });
-    let delete = args.delete_config.iter().map(|key| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(OPERATION_DELETE)
-            .with_value(None)
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(RESOURCE_TOPIC)
-        .with_resource_name(text(&args.name))
-        .with_configs(set.chain(delete).collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.responses.iter().map(|resource| resource.error_code).collect()
-    })?;
-    let result = answer.responses.first().context("the answer names no topic")?;
-    check(result.error_code, result.error_message.as_ref())
-        .with_context(|| format!("can't change the settings of topic {}", args.name))
 }
 
 fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> anyhow::Result<()> {

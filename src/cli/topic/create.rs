@@ -6,8 +6,9 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 
-use super::{Setting, server_error};
+use super::server_error;
 use crate::cli::output::{plural, print};
+use crate::cli::settings::Setting;
 use hutong_client::cluster::{Cluster, text, topic};
 use hutong_protocol::kafka::error_code::ErrorCode;
 

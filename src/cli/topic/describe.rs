@@ -6,16 +6,16 @@ use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition as Partition, MetadataResponseTopic,
 };
-use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
 use super::server_error;
 use crate::cli::output::{human_bytes, plural, print, print_each, table};
+use crate::cli::settings;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::error_name;
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
-use hutong_client::topic::settings::{Settings, settings, source, value};
+use hutong_client::topic::settings::{Settings, settings};
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::model::text::printable;
 
@@ -89,12 +89,7 @@ fn to_text(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
     });
     text += &table(2, &headings, rows);
     let Some(set) = set else { return text + "  its settings need the right DESCRIBE_CONFIGS\n" };
-    if !set.is_empty() {
-        let rows =
-            set.iter().map(|it| [printable(&it.name), printable(&value(it)), source(it).into()]);
-        text += &table(2, &["SETTING", "VALUE", "SET BY"], rows);
-    }
-    text
+    text + &settings::to_text(set)
 }
 
 fn ends<'a>(
@@ -155,11 +150,6 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
         })
     });
     let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
-    let configs = set.unwrap_or_default().iter().map(|setting| {
-        let value = setting.value.as_ref().map(StrBytes::to_string);
-        let entry = json!({ "value": value, "source": source(setting) });
-        (setting.name.to_string(), entry)
-    });
     json!({
         "name": name(topic),
         "id": topic.topic_id.to_string(),
@@ -167,7 +157,7 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
         "bytes": sizes.of_topic(topic),
         "partitions": partitions.collect::<Vec<_>>(),
-        "configs": set.map(|_| configs.collect::<serde_json::Map<_, _>>()),
+        "configs": set.map(settings::to_json),
     })
 }
 

@@ -52,38 +52,3 @@ pub fn run(args: TopicArgs) -> anyhow::Result<()> {
         TopicCommand::Delete(args) => delete::run(&mut cluster, &args),
     }
 }
-
-/// A setting as the user types it, such as `retention.ms=60000`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Setting {
-    key: String,
-    value: String,
-}
-
-impl std::str::FromStr for Setting {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Setting, String> {
-        match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => {
-                Ok(Setting { key: key.to_owned(), value: value.to_owned() })
-            }
-            _ => Err(format!("'{text}' is not of the form KEY=VALUE")),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn settings_are_read() {
-        let read = |text: &str| text.parse::<Setting>();
-        let setting = read("a.b=c=d").unwrap();
-        assert_eq!((setting.key.as_str(), setting.value.as_str()), ("a.b", "c=d"));
-        assert_eq!(read("a=").unwrap().value, "");
-        assert!(read("=a").is_err());
-        assert!(read("a").is_err());
-    }
-}

@@ -6,6 +6,7 @@
 //! - `member_data`: the subscriptions and assignments of the classic protocol
 //! - `member`: joins a group, sends heartbeats, commits and leaves
 //! - `assignor`: shares out partitions when the member leads its group
+//! - `settings`: the settings that a group has of its own
 
 mod assignor;
 pub mod consumer_group;
@@ -13,3 +14,4 @@ pub mod coordinator;
 pub mod list;
 pub mod member;
 pub mod member_data;
+pub mod settings;

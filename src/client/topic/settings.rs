@@ -18,6 +18,8 @@ pub const RESOURCE_TOPIC: i8 = 2;
 
 /// The source of a setting that nobody has set.
 const SOURCE_DEFAULT: i8 = 5;
+/// The source of a setting that was made for one consumer group.
+pub(crate) const SOURCE_GROUP: i8 = 8;
 
 /// The settings of each topic. `None` if the user may not see them, as most producers and consumers
 /// may not.
@@ -80,6 +82,7 @@ pub fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
         2 => "broker, at run time",
         3 => "all brokers, at run time",
         4 => "broker, at start",
+        SOURCE_GROUP => "group",
         _ => "unknown",
     }
 }

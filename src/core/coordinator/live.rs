@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
-use super::modern::{ConsumerGroup, Env};
+use super::modern::{ConsumerGroup, Env, Settings};
 use super::outbox::{Assigned, Outbox, Then};
 use super::record::{CommittedOffset, Record};
 use super::registry::{LiveGroup, Registry};
@@ -28,8 +28,13 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Continues with the state that the last leader recorded.
-    pub fn recover(store: &Store, env: &Env<'_>) -> Coordinator {
+    /// Continues with the state that the last leader recorded. `settings_of` tells the settings of
+    /// each group.
+    pub fn recover(
+        store: &Store,
+        env: &Env<'_>,
+        settings_of: impl Fn(&str) -> Settings,
+    ) -> Coordinator {
         let mut coordinator = Coordinator::default();
         for (id, stored) in store.groups().filter(|(_, stored)| stored.member_count() > 0) {
             let group = match &stored.members {
@@ -38,7 +43,8 @@ impl Coordinator {
                     LiveGroup::Classic(ClassicGroup::recovered(state, env.now))
                 }
                 Members::Modern(state) => {
-                    LiveGroup::Modern(ConsumerGroup::take_over(state.clone(), env))
+                    let env = Env { settings: &settings_of(id), ..*env };
+                    LiveGroup::Modern(ConsumerGroup::take_over(state.clone(), &env))
                 }
             };
             coordinator.groups.put(id, group);

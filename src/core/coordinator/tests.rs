@@ -118,7 +118,9 @@ impl Host {
     /// Another leader starts from the applied records.
     pub fn fail_over(&mut self) {
         self.unapplied.clear();
-        self.coordinator = self.with(|_, context, env| Coordinator::recover(context.store, env));
+        self.coordinator = self.with(|_, context, env| {
+            Coordinator::recover(context.store, env, |_| Settings::default())
+        });
     }
 }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
 use super::command::{Command, Down, PRODUCER_IDS_PER_BLOCK_MAX};
+use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::placement::place;
 use super::setting::ConfigChange;
@@ -46,6 +47,9 @@ impl Catalog {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 self.checked_broker_config(changes, *replace_all).map(drop)
             }
+            Command::AlterGroupConfig { id, changes, replace_all } => {
+                self.checked_group_config(id, changes, *replace_all).map(drop)
+            }
             Command::AllocateProducerIds { count } => self.checked_producer_ids(*count).map(drop),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
@@ -82,6 +86,11 @@ impl Catalog {
                 self.broker_config = self.checked_broker_config(changes, *replace_all)?;
                 self.configure_all();
                 Ok(Applied::BrokerConfigAltered)
+            }
+            Command::AlterGroupConfig { id, changes, replace_all } => {
+                let own = self.checked_group_config(id, changes, *replace_all)?;
+                self.group_configs.put(id, own);
+                Ok(Applied::GroupConfigAltered)
             }
             Command::AllocateProducerIds { count } => {
                 let next = self.checked_producer_ids(*count)?;
@@ -320,6 +329,17 @@ impl Catalog {
         replace_all: bool,
     ) -> Result<BrokerConfig, CatalogError> {
         Ok(self.broker_config.changed(changes, replace_all, self.level)?)
+    }
+
+    fn checked_group_config(
+        &self,
+        id: &str,
+        changes: &[(String, ConfigChange)],
+        replace_all: bool,
+    ) -> Result<BTreeMap<String, String>, CatalogError> {
+        GroupConfigs::check_level(self.level)?;
+        let all = &self.broker_config.consumer_groups;
+        Ok(self.group_configs.changed(id, changes, replace_all, all)?)
     }
 
     /// Returns the first producer id after a block of `count`.

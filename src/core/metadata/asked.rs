@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use super::broker_config::{self, FETCH_SESSION_SLOTS};
+use super::group_config::GROUP_SETTINGS;
 use super::setting::{
     ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
     change_settings, find,
@@ -105,6 +106,11 @@ impl Asked {
             }
         }
         Asked::sort(broker_config::at(level), without_effect::of_brokers, changes)
+    }
+
+    /// Translates changes of a consumer group's settings.
+    pub(crate) fn of_group(changes: Vec<(String, ConfigChange)>) -> Result<Asked, ConfigError> {
+        Asked::sort(&[GROUP_SETTINGS], |_| None, changes)
     }
 
     fn sort(

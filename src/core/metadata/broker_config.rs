@@ -39,13 +39,6 @@ const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
 
-/// Kafka's settings for a single consumer group, and the broker settings whose values they have
-/// here.
-const GROUP_SETTINGS: &[(&str, &str)] = &[
-    ("consumer.session.timeout.ms", CONSUMER_SESSION),
-    ("consumer.heartbeat.interval.ms", CONSUMER_HEARTBEAT),
-];
-
 /// The values of `group.consumer.assignors`. The first assignor of a list is the default.
 const ASSIGNORS: &[&str] = &["uniform,range", "range,uniform", "uniform", "range"];
 const MIGRATIONS: &[&str] = &["bidirectional", "upgrade", "downgrade", "disabled"];
@@ -315,16 +308,6 @@ impl BrokerConfig {
             })
             .collect()
     }
-
-    /// The settings of every consumer group. Their values come from the broker settings.
-    pub(crate) fn describe_group(&self) -> Vec<DescribedConfig> {
-        let of_groups = GROUP_SETTINGS.iter().filter_map(|(name, of_brokers)| {
-            let setting = find(&[BROKER_SETTINGS], of_brokers).ok()?;
-            let described = setting.describe(self.raw.get(*of_brokers));
-            Some(DescribedConfig { name, read_only: true, ..described })
-        });
-        of_groups.collect()
-    }
 }
 
 impl ConsumerGroupConfig {
@@ -465,15 +448,5 @@ mod tests {
         let altered = described.iter().find(|config| config.name == "num.partitions").unwrap();
         let values: Vec<&str> = altered.below.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!((altered.value.as_str(), values), ("6", vec!["4", "1"]));
-    }
-
-    #[test]
-    fn groups_have_the_settings_of_the_brokers() {
-        let config = set("group.consumer.session.timeout.ms", "7000").unwrap();
-        let described = config.describe_group();
-        let seen: Vec<_> = described.iter().map(|it| (it.name, it.value.as_str())).collect();
-        let expected =
-            [("consumer.session.timeout.ms", "7000"), ("consumer.heartbeat.interval.ms", "5000")];
-        assert_eq!(seen, expected);
     }
 }

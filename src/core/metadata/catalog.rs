@@ -10,7 +10,8 @@ use std::rc::Rc;
 use rustc_hash::FxHashMap;
 
 use super::access::Access;
-use super::broker_config::BrokerConfig;
+use super::broker_config::{BrokerConfig, ConsumerGroupConfig};
+use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::name::collision_form;
 use super::placement::coordinator_of;
@@ -63,6 +64,7 @@ pub struct Catalog {
     pub(super) next_key: u32,
     pub(super) next_producer_id: i64,
     pub(super) broker_config: BrokerConfig,
+    pub(super) group_configs: GroupConfigs,
     pub(super) access: Access,
     slots: Vec<Option<Topic>>,
     free_slots: Vec<u32>,
@@ -90,6 +92,7 @@ impl Catalog {
             next_key: FIRST_KEY,
             next_producer_id: 0,
             broker_config: BrokerConfig::default(),
+            group_configs: GroupConfigs::default(),
             access: Access::default(),
             slots: Vec::new(),
             free_slots: Vec::new(),
@@ -176,6 +179,16 @@ impl Catalog {
     /// The group that stores the offsets and members of a consumer group.
     pub fn coordinator_of(&self, id: &str) -> RaftGroupId {
         coordinator_of(id, self.layout.formed_groups)
+    }
+
+    /// The consumer groups that have settings of their own.
+    pub(crate) fn group_configs(&self) -> &GroupConfigs {
+        &self.group_configs
+    }
+
+    /// The settings that hold for a consumer group: its own, or else those of the brokers.
+    pub(crate) fn consumer_group_config(&self, id: &str) -> ConsumerGroupConfig {
+        self.group_configs.of(id, self.broker_config.consumer_groups)
     }
 
     /// The nodes of the cluster, and the groups that they hold.
@@ -303,6 +316,7 @@ impl PartialEq for Catalog {
         facts(self) == facts(other)
             && self.layout == other.layout
             && self.broker_config == other.broker_config
+            && self.group_configs == other.group_configs
             && self.access == other.access
             && self.topics().eq(other.topics())
     }

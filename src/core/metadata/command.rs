@@ -14,7 +14,7 @@ use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::layout::Layout;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
-use hutong_protocol::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
+use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 use hutong_protocol::model::ids::{NodeId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -82,6 +82,15 @@ pub enum Command {
         /// started.
         replace_all: bool,
     },
+    /// Changes settings of a consumer group, which need not exist.
+    AlterGroupConfig {
+        /// The group's id.
+        id: String,
+        /// Each setting occurs only once.
+        changes: Vec<(String, ConfigChange)>,
+        /// Whether settings that aren't listed return to those of the brokers.
+        replace_all: bool,
+    },
     /// Allocates a block of producer ids.
     AllocateProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
@@ -132,6 +141,10 @@ impl Command {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 put_changes(out, changes, *replace_all);
             }
+            Command::AlterGroupConfig { id, changes, replace_all } => {
+                put_text(out, id);
+                put_changes(out, changes, *replace_all);
+            }
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
@@ -172,6 +185,7 @@ impl Command {
             Command::RaiseLevel { .. } => 10,
             Command::Access(_) => 11,
             Command::SetTransactionVersion(_) => 12,
+            Command::AlterGroupConfig { .. } => 13,
         }
     }
 
@@ -205,6 +219,11 @@ impl Command {
             10 => Command::RaiseLevel { to: FeatureLevel(reader.u16()?), epoch: reader.u64()? },
             11 => Command::Access(AccessChange::decode(reader)?),
             12 => Command::SetTransactionVersion(reader.i16()?),
+            13 => Command::AlterGroupConfig {
+                id: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
+                replace_all: reader.boolean()?,
+                changes: read_changes(reader)?,
+            },
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

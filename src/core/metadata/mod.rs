@@ -27,6 +27,7 @@
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
 //! - `transaction_config`: the settings of transactions, and the level that they need
 //! - `topic_config`: the settings of one topic, parsed once
+//! - `group_config`: the settings of single consumer groups
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
@@ -42,6 +43,7 @@ mod catalog;
 mod codec;
 pub mod command;
 mod error;
+mod group_config;
 pub mod layout;
 pub mod name;
 pub mod placement;
@@ -61,6 +63,7 @@ pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
 pub use catalog::{Catalog, PartitionPlacement, Topic};
 pub use command::Command;
 pub use error::CatalogError;
+pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
@@ -105,6 +108,8 @@ pub enum Applied {
     },
     /// The broker settings of the cluster have changed.
     BrokerConfigAltered,
+    /// A consumer group's settings have changed.
+    GroupConfigAltered,
     /// Whoever asked owns the producer ids `first .. first + count`. They are never allocated
     /// again.
     ProducerIds {

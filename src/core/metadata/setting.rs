@@ -55,6 +55,8 @@ pub enum ConfigSource {
     Dynamic,
     /// A command has set it for all topics at once.
     ForAllTopics,
+    /// A command has set it for one consumer group.
+    OfGroup,
 }
 
 /// A setting with its current value.

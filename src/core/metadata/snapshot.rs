@@ -10,6 +10,12 @@
 //! users, ACLs and quotas, in format version 4, and in 5 if they follow
 //! ```
 //!
+//! If consumer groups have settings of their own, this comes before all of that:
+//!
+//! ```text
+//! 6 u8 | groups u32, in the order of their ids, each: id string | settings map
+//! ```
+//!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Whoever stores the bytes adds a checksum.
 //!
@@ -22,6 +28,7 @@ use super::access::Access;
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
 use super::codec::{put_settings, read_settings};
+use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::name;
 use super::setting::ConfigError;
@@ -38,6 +45,8 @@ const WITH_LEVEL: u8 = 3;
 const WITH_ACCESS: u8 = 4;
 /// The format of a catalog whose `transaction.version` was ever changed.
 const WITH_FEATURES: u8 = 5;
+/// The settings of consumer groups, and behind them a catalog of another format.
+const WITH_GROUPS: u8 = 6;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -45,6 +54,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if !self.group_configs.is_empty() {
+            out.push(WITH_GROUPS);
+            self.group_configs.encode(out);
+        }
         let has_level = self.level > FeatureLevel::FIRST;
         let has_access = self.access.version > 0;
         let transactions = &self.broker_config.transactions;
@@ -79,6 +92,20 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        let [WITH_GROUPS, bytes @ ..] = bytes else { return Catalog::decode_rest(bytes) };
+        let mut reader = Reader::new(bytes);
+        let group_configs = GroupConfigs::decode(&mut reader)?;
+        let mut catalog = Catalog::decode_rest(reader.rest)?;
+        GroupConfigs::check_level(catalog.level).map_err(refused)?;
+        if group_configs.is_empty() {
+            return inconsistent("the settings of no group need no place of their own".to_owned());
+        }
+        catalog.group_configs = group_configs;
+        Ok(catalog)
+    }
+
+    /// Reads all but the settings of consumer groups.
+    fn decode_rest(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;
         if !(WITHOUT_LEVEL..=WITH_FEATURES).contains(&format) {

@@ -25,6 +25,9 @@ impl Catalog {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 format!("alter the brokers{}", settings(changes, *replace_all))
             }
+            Command::AlterGroupConfig { id, changes, replace_all } => {
+                format!("alter group {id}{}", settings(changes, *replace_all))
+            }
             Command::AllocateProducerIds { count } => format!("allocate {count} producer ids"),
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),

@@ -220,6 +220,7 @@ requests! {
     66 ListTransactions ListTransactionsRequest 0..=2 flexible from 0,
     68 ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest 0..=1 flexible from 0,
     69 ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1 flexible from 0,
+    74 ListConfigResources ListConfigResourcesRequest 0..=1 flexible from 0,
     75 DescribeTopicPartitions DescribeTopicPartitionsRequest 0..=0 flexible from 0,
 }
 

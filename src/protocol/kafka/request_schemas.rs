@@ -143,6 +143,7 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         66 => &LIST_TRANSACTIONS,
         68 => &CONSUMER_GROUP_HEARTBEAT,
         69 => &CONSUMER_GROUP_DESCRIBE,
+        74 => &LIST_CONFIG_RESOURCES,
         75 => &DESCRIBE_TOPIC_PARTITIONS,
         _ => return None,
     })
@@ -361,6 +362,8 @@ static CONSUMER_GROUP_HEARTBEAT: Struct = fields(&[
 static CONSUMER_GROUP_TOPIC: Struct = fields(&[UUID, INT32S]);
 
 static CONSUMER_GROUP_DESCRIBE: Struct = fields(&[STRINGS, BOOL]);
+
+static LIST_CONFIG_RESOURCES: Struct = fields(&[Field::new(Kind::Integers(1)).since(1)]);
 
 static DESCRIBE_TOPIC_PARTITIONS: Struct =
     fields(&[array(&DESCRIBED_TOPIC), INT32, Field::new(Kind::OptionalStruct(&DESCRIBE_CURSOR))]);

@@ -96,6 +96,7 @@ responses! {
     InitProducerIdResponse { error_code }
     JoinGroupResponse { error_code }
     LeaveGroupResponse { error_code members { error_code } }
+    ListConfigResourcesResponse { error_code }
     ListGroupsResponse { error_code }
     ListOffsetsResponse { topics { partitions { error_code } } }
     ListPartitionReassignmentsResponse { error_code }

@@ -15,6 +15,7 @@ fn setting() -> impl Strategy<Value = String> {
         "hutong.acks.one",
         "num.partitions",
         "log.cleanup.policy",
+        "consumer.heartbeat.interval.ms",
         "what",
     ];
     prop::sample::select(names.to_vec()).prop_map(str::to_owned)
@@ -61,8 +62,13 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (changes(), any::<bool>()).prop_map(|(changes, replace_all)| {
             Command::AlterBrokerConfig { changes, replace_all }
         }),
+        2 => ("[ab]?", changes(), any::<bool>()).prop_map(|(id, changes, replace_all)| {
+            Command::AlterGroupConfig { id, changes, replace_all }
+        }),
         1 => (0..4i16).prop_map(Command::SetTransactionVersion),
-        1 => (0..2u64).prop_map(|epoch| Command::RaiseLevel { to: FeatureLevel(2), epoch }),
+        1 => (2..=3u16, 0..2u64).prop_map(|(to, epoch)| {
+            Command::RaiseLevel { to: FeatureLevel(to), epoch }
+        }),
         1 => (0..2000u32).prop_map(|count| Command::AllocateProducerIds { count }),
     ]
 }

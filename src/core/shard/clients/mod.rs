@@ -23,7 +23,7 @@
 //! - `transactions/post`: carries messages between groups
 //! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
-//! - `admin/configs`: describes and changes the settings of topics and brokers
+//! - `admin/configs`: describes and changes the settings of topics, brokers and consumer groups
 //! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions
 //!   and ApiVersions
 //! - `admin/records`: DeleteRecords, which moves the start of a partition's log

@@ -73,6 +73,7 @@ impl<P: Page> Shard<P> {
             Request::CreatePartitions(it) => self.admin(now).create_partitions(ticket, it),
             Request::DeleteRecords(it) => self.admin(now).delete_records(ticket, it),
             Request::DescribeConfigs(it) => self.admin(now).describe_configs(ticket, &it),
+            Request::ListConfigResources(it) => self.admin(now).list_config_resources(ticket, &it),
             Request::AlterConfigs(it) => self.admin(now).alter_configs(ticket, &it),
             Request::IncrementalAlterConfigs(it) => {
                 self.admin(now).incremental_alter_configs(ticket, &it)

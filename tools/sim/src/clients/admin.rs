@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, Metada
 
 use crate::base::MS;
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::{BROKER, alter, create_topic, topic_of};
+use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{What, text};
 use crate::world::World;
 
@@ -26,14 +26,20 @@ impl Admin {
         world.ask(id, 12, What::Metadata, Some(0), &request);
     }
 
-    /// Sets the session timeout of consumer groups.
+    /// Sets the session timeout of consumer groups. A second group of the new protocol gets
+    /// heartbeats of its own, unless the level of the cluster refuses that.
     fn configure(&mut self, world: &mut World, id: u64) {
         let session = world.plan.modern_session / MS;
         let settings: [(&str, &str); 2] = [
             ("group.consumer.session.timeout.ms", &session.to_string()),
             ("group.consumer.heartbeat.interval.ms", &(session / 3).to_string()),
         ];
-        world.ask(id, 1, What::Configure, None, &alter(BROKER, "", &settings));
+        let mut request = alter(BROKER, "", &settings);
+        if world.plan.modern_groups > 1 {
+            let own = [("consumer.heartbeat.interval.ms", &*(session / 4).to_string())];
+            request.resources.extend(alter(GROUP, "modern-1", &own).resources);
+        }
+        world.ask(id, 1, What::Configure, None, &request);
     }
 
     fn create(&mut self, world: &mut World, id: u64) {

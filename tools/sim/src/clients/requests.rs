@@ -24,6 +24,7 @@ use crate::world::World;
 /// Kafka's resource types, in ACLs and settings.
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
+pub const GROUP: i8 = 32;
 
 /// The settings of a Produce request.
 #[derive(Clone, Copy, Debug, Default)]

@@ -84,6 +84,7 @@ needs! {
     ListTransactions { transactional_id: Describe }
     ConsumerGroupHeartbeat { group: Read, topic: Describe }
     ConsumerGroupDescribe { group: Describe, topic: Describe }
+    ListConfigResources { cluster: DescribeConfigs }
     DescribeTopicPartitions { topic: Describe }
 }
 

@@ -1,6 +1,5 @@
-//! The requests DescribeConfigs, AlterConfigs and IncrementalAlterConfigs: settings of topics and
-//! of brokers. Groups have no settings of their own, so they are described with the ones that apply
-//! to all groups.
+//! The requests DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources:
+//! settings of topics, of brokers and of consumer groups.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +7,11 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ApiKey, DescribeConfigsRequest,
     DescribeConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListConfigResourcesRequest, ListConfigResourcesResponse,
     incremental_alter_configs_response as incremental,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -19,8 +20,8 @@ use crate::journal::page::Page;
 use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
-    Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
-    DescribedConfig, Topic, TopicConfig, default_of_all,
+    Asked, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
+    GroupConfigs, Topic, TopicConfig, default_of_all,
 };
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
@@ -30,6 +31,8 @@ use hutong_protocol::security::names::PeerSecurity;
 /// Kafka's numbers for the types of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// Kafka's number for the operation that sets a value.
@@ -71,6 +74,36 @@ impl<P: Page> Admin<'_, P> {
         self.connections.respond(ticket, &response);
     }
 
+    /// Answers a ListConfigResources request. Of the consumer groups, it lists those with settings
+    /// of their own. There are no loggers and no subscriptions to clients' metrics, which are all
+    /// that version 0 asks for.
+    pub(crate) fn list_config_resources(
+        &mut self,
+        ticket: Ticket,
+        request: &ListConfigResourcesRequest,
+    ) {
+        let (kinds, catalog) = (&request.resource_types, &self.control.catalog);
+        let known = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+        let mut response = ListConfigResourcesResponse::default();
+        if let Err(code) = self.rights().cluster() {
+            response.error_code = code.code();
+        } else if !kinds.iter().all(|kind| known.contains(kind)) {
+            response.error_code = ErrorCode::UNSUPPORTED_VERSION.code();
+        } else if ticket.version() >= 1 {
+            let mut list = |kind, names: &mut dyn Iterator<Item = StrBytes>| {
+                if kinds.is_empty() || kinds.contains(&kind) {
+                    let blank = ConfigResource::default().with_resource_type(kind);
+                    let resources = names.map(|name| blank.clone().with_resource_name(name));
+                    response.config_resources.extend(resources);
+                }
+            };
+            list(GROUP, &mut catalog.group_configs().ids().map(text));
+            list(BROKER, &mut self.cluster.broker_ids().map(|id| text(&id.to_string())));
+            list(TOPIC, &mut catalog.topics().map(|topic| text(&topic.name)));
+        }
+        self.connections.respond(ticket, &response);
+    }
+
     /// Checks the request's right on a resource. That comes before anything is looked at.
     fn may_use(&self, kind: i8, name: &str) -> Result<(), Refusal> {
         let allowed = match kind {
@@ -105,11 +138,11 @@ impl<P: Page> Admin<'_, P> {
                 }
                 Ok(all)
             }
-            // It doesn't matter whether the group exists, because all groups have the same
-            // settings.
+            // It doesn't matter whether the group exists: its settings may come before it.
             GROUP => {
                 check_group(name)?;
-                Ok(self.control.catalog.broker_config().describe_group())
+                let catalog = &self.control.catalog;
+                Ok(catalog.group_configs().describe(name, catalog.broker_config(), catalog.level()))
             }
             kind => Err(unknown_kind(kind)),
         }
@@ -222,11 +255,12 @@ impl<P: Page> Admin<'_, P> {
             }
             GROUP => {
                 check_group(name)?;
-                // Groups have no settings of their own, so there is nothing to delete.
-                if changes.iter().all(|(_, change)| *change == ConfigChange::Delete) {
-                    return Ok(None);
+                let sets = changes.iter().any(|(_, change)| *change != ConfigChange::Delete);
+                match GroupConfigs::check_level(level) {
+                    // At this level no group has settings, so there is nothing to delete.
+                    Err(_) if !sets => return Ok(None),
+                    allowed => allowed.and_then(|()| Asked::of_group(changes)),
                 }
-                Err(ConfigError(GROUPS_ARE_EQUAL.to_owned()))
             }
             kind => return Err(unknown_kind(kind)),
         };
@@ -241,6 +275,7 @@ impl<P: Page> Admin<'_, P> {
                 let id = self.topic_named(name)?.id;
                 Command::AlterTopicConfig { id, changes, replace_all }
             }
+            GROUP => Command::AlterGroupConfig { id: name.to_owned(), changes, replace_all },
             _ => Command::AlterBrokerConfig { changes, replace_all },
         }))
     }
@@ -287,10 +322,6 @@ impl<P: Page> Admin<'_, P> {
     }
 }
 
-const GROUPS_ARE_EQUAL: &str = "a group has no settings of its own: set \
-     group.consumer.session.timeout.ms and group.consumer.heartbeat.interval.ms for all groups, as \
-     settings of the brokers";
-
 fn check_group(name: &str) -> Result<(), Refusal> {
     match name {
         "" => Err((ErrorCode::INVALID_REQUEST, "a group must be named".to_owned())),
@@ -328,11 +359,12 @@ fn unknown_kind(kind: i8) -> Refusal {
 }
 
 /// Kafka's number for where a setting comes from: 1 is the topic, 3 is all brokers at run time, 4
-/// is the brokers' start, and 5 is the default.
+/// is the brokers' start, 5 is the default, and 8 is the consumer group.
 pub(super) fn source_number(source: ConfigSource, topic: bool) -> i8 {
     match source {
         ConfigSource::Default => 5,
         ConfigSource::Static => 4,
+        ConfigSource::OfGroup => 8,
         ConfigSource::Dynamic if topic => 1,
         ConfigSource::Dynamic | ConfigSource::ForAllTopics => 3,
     }

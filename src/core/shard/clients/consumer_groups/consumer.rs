@@ -15,7 +15,8 @@ use uuid::Uuid;
 use super::{Coordination, Reply, group_of, modern_settings, text};
 use crate::coordinator::LiveGroup;
 use crate::coordinator::modern::{
-    DescribedMember, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions, TopicPartition,
+    DescribedMember, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions,
+    TopicPartition,
 };
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
@@ -60,7 +61,11 @@ impl<P: Page> Coordination<'_, P> {
         let beat = word_heartbeat(member_id, client_id, &host, request);
         self.connections.hold(ticket.id);
         let caller = self.wait(ticket, Reply::Heartbeat, vec![raft_group]);
+        // No other request reads a setting that a group can have of its own.
+        let settings =
+            &super::modern_settings(&self.catalog.consumer_group_config(&request.group_id));
         self.with_env(raft_group, |coordinator, context, env| {
+            let env = &Env { settings, ..*env };
             coordinator.consumer_heartbeat(context, env, caller, &request.group_id, &beat);
         });
     }

@@ -118,7 +118,8 @@ impl<P: Page> Coordination<'_, P> {
                 let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
                 let topics = &Known(self.catalog, self.rights);
                 let env = Env { now: self.now.time, topics, settings: &settings };
-                Coordinator::recover(&log.stores.consumer_groups, &env)
+                let of = |id: &str| modern_settings(&self.catalog.consumer_group_config(id));
+                Coordinator::recover(&log.stores.consumer_groups, &env, of)
             });
             if has_gone {
                 self.state.waitlist.on_leader_gone(log.id);

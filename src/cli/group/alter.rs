@@ -1,0 +1,42 @@
+//! The `hutong group alter` command.
+
+use anyhow::Context;
+use clap::Args;
+
+use crate::cli::output::{plural, print};
+use crate::cli::settings::{self, Setting};
+use hutong_client::cluster::Cluster;
+use hutong_client::group::settings::RESOURCE_GROUP;
+use hutong_protocol::model::text::printable;
+
+#[derive(Debug, Args)]
+#[command(
+    group = clap::ArgGroup::new("change").required(true).multiple(true),
+    about = "Change a group's settings",
+    long_about = "Change a group's settings.\n\n\
+                  Settings that are not named stay as they are. The group need not exist yet, and \
+                  its settings stay when it is deleted.\n\n\
+                  Examples:\n\n  \
+                  hutong group alter billing --config consumer.session.timeout.ms=10000\n  \
+                  hutong group alter billing --delete-config consumer.session.timeout.ms"
+)]
+pub struct AlterArgs {
+    /// The group's id
+    #[arg(value_name = "GROUP")]
+    id: String,
+    /// A setting to set; may be given again for others
+    #[arg(long, value_name = "KEY=VALUE", group = "change")]
+    config: Vec<Setting>,
+    /// A setting to put back to that of all groups; may be given again for others
+    #[arg(long, value_name = "KEY", group = "change")]
+    delete_config: Vec<String>,
+}
+
+/// Makes all the changes, or none.
+pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
+    let id = printable(&args.id);
+    settings::alter(cluster, RESOURCE_GROUP, &args.id, &args.config, &args.delete_config)
+        .with_context(|| format!("can't change the settings of group {id}"))?;
+    let count = args.config.len() + args.delete_config.len();
+    print(&format!("group {id}: {} changed\n", plural(count, "setting")))
+}

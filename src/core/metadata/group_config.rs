@@ -1,0 +1,205 @@
+//! The settings of single consumer groups. They may come before their group, and outlive it.
+//!
+//! A setting that a group doesn't have is that of the brokers, whose name begins with `group.`.
+
+use std::collections::BTreeMap;
+
+use super::broker_config::{BROKER_SETTINGS, BrokerConfig, ConsumerGroupConfig};
+use super::codec::{put_settings, read_settings};
+use super::setting::{
+    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, boolean, change_settings,
+    find, int,
+};
+use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The first level of a cluster at which groups have settings of their own.
+const LEVEL: FeatureLevel = FeatureLevel(3);
+
+const SESSION: &str = "consumer.session.timeout.ms";
+const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
+
+const ASSIGNED_BY_SHARD: &str = "Accepted for compatibility, without effect: a shard computes \
+     assignments as often as its time allows.";
+
+/// The settings of a group, in the order in which they are described.
+pub(super) const GROUP_SETTINGS: &[Setting] = &[
+    int(SESSION, 45_000, 1).about("How long a member of the consumer protocol may be silent."),
+    int(HEARTBEAT, 5_000, 1)
+        .about("How often members of the consumer protocol are to be heard of."),
+    int("consumer.assignment.interval.ms", 1_000, 0).about(ASSIGNED_BY_SHARD),
+    boolean("consumer.assignor.offload.enable", true).about(ASSIGNED_BY_SHARD),
+];
+
+/// The settings of one group, with their values as they were written.
+type Own = BTreeMap<String, String>;
+
+/// The groups that have settings of their own, by their ids.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupConfigs(BTreeMap<String, Own>);
+
+impl GroupConfigs {
+    /// The ids of the groups, in order.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// Refuses a level at which nodes of an earlier release may run.
+    pub(crate) fn check_level(level: FeatureLevel) -> Result<(), ConfigError> {
+        if level >= LEVEL {
+            return Ok(());
+        }
+        Err(ConfigError(format!(
+            "A group has no settings of its own below level {LEVEL} of the cluster: let 'hutong \
+             cluster upgrade' raise the level, or set group.{SESSION} and group.{HEARTBEAT} for \
+             all groups"
+        )))
+    }
+
+    /// The settings that hold for a group, where `all` are those of the brokers.
+    ///
+    /// The brokers' settings may have changed since the group's were checked. They win then, but
+    /// never so that members are told to be silent for longer than their session.
+    pub(crate) fn of(&self, id: &str, all: ConsumerGroupConfig) -> ConsumerGroupConfig {
+        let Some(own) = self.0.get(id) else { return all };
+        let bounded = |ms: i64| ms.min(all.session_timeout_ms_max).max(all.session_timeout_ms_min);
+        let session = number(own, SESSION).map_or(all.consumer_session_timeout_ms, bounded);
+        let heartbeat = number(own, HEARTBEAT).unwrap_or(all.consumer_heartbeat_interval_ms);
+        let heartbeat = if heartbeat < session { heartbeat } else { (session / 3).max(1) };
+        ConsumerGroupConfig {
+            consumer_session_timeout_ms: session,
+            consumer_heartbeat_interval_ms: heartbeat,
+            ..all
+        }
+    }
+
+    /// The settings of a group with their values. Those without effect only come if they are set.
+    pub fn describe(
+        &self,
+        id: &str,
+        brokers: &BrokerConfig,
+        level: FeatureLevel,
+    ) -> Vec<DescribedConfig> {
+        let described = GROUP_SETTINGS.iter().filter_map(|setting| {
+            let own = self.0.get(id).and_then(|own| own.get(setting.name));
+            let of_brokers = format!("group.{}", setting.name);
+            let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
+                Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
+                Err(_) => own.map(|_| setting.describe(None))?,
+            };
+            if let Some(value) = own {
+                let below = std::mem::replace(&mut described.value, value.clone());
+                described.below.insert(0, (described.source, below));
+                (described.source, described.default) = (ConfigSource::OfGroup, false);
+            }
+            Some(DescribedConfig { name: setting.name, read_only: level < LEVEL, ..described })
+        });
+        described.collect()
+    }
+
+    /// The settings that a group has after these changes, for [`GroupConfigs::put`].
+    pub(super) fn changed(
+        &self,
+        id: &str,
+        changes: &[(String, ConfigChange)],
+        replace_all: bool,
+        all: &ConsumerGroupConfig,
+    ) -> Result<Own, ConfigError> {
+        let current = self.0.get(id);
+        let own = change_settings(
+            &[GROUP_SETTINGS],
+            current.unwrap_or(&Own::new()),
+            changes,
+            replace_all,
+        )?;
+        let own = checked(id, own)?;
+        check_timing(&own, all)?;
+        if current.is_none() && !own.is_empty() && self.0.len() >= CONFIGURED_GROUPS_MAX {
+            return Err(ConfigError(format!(
+                "{CONFIGURED_GROUPS_MAX} groups have settings of their own, and no more may: \
+                 delete the settings of groups that aren't used"
+            )));
+        }
+        Ok(own)
+    }
+
+    /// Replaces the settings of a group. A group without any takes no room.
+    pub(super) fn put(&mut self, id: &str, own: Own) {
+        match own.is_empty() {
+            true => self.0.remove(id),
+            false => self.0.insert(id.to_owned(), own),
+        };
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        put_list(out, &self.0, |out, (id, own)| {
+            put_text(out, id);
+            put_settings(out, own);
+        });
+    }
+
+    /// Reads what `encode` wrote. The timing isn't checked: the brokers' may have changed since.
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<GroupConfigs, DecodeError> {
+        let mut groups = BTreeMap::<String, Own>::new();
+        for _ in 0..reader.count("groups with settings", CONFIGURED_GROUPS_MAX)? {
+            let id = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?;
+            let own = checked(id, read_settings(reader)?)
+                .map_err(|error| DecodeError::Inconsistent(error.0))?;
+            if own.is_empty() || groups.last_key_value().is_some_and(|(last, _)| **last >= *id) {
+                let why = format!("group {id:?} has no settings, or is out of order");
+                return Err(DecodeError::Inconsistent(why));
+            }
+            groups.insert(id.to_owned(), own);
+        }
+        Ok(GroupConfigs(groups))
+    }
+}
+
+fn number(own: &Own, name: &str) -> Option<i64> {
+    own.get(name)?.parse().ok()
+}
+
+/// Checks a group's id and each value by itself, and returns the values as they are stored.
+fn checked(id: &str, mut own: Own) -> Result<Own, ConfigError> {
+    if !(1..=CONSUMER_GROUP_NAME_BYTES_MAX).contains(&id.len()) {
+        return Err(ConfigError(format!(
+            "The id of a group has 1 to {CONSUMER_GROUP_NAME_BYTES_MAX} bytes, not {}",
+            id.len()
+        )));
+    }
+    for (name, value) in &mut own {
+        let setting = find(&[GROUP_SETTINGS], name)?;
+        setting.parse(value)?;
+        *value = setting.stored(value);
+    }
+    Ok(own)
+}
+
+/// Refuses a session that a classic member couldn't ask for either, and a heartbeat that would come
+/// after the session's end.
+fn check_timing(own: &Own, all: &ConsumerGroupConfig) -> Result<(), ConfigError> {
+    let (min, max) = (all.session_timeout_ms_min, all.session_timeout_ms_max);
+    let session = number(own, SESSION);
+    if let Some(session) = session.filter(|ms| !(min..=max).contains(ms)) {
+        return Err(ConfigError(format!(
+            "{SESSION} ({session}) must be from {min} to {max}, as the brokers' \
+             group.min.session.timeout.ms and group.max.session.timeout.ms say"
+        )));
+    }
+    let session = session.unwrap_or(all.consumer_session_timeout_ms);
+    let heartbeat = number(own, HEARTBEAT).unwrap_or(all.consumer_heartbeat_interval_ms);
+    if heartbeat >= session {
+        return Err(ConfigError(format!(
+            "{HEARTBEAT} ({heartbeat}) must be less than {SESSION} ({session})"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
