@@ -86,8 +86,9 @@ pub(crate) fn bytes_grown<'a>(
 pub enum LogEvent {
     /// Consumers of the partition may now read this many more bytes.
     Committed { partition: PartitionKey, bytes: u32 },
-    /// Apply this command of group 0 to the catalog.
-    Command { command: Command, request_id: Option<CommandId> },
+    /// Apply this command of group 0 to the catalog. It is boxed, because there is an event for
+    /// each run of records, and all have the size of the largest.
+    Command { command: Box<Command>, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
     /// A batch of a leader that is still here was applied.

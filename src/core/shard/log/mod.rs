@@ -457,7 +457,7 @@ impl<P: Page> Log<P> {
             match item {
                 ControlItem::Command { command, request_id } => {
                     self.space.note_command(&command, entry.index);
-                    event(LogEvent::Command { command, request_id });
+                    event(LogEvent::Command { command: Box::new(command), request_id });
                 }
                 ControlItem::LogStart { partition, offset, request } => {
                     if let Some(partition) = self.partitions.by_key_mut(partition) {

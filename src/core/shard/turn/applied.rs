@@ -21,8 +21,8 @@ impl<P: Page> Shard<P> {
                 }
                 LogEvent::Command { command, request_id } => {
                     self.produce.deleted_topics.note(&command, &self.control.catalog);
-                    let (cluster, groups) = (&self.cluster, &mut self.groups);
-                    self.control.committed(command, request_id, cluster, groups, &mut self.outputs);
+                    let (groups, outputs) = (&mut self.groups, &mut self.outputs);
+                    self.control.committed(*command, request_id, &self.cluster, groups, outputs);
                 }
                 LogEvent::State { kind: StateKind::ConsumerGroups, batch } => {
                     let coordinator = self.groups.at(index).log.id;
