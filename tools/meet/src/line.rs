@@ -2,7 +2,7 @@
 //!
 //! Both may speak at any time. So both might have more to say than the other has room for. If
 //! neither of them listened then, they would wait for each other forever. That can't happen,
-//! because **each always listens**, whether or not he can send: [`Side::hear`] can't refuse a
+//! because **each always listens**, whether or not he can send: a `Side` can't refuse a
 //! frame. What he says in response waits in `out`. The number of meetings in progress limits how
 //! much that is. Only what he says on his own initiative must wait for room. So both sockets are
 //! emptied again and again, the other side can send, and the talk always continues.
