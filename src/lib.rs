@@ -7,7 +7,7 @@ pub mod cli;
 mod page;
 
 pub use hutong_core::{
-    coordinator, dense, journal, metadata, partition, replica, shard, transactions,
+    coordinator, dense, journal, metadata, partition, queues, replica, shard, transactions,
 };
 pub use hutong_node::config;
 pub use hutong_protocol::{duplex, kafka, model, security};

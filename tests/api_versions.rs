@@ -8,6 +8,7 @@ use kafka_protocol::protocol::Encodable;
 use uuid::Uuid;
 
 use hutong::kafka::api::APIS;
+use hutong::kafka::share::Flags;
 use hutong::model::release::FeatureLevel;
 use hutong_testkit::admin::On::{Broker, Group, Topic};
 use hutong_testkit::admin::{replace, set, settings, update_features};
@@ -18,6 +19,7 @@ use hutong_testkit::requests::{
     describe_quorum, fetch, fetch_by_id, find_coordinator, heartbeat, join, leader_epochs,
     list_offsets, metadata, subscribe, sync, text,
 };
+use hutong_testkit::shares::*;
 use hutong_testkit::{Node, frame, with_length};
 
 const BOTH: &[&str] = &["there", "not-there"];
@@ -89,6 +91,7 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
         68 | 69 => consumer_body(key, version),
         74 => frame(version, &ListConfigResourcesRequest::default()),
         75 => frame(version, &describe_partitions(BOTH)),
+        76..=79 | 90..=92 => share_body(key, version, id),
         _ => panic!("API {key} is offered and not tried here"),
     }
 }
@@ -141,6 +144,20 @@ fn transaction_body(key: i16, version: i16) -> Vec<u8> {
             &ListTransactionsRequest::default().with_state_filters(vec![text("None")]),
         ),
         _ => panic!("API {key} is offered and not tried here"),
+    }
+}
+
+/// Requests of a share group, which the first of them creates.
+fn share_body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
+    let (group, flags) = ("shared", Flags::default());
+    match key {
+        76 => frame(version, &beat(group, "member", 0, BOTH)),
+        77 => frame(version, &describe_share_group(group)),
+        78 => share_frame(version, &share_fetch(group, "member", (id, 0)), flags),
+        79 => share_frame(version, &share_acknowledge(group, "member", (id, 7), &[]), flags),
+        90 => share_frame(version, &share_offsets(group, ("there", 0)), flags),
+        91 => frame(version, &alter_start("idle", ("there", 0), 0)),
+        _ => frame(version, &delete_share_offsets("idle", "there")),
     }
 }
 

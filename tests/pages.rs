@@ -101,6 +101,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::LogStart => "log start",
         RunKind::Coordinator => "consumer groups",
         RunKind::Transactions => "transactions",
+        RunKind::Queues => "queues",
         RunKind::Members => "members",
     };
     let run = Run {

@@ -27,6 +27,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/shard", CORE),
     ("core/coordinator", &["limits", "model", "replicated"]),
     ("core/transactions", &["limits", "model", "replicated"]),
+    ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
     // takes complete frames. From `metadata`, only the nodes and groups are needed. `duplex` is
@@ -87,7 +88,10 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
             "start",
         ],
     ),
-    ("report", &["boundary", "counters", "log", "peers", "repair", "replication", "turn"]),
+    (
+        "report",
+        &["boundary", "clients", "counters", "log", "peers", "repair", "replication", "turn"],
+    ),
 ];
 
 /// The modules of the protocol and the core. They also run in the simulator, and are
@@ -101,6 +105,7 @@ const CORE: &[&str] = &[
     "dense",
     "replica",
     "partition",
+    "queues",
     "replicated",
     "coordinator",
     "security",

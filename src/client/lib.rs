@@ -7,6 +7,7 @@
 //! - `produce/`: an idempotent producer
 //! - `topic/`: questions about topics
 //! - `group/`: questions about consumer groups, and a member of one
+//! - `queue/`: questions about share groups, and a consumer of one
 //! - `command_line/`: the options and errors that all tools share
 
 #![forbid(unsafe_code)]
@@ -17,6 +18,7 @@ pub mod connection;
 pub mod group;
 pub mod login;
 pub mod produce;
+pub mod queue;
 pub mod records;
 #[cfg(test)]
 mod tests;

@@ -5,9 +5,10 @@
 //! - `dense`: the files in which records stay after the journal
 //! - `replica`: one member of a Raft group
 //! - `partition`: a partition as consumers see it
-//! - `replicated`: the shape that the next two share
+//! - `replicated`: the shape that the next three share
 //! - `coordinator`: consumer groups and their offsets
 //! - `transactions`: transactions, and how they end
+//! - `queues`: the queues of share groups, and their members
 //! - `metadata`: the catalog of topics, settings and nodes
 //! - `shard`: joins them all. Begin with `shard/boundary`
 
@@ -18,6 +19,7 @@ pub mod dense;
 pub mod journal;
 pub mod metadata;
 pub mod partition;
+pub mod queues;
 pub mod replica;
 pub mod replicated;
 pub mod shard;

@@ -21,12 +21,14 @@ use hutong_core::shard::peers::pulse::Pulse;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_core::shard::report::numbers::{ShardNumbers, TransactionNumbers};
 use hutong_core::shard::report::pulse::Surroundings;
+use hutong_core::shard::report::queues::{QueuesFrom, QueuesPart};
 use hutong_core::shard::report::readiness::Readiness;
 use hutong_core::shard::report::topics::{TopicsFrom, TopicsPart};
 use hutong_protocol::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX};
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, SegmentId, ShardId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 use hutong_protocol::security::check::Verdict;
 
 /// The way to a shard from another thread.
@@ -93,6 +95,8 @@ pub enum Question {
     Ends(RaftGroupId, u32, flume::Sender<EndsAnswer>),
     /// See [`Shard::topic_sizes`](hutong_core::shard::Shard::topic_sizes).
     Topics(TopicsFrom, flume::Sender<TopicsPart>),
+    /// See [`Shard::queues`](hutong_core::shard::Shard::queues).
+    Queues(QueuesFrom, Wallclock, flume::Sender<QueuesPart>),
     /// See [`Shard::readiness`](hutong_core::shard::Shard::readiness).
     Readiness(flume::Sender<Readiness>),
     /// See [`Shard::pulse`](hutong_core::shard::Shard::pulse).

@@ -329,6 +329,49 @@ pub const CONSUMER_GROUP_NAME_BYTES_MAX: usize = 1024;
 /// How many consumer groups may have settings of their own.
 pub const CONFIGURED_GROUPS_MAX: usize = 10_000;
 
+/// How many share groups a cluster may have.
+pub const SHARE_GROUPS_MAX: usize = 10_000;
+
+/// How many subscriptions all share groups may have. Each is one group's to one topic.
+pub const SHARE_SUBSCRIPTIONS_MAX: usize = 10_000;
+
+/// For how many partitions all share groups together may have altered start offsets.
+pub const SHARE_STARTS_MAX: usize = 100_000;
+
+/// How many members a share group may have.
+pub const SHARE_GROUP_MEMBERS_MAX: usize = 10_000;
+
+/// How many topics the members of all share groups of one coordinator may name. A member counts as
+/// one more.
+pub const SHARE_MEMBER_TOPICS_MAX: usize = 100_000;
+
+/// How many share sessions a shard keeps. Their partitions have the limit of fetch sessions.
+pub const SHARE_SESSIONS_MAX: usize = 10_000;
+
+/// For how many partitions one request may ask for the offsets of share groups.
+pub const SHARE_OFFSETS_PER_REQUEST_MAX: usize = 200_000;
+
+/// How many queues a Raft group may have. Each is one share group's state in one partition.
+pub const QUEUES_MAX: usize = 100_000;
+
+/// How many records of one priority may wait in a queue for a retry or a dead letter. Beyond that,
+/// new records aren't delivered.
+pub const QUEUE_UNFINISHED_MAX: u64 = 100_000;
+
+/// How many stretches of delayed records a queue may have for one priority. Beyond that, new
+/// records aren't looked at.
+pub const QUEUE_STRETCHES_MAX: usize = 50_000;
+
+/// How many bytes of a partition one stretch of delayed records covers.
+pub const QUEUE_STRETCH_BYTES: usize = 256 << 10;
+
+/// How many ranges of unfinished records all queues of a Raft group may have, and how many
+/// stretches. Beyond that, a queue that has any of them takes no new records.
+pub const QUEUE_PLACES_MAX: usize = 250_000;
+
+/// How many bytes of decompressed batches a shard keeps, to deliver their records a few at a time.
+pub const QUEUE_OPENED_BYTES_MAX: usize = 16 << 20;
+
 /// How many characters a consumer may store with an offset. Kafka's name for this limit is
 /// `offset.metadata.max.bytes`, although it counts characters.
 pub const OFFSET_METADATA_CHARS_MAX: usize = 4096;

@@ -9,12 +9,15 @@ use uuid::Uuid;
 use crate::code::*;
 use crate::transactions::{REFUND, begin, describe_transaction, init, produce_in};
 use hutong::kafka::api::APIS;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::share::Flags;
 use hutong::model::release::FeatureLevel;
 use hutong_testkit::admin::On::{Cluster, Group, Topic, Transaction};
 use hutong_testkit::admin::*;
 use hutong_testkit::node::Node;
 use hutong_testkit::requests::*;
 use hutong_testkit::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
+use hutong_testkit::shares::*;
 use hutong_testkit::transactions::{Producer, marker_request};
 use hutong_testkit::{Errors, decode, errors, frame, with_length};
 
@@ -24,6 +27,9 @@ const T: &str = "orders";
 const G: &str = "ledger";
 /// A group with a member of the consumer protocol.
 const MODERN: &str = "modern";
+/// A share group with a member, and one without.
+const SHARED: &str = "shared";
+const UNUSED: &str = "unused";
 /// No topic or group has this name.
 const ABSENT: &str = "absent";
 const MEMBER_ID_REQUIRED: i16 = 79;
@@ -163,6 +169,37 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
     })
 }
 
+fn share_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
+    fn case<R: Request<Response: Errors + 'static>>(v: i16, rights: &[Right], request: R) -> Case {
+        Case {
+            frame: share_frame(v, &request, Flags::default()),
+            decode: |version, answer| Box::new(share_answer::<R>(version, answer)),
+            version: v,
+            ..self::case(R::VERSIONS.max, rights, request)
+        }
+    }
+    let (read, describe) = ((READ, Group(SHARED)), (DESCRIBE, Group(SHARED)));
+    let (read_topic, describe_topic) = ((READ, Topic(T)), (DESCRIBE, Topic(T)));
+    Some(match api {
+        "ShareGroupHeartbeat" => case(v, &[read, describe_topic], beat(SHARED, "second", 0, &[T])),
+        "ShareGroupDescribe" => case(v, &[describe, describe_topic], describe_share_group(SHARED)),
+        "ShareFetch" => case(v, &[read, read_topic], share_fetch(SHARED, "second", (id, 0))),
+        // The topic's right needs a session, which `tests/queues` has.
+        "ShareAcknowledge" => case(v, &[read], share_acknowledge(SHARED, "second", (id, 0), &[]))
+            .tolerating(ErrorCode::SHARE_SESSION_NOT_FOUND.0),
+        "DescribeShareGroupOffsets" => {
+            case(v, &[describe, describe_topic], share_offsets(SHARED, (T, 0)))
+        }
+        "AlterShareGroupOffsets" => {
+            case(v, &[(READ, Group(UNUSED)), read_topic], alter_start(UNUSED, (T, 0), 1))
+        }
+        "DeleteShareGroupOffsets" => {
+            case(v, &[(DELETE, Group(UNUSED)), read_topic], delete_share_offsets(UNUSED, T))
+        }
+        _ => return None,
+    })
+}
+
 /// The requests that name a transactional id, or ask about transactions.
 fn transaction_cases(api: &str, v: i16, id: Uuid, open: &Producer) -> Vec<Case> {
     let (write, describe) = ((WRITE, Transaction(REFUND)), (DESCRIBE, Transaction(REFUND)));
@@ -247,6 +284,7 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
 
 fn cases(api: &str, version: i16, id: Uuid) -> Vec<Case> {
     let single = group_case(api, version, id).or_else(|| cluster_case(api, version));
+    let single = single.or_else(|| share_case(api, version, id));
     let several = topic_cases(api, version, id).or_else(|| config_cases(api, version));
     single.map(|case| vec![case]).or(several).unwrap_or_default()
 }
@@ -256,6 +294,8 @@ fn furnished(keeper: &AlterUserScramCredentialsRequest) -> Node {
     let mut node = Node::guarded();
     node.must(&commit(G, &[T], 1));
     node.must(&subscribe(MODERN, "keeper", &[T]));
+    node.must(&beat(SHARED, "keeper", 0, &[T]));
+    node.must(&alter_start(UNUSED, (T, 0), 0));
     node.must(keeper);
     node.must(&quota("user=keeper", "producer_byte_rate", 1e6));
     node.grant(&[allow("keeper", READ, Topic(T))]);
@@ -285,7 +325,7 @@ fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), 
     if codes != Vec::from_iter(Some(case.denial.unwrap_or(code)).filter(|code| *code != 0)) {
         return Err(format!("the errors are {codes:?}: {answer}"));
     }
-    for secret in [T, G, MODERN, REFUND, "hidden", "keeper", "/data", "xxxx"] {
+    for secret in [T, G, MODERN, SHARED, REFUND, "hidden", "keeper", "/data", "xxxx"] {
         if answer.contains(secret) && swap(&case.frame, secret.as_bytes(), b"").is_none() {
             return Err(format!("the denial tells {secret}: {answer}"));
         }

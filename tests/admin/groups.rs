@@ -47,7 +47,7 @@ fn a_group_is_told_its_own_settings_above_those_of_all_groups() {
     assert_eq!(broker.call(2, &replace(Group("g"), interval, "0")).responses[0].error_code, 0);
     assert_eq!(session(broker, "g")[0].1, "30000");
     assert_eq!(synonyms(&describe(broker, Group("g")), interval)[0], (8, "0".to_owned()));
-    assert_eq!(describe(broker, Group("other")).configs.len(), 2);
+    assert!(describe(broker, Group("other")).configs.iter().all(|it| it.name.as_str() != interval));
 }
 
 #[test]

@@ -298,7 +298,8 @@ fn features_are_told_only_to_who_can_skip_them() {
     let features = told.finalized_features.iter();
     let features: Vec<_> =
         features.map(|feature| (feature.name.as_str(), feature.max_version_level)).collect();
-    assert_eq!(features, [("group.version", 1), ("hutong.level", 3), ("transaction.version", 2)]);
+    let names = ["group.version", "hutong.level", "share.version", "transaction.version"];
+    assert_eq!(features, Vec::from_iter(names.into_iter().zip([1, 3, 2, 2])));
     assert_eq!(told.finalized_features_epoch, 3);
     let connection = broker.connect(PLAINTEXT);
     broker.send(connection, &frame(3, &request));

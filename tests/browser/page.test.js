@@ -160,6 +160,18 @@ test("hostile text stays text, and large or binary records are bounded", async (
   assert.equal(await page.locator("h1").textContent(), HOSTILE);
 });
 
+test("a share group shows what its records wait for", async () => {
+  node.run("topic create jobs --partitions 1 --config hutong.delay.max.ms=7200000");
+  node.run("produce jobs --delay 1h", "later\n".repeat(17));
+  node.run("produce jobs", "now\n".repeat(24));
+  node.run("consume jobs --queue workers --from beginning --count 1");
+  await open("group?group=workers");
+  await see("Oldest record");
+  const cells = await page.getByRole("row", { name: "jobs" }).locator("td").allTextContents();
+  assert.deepEqual(cells.slice(-6, -1), ["23", "0", "17", "0", "0"]);
+  await look("queue");
+});
+
 test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {
   node.run("topic create wide --partitions 10000");
   const record = (number) => ({ partition: 9900 + number, key: `order-${number}.`, value: "" });

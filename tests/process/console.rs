@@ -3,6 +3,7 @@
 mod faults;
 mod forms;
 mod groups;
+mod queues;
 
 use std::fs::File;
 use std::io::Write;

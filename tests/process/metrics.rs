@@ -285,6 +285,8 @@ fn the_documents_name_what_there_is() {
     // There are metrics of consumer groups only with a group, and of compaction with such a topic.
     client.create_topic("read", 1, &[("cleanup.policy", "compact")]);
     assert!(commit(&mut client, "reader", "read", 1));
+    crate::console::produce(&broker.address(), "jobs", "one\n");
+    crate::console::consume(&broker.address(), "jobs --queue workers --from beginning");
     let told = Scrape::of(&broker);
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let document = std::fs::read_to_string(root.join("docs/reference/metrics.md")).unwrap();

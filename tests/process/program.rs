@@ -1,6 +1,9 @@
 //! Runs commands to their end, and checks what they print.
 
+use std::path::Path;
 use std::process::{Child, Command};
+
+use crate::broker::Scratch;
 
 /// The program that the tests are built with.
 pub const HUTONG: &str = env!("CARGO_BIN_EXE_hutong");
@@ -81,4 +84,20 @@ impl Drop for Process {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// The first block of shell commands on a page of the manual.
+pub fn first_block(page: &str) -> String {
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
+    page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap().into()
+}
+
+/// A shell that finds `hutong`, and stops at the first command that fails.
+pub fn shell(script: &str, dir: &Scratch) -> Command {
+    let programs = Path::new(HUTONG).parent().unwrap().display();
+    // `timeout` ends the whole process group, also if the tests are interrupted.
+    let mut shell = Command::new("timeout");
+    shell.args(["120", "bash", "-e", "-o", "pipefail", "-c", script]).current_dir(&dir.path);
+    shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
+    shell
 }

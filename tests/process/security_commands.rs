@@ -11,7 +11,7 @@ use kafka_protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, Scratch, free_ports};
-use crate::program::{HUTONG, Ran};
+use crate::program::{HUTONG, Ran, first_block, shell};
 use hutong::cli::client::Connection;
 use hutong::cli::login::Login;
 
@@ -101,20 +101,12 @@ impl Tool<'_> {
 
 #[test]
 fn the_first_lines_of_the_security_page_work_as_written() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/secure/security.md");
-    let page = fs::read_to_string(page).unwrap();
-    let block = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let block = first_block("docs/secure/security.md");
     // Unless the page says otherwise, the broker takes a port for each CPU.
     let port = free_ports(std::thread::available_parallelism().unwrap().get() as u16);
     let block = block.replace("9093", &port.to_string());
     let script = format!("trap 'kill $(jobs -p); wait' EXIT\n{block}hutong user list\n");
-    let programs = Path::new(HUTONG).parent().unwrap().display();
-    let dir = Scratch::new();
-    // `timeout` ends the whole process group, also if the tests are interrupted.
-    let mut shell = Command::new("timeout");
-    shell.args(["120", "bash", "-e", "-o", "pipefail", "-c", &script]).current_dir(&dir.path);
-    shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
-    let said = Ran::of(&mut shell).expect(0, "ACLs are on");
+    let said = Ran::of(&mut shell(&script, &Scratch::new())).expect(0, "ACLs are on");
     assert!(said.contains("ACLs added"), "{said}");
     let ordinary = said.lines().filter(|line| line.contains("  no  "));
     assert_eq!(ordinary.count(), 2, "two users beside the first: {said}");

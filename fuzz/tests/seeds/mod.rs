@@ -77,6 +77,13 @@ pub fn requests() -> Vec<Vec<u8>> {
             .with_group_ids(vec![messages::GroupId(StrBytes::from_static_str("group"))]),
         74 messages::ListConfigResourcesRequest::default(),
         75 messages::DescribeTopicPartitionsRequest::default(),
+        76 messages::ShareGroupHeartbeatRequest::default(),
+        77 messages::ShareGroupDescribeRequest::default(),
+        78 messages::ShareFetchRequest::default().with_topics(vec![Default::default()]),
+        79 messages::ShareAcknowledgeRequest::default().with_topics(vec![Default::default()]),
+        90 messages::DescribeShareGroupOffsetsRequest::default().with_groups(vec![Default::default()]),
+        91 messages::AlterShareGroupOffsetsRequest::default().with_topics(vec![Default::default()]),
+        92 messages::DeleteShareGroupOffsetsRequest::default().with_topics(vec![Default::default()]),
     }
     assert!(seeds.len() > APIS.len());
     seeds

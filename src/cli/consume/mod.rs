@@ -4,12 +4,16 @@
 //! (`session`) and talks to the group. It never writes records, so a slow pipe delays neither
 //! heartbeats nor Ctrl-C. The threads meet in `progress`. `position` finds where to begin and to
 //! stop, and `printer` writes records as `format` or `json` shape them.
+//!
+//! `queue` consumes as a member of a share group instead, and `exec` runs a command for a record.
 
+mod exec;
 mod format;
 mod json;
 mod position;
 mod printer;
 mod progress;
+mod queue;
 mod reader;
 mod session;
 
@@ -36,7 +40,8 @@ use position::Position;
                   hutong consume orders --from beginning --until-end\n  \
                   hutong consume orders --from 15m --format '%d %k %v\\n'\n  \
                   hutong consume orders --partition 3 --from 1200 --count 1 --json\n  \
-                  hutong consume orders --group billing"
+                  hutong consume orders --group billing\n  \
+                  hutong consume jobs --queue workers --exec ./resize.sh"
 )]
 pub struct ConsumeArgs {
     /// The topic's name
@@ -63,6 +68,18 @@ pub struct ConsumeArgs {
     #[arg(short, long, conflicts_with = "partitions",
           value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Join this share group, whose consumers each get other records, and acknowledge what is
+    /// printed; --from counts only if the group has never read the topic, and --until-end stops
+    /// when the group has finished all records
+    #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["group", "partitions", "until", "uncommitted"])]
+    queue: Option<String>,
+    /// Run this shell command for each record, which it gets on standard input. Exit code 0 accepts
+    /// the record, 65 rejects it, and any other has it delivered again. HUTONG_TOPIC,
+    /// HUTONG_PARTITION, HUTONG_OFFSET and HUTONG_DELIVERY say which record it is
+    #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(requires = "queue")]
+    exec: Option<String>,
     /// Print each record as a line of JSON, which 'hutong produce --json' reads
     #[arg(long, conflicts_with_all = ["format", "null"])]
     json: bool,
@@ -95,7 +112,12 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    match session::run(args, cluster, args.retry.patience(stop)) {
+    let patience = args.retry.patience(stop);
+    let outcome = match &args.queue {
+        Some(group) => queue::run(args, group, cluster, patience),
+        None => session::run(args, cluster, patience),
+    };
+    match outcome {
         Err(error) if error.is::<Interrupted>() => Ok(()),
         outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
     }

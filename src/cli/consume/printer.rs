@@ -32,12 +32,17 @@ impl Printer {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let (topic, null) = (args.topic.clone(), args.null.clone().unwrap_or_default());
         Ok(Printer {
-            style: Style { topic, null, is_terminal: output.is_terminal() },
+            style: Style { topic, null, is_terminal: output.is_terminal() && args.exec.is_none() },
             output,
             gathered: Vec::new(),
             format: (!args.json).then(|| args.format.clone()),
             records_left: args.count.unwrap_or(u64::MAX),
         })
+    }
+
+    /// How many more records `--count` allows.
+    pub fn records_left(&self) -> u64 {
+        self.records_left
     }
 
     /// Whether `--count` is reached.
@@ -47,15 +52,25 @@ impl Printer {
 
     /// Adds a record. Returns whether it is written out already, with all before it.
     pub fn print(&mut self, partition: i32, record: &Record<'_>) -> Result<bool> {
+        self.gather(partition, record)?;
+        if self.gathered.len() < WRITE_BYTES {
+            return Ok(false);
+        }
+        self.flush().map(|()| true)
+    }
+
+    /// Returns a record as it would be printed, and counts it.
+    pub fn shape(&mut self, partition: i32, record: &Record<'_>) -> Result<Vec<u8>> {
+        self.gather(partition, record).map(|()| std::mem::take(&mut self.gathered))
+    }
+
+    fn gather(&mut self, partition: i32, record: &Record<'_>) -> Result<()> {
         match &self.format {
             Some(format) => format.put(&mut self.gathered, &self.style, partition, record)?,
             None => json::put(&mut self.gathered, &self.style, partition, record)?,
         }
         self.records_left -= 1;
-        if self.gathered.len() < WRITE_BYTES {
-            return Ok(false);
-        }
-        self.flush().map(|()| true)
+        Ok(())
     }
 
     /// Writes out all records that were added.

@@ -69,7 +69,7 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Resu
 }
 
 /// Finds the topic, and says whether it had to be waited for.
-fn wait_for_topic(
+pub fn wait_for_topic(
     args: &ConsumeArgs,
     cluster: &mut Cluster,
     patience: &Patience,

@@ -18,6 +18,7 @@ use hutong_protocol::model::text::printable;
                   its settings stay when it is deleted.\n\n\
                   Examples:\n\n  \
                   hutong group alter billing --config consumer.session.timeout.ms=10000\n  \
+                  hutong group alter workers --config hutong.backoff.ms=1000\n  \
                   hutong group alter billing --delete-config consumer.session.timeout.ms"
 )]
 pub struct AlterArgs {

@@ -14,12 +14,13 @@ use hutong_client::cluster::Cluster;
 use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
 use hutong_client::group::settings::settings;
+use hutong_client::queue::describe::{Queues, SHARE, queues, sum};
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show consumer groups: members, assignments, offsets and lag",
+    about = "Show groups: members, assignments, offsets and lag",
     long_about = "Show consumer groups: their members, what each was assigned, how far they have \
                   read, and how far behind they are.\n\n\
                   COMMITTED is the offset that the group reads next, LATEST the one after the last \
@@ -29,6 +30,9 @@ use hutong_protocol::model::text::printable;
                   be stuck at its first record. Consumers of committed records wait where a \
                   transaction is open, which a line below the table tells. Settings that the \
                   group has of its own come last, if you have the right DESCRIBE_CONFIGS.\n\n\
+                  A share group has finished all records before START. The others are READY for a \
+                  consumer, LOCKED by one, WAITING for a delay or a backoff, or DYING until their \
+                  dead letters are written. DEAD counts since the partition got its leader.\n\n\
                   Examples:\n\n  \
                   hutong group describe billing\n  \
                   hutong group describe billing --json | jq '[.[].partitions[].lag] | add'"
@@ -50,6 +54,8 @@ pub struct Told {
     ends: Offsets,
     /// The first offset of the oldest open transaction, in the partitions that have one.
     held_at: BTreeMap<(TopicName, i32), i64>,
+    /// What a share group has in place of the last three.
+    queues: Queues,
 }
 
 /// Shows the groups in the order in which they were asked for. Fails at the end if one of them
@@ -75,12 +81,23 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
 pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
+    if group.kind == SHARE {
+        let (committed, ends, held_at) = Default::default();
+        return Ok(Told {
+            coordinator,
+            group,
+            committed,
+            ends,
+            held_at,
+            queues: queues(cluster, id)?,
+        });
+    }
     let committed = committed(cluster, id)?;
     let names = topic_names(committed.keys().chain(group.owners().keys()));
     let topics = if names.is_empty() { Vec::new() } else { cluster.metadata(Some(&names))?.topics };
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
-    Ok(Told { coordinator, group, committed, ends, held_at })
+    Ok(Told { coordinator, group, committed, ends, held_at, queues: Queues::new() })
 }
 
 /// The topics of these partitions, each once and in order.
@@ -123,6 +140,7 @@ fn to_text(told: &Told) -> String {
     let group = &told.group;
     let rows = rows(told);
     let lag: Option<i64> = rows.iter().filter_map(|row| row.lag).reduce(|sum, lag| sum + lag);
+    let lag = lag.or(sum(told.queues.values()).map(|state| state.lag));
     let is_silent =
         |row: &&Row<'_>| row.member.is_some() && row.committed.is_none() && row.latest != Some(0);
     let silent = match rows.iter().filter(is_silent).count() {
@@ -158,7 +176,7 @@ fn to_text(told: &Told) -> String {
     ];
     text.extend((!group.members.is_empty()).then(|| columns(2, &group.members, members)));
     text.extend((!rows.is_empty()).then(|| columns(2, &rows, partitions)));
-    text + &open_transactions(&rows)
+    text + &super::queues::to_text(&told.queues) + &open_transactions(&rows)
 }
 
 /// A line for each partition in which the group may wait for a transaction.
@@ -206,7 +224,7 @@ pub fn to_json(told: &Told) -> Value {
         "epoch": group.epoch,
         "coordinator": told.coordinator,
         "members": members.collect::<Vec<_>>(),
-        "partitions": partitions.collect::<Vec<_>>(),
+        "partitions": partitions.chain(super::queues::to_json(&told.queues)).collect::<Vec<_>>(),
     })
 }
 
@@ -244,6 +262,7 @@ mod tests {
             committed: Committed::new(),
             ends: ends.collect(),
             held_at: BTreeMap::new(),
+            queues: Queues::new(),
         };
         assert!(to_text(&told).starts_with(
             "g  Stable  consumer range  1 member  coordinator 0  lag -, 3 partitions never \

@@ -12,8 +12,8 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "List the consumer groups of all brokers",
-    long_about = "List the consumer groups of all brokers, with their states.\n\n\
+    about = "List the groups of all brokers",
+    long_about = "List the groups of all brokers, with their states.\n\n\
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group list --state empty --json"
@@ -23,7 +23,7 @@ pub struct ListArgs {
     /// Reconciling or Stable
     #[arg(long, value_name = "STATE", value_parser = state)]
     state: Vec<String>,
-    /// Only groups that use this protocol: classic or consumer
+    /// Only groups that use this protocol: classic, consumer or share
     #[arg(long = "type", value_name = "TYPE", value_parser = kind)]
     kind: Vec<String>,
     /// Print JSON: an array with an object for each group

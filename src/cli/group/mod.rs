@@ -1,5 +1,5 @@
-//! The `hutong group` command: lists, describes, changes, resets and deletes consumer groups over
-//! the Kafka protocol.
+//! The `hutong group` command: lists, describes, changes, resets and deletes consumer groups and
+//! share groups over the Kafka protocol.
 //!
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
@@ -8,6 +8,8 @@ mod delete;
 mod describe;
 pub(super) mod list;
 mod plan;
+mod queues;
+mod resend;
 mod reset;
 pub(super) mod target;
 
@@ -17,9 +19,9 @@ use hutong_client::cluster::{Cluster, ConnectArgs};
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show consumer groups, change their settings and offsets, and delete them",
-    long_about = "Show consumer groups, change their settings and offsets, and delete them, here \
-                  or in any Kafka cluster.\n\n\
+    about = "Show consumer groups and share groups, change them, and delete them",
+    long_about = "Show consumer groups and share groups, change their settings and offsets, and \
+                  delete them, here or in any Kafka cluster.\n\n\
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group describe billing\n  \
@@ -41,6 +43,7 @@ enum GroupCommand {
     Describe(describe::DescribeArgs),
     Alter(alter::AlterArgs),
     ResetOffsets(reset::ResetArgs),
+    ResendDead(resend::ResendArgs),
     Delete(delete::DeleteArgs),
 }
 
@@ -52,6 +55,7 @@ pub fn run(args: GroupArgs) -> anyhow::Result<()> {
         GroupCommand::Describe(args) => describe::run(&mut cluster, &args),
         GroupCommand::Alter(args) => alter::run(&mut cluster, &args),
         GroupCommand::ResetOffsets(args) => reset::run(&mut cluster, &args),
+        GroupCommand::ResendDead(own) => resend::run(&mut cluster, &args.connect, &own),
         GroupCommand::Delete(args) => delete::run(&mut cluster, &args),
     }
 }

@@ -20,6 +20,7 @@ use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::{Committed, Subject, committed, group_id};
+use hutong_client::queue::describe::{alter_starts, queues, share_group, starts};
 use hutong_client::topic::offsets::{Offsets, at_time, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
@@ -29,7 +30,8 @@ use hutong_protocol::model::text::printable;
     about = "Set the offsets of a group without members, or show what would be set",
     long_about = "Set the offsets of a group without members. Without --execute nothing is \
                   changed: what would be is shown.\n\n\
-                  Offsets before the first record or after the last are moved to there.\n\n\
+                  Offsets before the first record or after the last are moved to there. A \
+                  share group forgets its retries, and gets all records from the offset on.\n\n\
                   Examples:\n\n  \
                   hutong group reset-offsets billing --all-topics --to-earliest\n  \
                   hutong group reset-offsets billing --all-topics --to-time 2026-11-22T08:30Z\n  \
@@ -48,6 +50,9 @@ pub struct ResetArgs {
     all_topics: bool,
     #[command(flatten)]
     to: To,
+    /// Make a share group if there is no group of this id yet
+    #[arg(long)]
+    queue: bool,
     /// Change nothing, only show what would be set. This is what happens without --execute
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -88,7 +93,11 @@ type Key = (TopicName, i32);
 /// Shows the new offsets, and sets them if `--execute` is given.
 pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
     let file = args.to.from_file.as_ref().map(|path| from_file(path, &args.group)).transpose()?;
-    let committed = committed(cluster, &args.group)?;
+    let is_share = args.queue || share_group(cluster, &args.group)?.is_some();
+    let committed = match is_share {
+        true => starts(&queues(cluster, &args.group)?),
+        false => committed(cluster, &args.group)?,
+    };
     let chosen = chosen(cluster, args, &committed, file.as_deref())?;
     let topics = cluster.metadata(Some(&topic_names(chosen.iter())))?.topics;
     let ends = offsets(cluster, &topics);
@@ -101,7 +110,10 @@ pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
         let wanted = wanted(args, key, &committed, file.as_deref(), &at)?;
         new.insert(key.clone(), within(key, wanted, &ends)?);
     }
-    if args.execute {
+    if args.execute && is_share {
+        let failed = || format!("can't set the offsets of group {}", printable(&args.group));
+        alter_starts(cluster, &args.group, &new).with_context(failed)?;
+    } else if args.execute {
         commit(cluster, &args.group, &new)?;
     }
     if args.json {

@@ -9,6 +9,7 @@ use crate::cli::output::{human_bytes, table};
 use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command};
+use hutong_core::queues;
 use hutong_core::replica::Members;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
@@ -55,6 +56,9 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Transactions => json!({
             "kind": "transactions", "bytes": run.bytes, "records": records_to_json(data, catalog),
         }),
+        RunKind::Queues => {
+            json!({ "kind": "queues", "bytes": run.bytes, "records": queue_records(data) })
+        }
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
             "kind": "command", "bytes": run.bytes,
@@ -82,6 +86,18 @@ fn coordinator_records(data: &[u8]) -> Vec<Value> {
     told.collect()
 }
 
+fn queue_records(data: &[u8]) -> Vec<Value> {
+    let records = queues::Record::decode_all(data).flatten().map(|record| {
+        let (id, what) = match record {
+            queues::Record::Begin { id, offset, .. } => (id, format!("begins at offset {offset}")),
+            queues::Record::Drop(id) => (id, "is deleted".to_owned()),
+            queues::Record::Change(id, edits) => (id, format!("changes in {} places", edits.len())),
+        };
+        json!({ "subscription": id.subscription, "partition_key": id.partition.0, "record": what })
+    });
+    records.collect()
+}
+
 fn name(command: &Command) -> String {
     let name = match command {
         Command::CreateTopic { .. } => "create topic",
@@ -90,6 +106,8 @@ fn name(command: &Command) -> String {
         Command::AlterTopicConfig { .. } => "alter topic config",
         Command::AlterBrokerConfig { .. } => "alter broker config",
         Command::AlterGroupConfig { .. } => "alter group config",
+        Command::ChangeShareGroup { id, change } => return format!("{change} {id}"),
+        Command::AddPartitionIn { .. } => "add partition for dead letters",
         Command::AllocateProducerIds { .. } => "allocate producer ids",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
@@ -141,6 +159,13 @@ fn run_to_text(run: &Value) -> String {
             markers_to_text(run)
         ),
         Some("transactions") => printable(&records_to_text(run)),
+        Some("queues") => {
+            let told = list(&run["records"]).iter().map(|it| {
+                let (subscription, key) = (&it["subscription"], &it["partition_key"]);
+                format!("queue {subscription} of partition key {key} {}", words(&it["record"]))
+            });
+            told.collect::<Vec<_>>().join("; ")
+        }
         Some("log start") => format!("{}: begins at offset {}", place(), run["log_start"]),
         Some("consumer groups") => {
             let told = list(&run["records"]).iter().map(|it| {

@@ -21,6 +21,7 @@ use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::journal::recovery::Cut;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Command;
+use hutong_core::queues::Record as QueueRecord;
 use hutong_core::replica::Members;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
@@ -249,6 +250,9 @@ impl Checked {
                 RunKind::Transactions => transactions::Record::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a transaction record that can't be read: {error}")),
+                RunKind::Queues => QueueRecord::decode_all(entry.data(data))
+                    .try_for_each(|record| record.map(drop))
+                    .map_err(|error| format!("a record about a queue that can't be read: {error}")),
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),

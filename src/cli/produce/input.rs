@@ -87,6 +87,7 @@ fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
 fn entry(args: &ProduceArgs, piece: Vec<u8>) -> Result<Entry> {
     let mut entry = if args.json { json::entry(&piece)? } else { plain_entry(args, piece)? };
     entry.headers.extend_from_slice(&args.headers);
+    entry.headers.extend(super::for_queues::headers(args));
     if !args.keep_partitions {
         entry.partition = args.partition;
     }

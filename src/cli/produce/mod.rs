@@ -4,9 +4,11 @@
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
 //!
 //! - `input`, `split`, `utf16`, `json`: turn files into records
+//! - `for_queues`: the headers of `--delay` and `--priority`
 //! - `queue`: hands the records from one thread to the other
 //! - `receipts`: prints their offsets
 
+mod for_queues;
 mod input;
 mod json;
 mod queue;
@@ -17,12 +19,14 @@ mod utf16;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
 use super::complain;
 use super::escapes::Separator;
+use super::group::target::age;
 use super::output::plural;
 use super::retry::RetryArgs;
 use hutong_client::cluster::ConnectArgs;
@@ -40,6 +44,7 @@ use receipts::Printer;
                   Examples:\n\n  \
                   printf 'one\\ntwo\\n' | hutong produce orders\n  \
                   echo 'ann:paid' | hutong produce orders --key-separator : --header via=shop\n  \
+                  echo remind | hutong produce jobs --delay 10m --priority 2\n  \
                   hutong produce pictures --whole a.png b.png\n  \
                   hutong consume orders --until-end --json | hutong produce copy --json"
 )]
@@ -58,6 +63,14 @@ pub struct ProduceArgs {
     /// A header for all records; may be given several times
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<NewHeader>,
+    /// Let share groups get each record only after this time, such as 30s, 10m or 2h; the topic's
+    /// hutong.delay.max.ms must allow it
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    delay: Option<Duration>,
+    /// Let share groups get the records before those with a lower number; the topic's
+    /// hutong.priorities must allow it
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(0..=3))]
+    priority: Option<u8>,
     /// Send empty values as null, which deletes their keys from a compacted topic
     #[arg(short = 'Z', long, conflicts_with = "json")]
     tombstones: bool,
@@ -117,8 +130,9 @@ pub fn run(args: ProduceArgs) -> Result<()> {
         SendOptions { topic, needed_partition: args.partition, codec: args.compression as u8 };
     let patience = args.retry.patience(Arc::default());
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
-    let mut sender =
-        Sender::new(args.connect.connect()?, options, patience, printer).with_context(failed)?;
+    let mut cluster = args.connect.connect()?;
+    for_queues::check_topic(&args, &mut cluster).with_context(failed)?;
+    let mut sender = Sender::new(cluster, options, patience, printer).with_context(failed)?;
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }

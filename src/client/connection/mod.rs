@@ -244,6 +244,28 @@ impl Connection {
         Ok(answer)
     }
 
+    /// Sends a request in the version after the newest one that `kafka-protocol` has. `raise`
+    /// changes the request's body to that version, and `lower` the response's body back.
+    pub(crate) fn send_in_next<R: Request>(
+        &mut self,
+        request: &R,
+        raise: impl FnOnce(&mut Vec<u8>) -> anyhow::Result<()>,
+        lower: impl FnOnce(&[u8]) -> anyhow::Result<Bytes>,
+    ) -> Result<R::Response, ClientError> {
+        let known = <R as Message>::VERSIONS.max;
+        if !self.versions.iter().any(|api| api.api_key == R::KEY && api.max_version > known) {
+            return Err(ClientError::Unsupported { at: self.at.clone(), what: name::<R>() });
+        }
+        self.renew()?;
+        let answer = self.exchange_body::<R>(known + 1, |frame| {
+            let mut body = Vec::new();
+            request.encode(&mut body, known)?;
+            raise(&mut body).map(|()| frame.extend(body))
+        })?;
+        let answer = lower(&answer).and_then(|mut body| R::Response::decode(&mut body, known));
+        answer.map_err(|cause| self.unreadable::<R>(cause))
+    }
+
     fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.ask_in(request, self.version::<R>()?)
     }
@@ -288,14 +310,24 @@ impl Connection {
 
     /// Sends a request and returns the response without its header.
     fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, ClientError> {
+        self.exchange_body::<R>(version, |frame| request.encode(frame, version))
+    }
+
+    /// The same for a request whose body `put` appends to the frame.
+    fn exchange_body<R: Request>(
+        &mut self,
+        version: i16,
+        put: impl FnOnce(&mut Vec<u8>) -> anyhow::Result<()>,
+    ) -> Result<Bytes, ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut frame = Vec::new();
-        put_frame(&mut frame, version, self.correlation_id, "hutong", request).map_err(
-            |cause| {
+        put_frame_head::<R>(&mut frame, version, self.correlation_id, "hutong")
+            .and_then(|()| put(&mut frame))
+            .and_then(|()| put_length(&mut frame))
+            .map_err(|cause| {
                 let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
                 ClientError::Unwritable { at, what, cause }
-            },
-        )?;
+            })?;
         let deadline = Instant::now() + self.timeout;
         self.is_broken = true;
         let answer = self
@@ -393,8 +425,13 @@ pub fn put_frame<R: Request>(
     let at = out.len();
     put_frame_head::<R>(out, version, correlation_id, client_id)?;
     request.encode(out, version)?;
-    let length = u32::try_from(out.len() - at - 4)?;
-    out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    put_length(&mut out[at..])
+}
+
+/// Fills in the length at the front of a complete frame.
+fn put_length(frame: &mut [u8]) -> anyhow::Result<()> {
+    let length = u32::try_from(frame.len() - 4)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(())
 }
 

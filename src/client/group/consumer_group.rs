@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, TopicName,
     consumer_group_describe_response as modern, describe_groups_response as classic,
@@ -12,6 +12,7 @@ use super::super::cluster::Cluster;
 use super::coordinator::{Subject, group_id};
 use super::member_data::assigned;
 use crate::connection::check;
+use crate::queue::describe::share_group;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The protocol type of consumers. Other clients may use any other word.
@@ -27,7 +28,7 @@ const CLASSIC_MEMBER: i8 = 0;
 pub struct ConsumerGroup {
     pub id: String,
     pub state: String,
-    /// The protocol it uses: classic or consumer.
+    /// The protocol it uses: classic, consumer or share.
     pub kind: &'static str,
     pub protocol_type: String,
     /// The assignor's name in the group's protocol.
@@ -65,7 +66,7 @@ impl ConsumerGroup {
 }
 
 /// Asks a group's coordinator to describe it. The request for groups of the consumer protocol comes
-/// first, if the broker knows it.
+/// first, if the broker knows it, and the one for share groups last.
 pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     let broker = Subject::Group(id).coordinator(cluster)?;
     if cluster.broker(broker)?.version::<ConsumerGroupDescribeRequest>().is_ok() {
@@ -89,7 +90,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     if group.group_state.as_str() == DEAD
         || ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND
     {
-        bail!("there is no such group");
+        return share_group(cluster, id)?.context("there is no such group");
     }
     check(group.error_code, None)?;
     Ok(of_classic(group))

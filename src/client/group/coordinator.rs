@@ -1,7 +1,7 @@
 //! Finds the coordinator of a group or a transactional id, and sends it requests.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -100,11 +100,20 @@ impl Subject<'_> {
                     | ErrorCode::NOT_COORDINATOR
             )
         };
-        let ask = || {
+        // A new coordinator waits some seconds for the members of a share group.
+        let until = Instant::now() + Duration::from_millis(cluster.timeout_ms() as u64);
+        let mut ask = || {
             let broker = self.coordinator(cluster)?;
             Ok(cluster.broker(broker)?.send(request)?)
         };
-        patiently(ask, |answer| codes(answer).iter().any(moves))
+        loop {
+            let answer = patiently(&mut ask, |answer| codes(answer).iter().any(moves))?;
+            let is_loading =
+                codes(&answer).contains(&ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code());
+            if !is_loading || Instant::now() >= until {
+                return Ok(answer);
+            }
+        }
     }
 }
 

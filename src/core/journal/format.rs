@@ -114,6 +114,8 @@ pub enum RunKind {
     Members,
     /// Records about transactions.
     Transactions,
+    /// Records about queues.
+    Queues,
 }
 
 impl RunKind {
@@ -125,6 +127,7 @@ impl RunKind {
             RunKind::Coordinator => 4,
             RunKind::Members => 5,
             RunKind::Transactions => 6,
+            RunKind::Queues => 7,
         }
     }
 
@@ -136,6 +139,7 @@ impl RunKind {
             RunKind::Coordinator,
             RunKind::Members,
             RunKind::Transactions,
+            RunKind::Queues,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)

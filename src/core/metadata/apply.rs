@@ -50,6 +50,10 @@ impl Catalog {
             Command::AlterGroupConfig { id, changes, replace_all } => {
                 self.checked_group_config(id, changes, *replace_all).map(drop)
             }
+            Command::ChangeShareGroup { id, change } => self.checked_share_change(id, change),
+            Command::AddPartitionIn { id, group } => {
+                self.checked_partition_in(id, *group).map(drop)
+            }
             Command::AllocateProducerIds { count } => self.checked_producer_ids(*count).map(drop),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
@@ -73,9 +77,7 @@ impl Catalog {
             Command::CreatePartitions { id, total, down } => {
                 let (first, count) = self.checked_growth(id, *total)?;
                 let added = self.place_more(id, count, down);
-                let keys = added.iter().map(|partition| partition.key).collect();
-                self.extend(id, added);
-                Ok(Applied::PartitionsCreated { id: *id, first, keys })
+                Ok(self.grow(id, first, added))
             }
             Command::AlterTopicConfig { id, changes, replace_all } => {
                 let config = self.checked_config(id, changes, *replace_all)?;
@@ -91,6 +93,16 @@ impl Catalog {
                 let own = self.checked_group_config(id, changes, *replace_all)?;
                 self.group_configs.put(id, own);
                 Ok(Applied::GroupConfigAltered)
+            }
+            Command::ChangeShareGroup { id, change } => {
+                self.checked_share_change(id, change)?;
+                self.change_share_group(id, change);
+                Ok(Applied::ShareGroupChanged)
+            }
+            Command::AddPartitionIn { id, group } => {
+                let first = self.checked_partition_in(id, *group)?;
+                let added = self.give_keys(vec![*group]);
+                Ok(self.grow(id, first, added))
             }
             Command::AllocateProducerIds { count } => {
                 let next = self.checked_producer_ids(*count)?;
@@ -132,6 +144,12 @@ impl Catalog {
         let id_bytes = Rc::from(id.0);
         self.insert(Topic { name, id, id_bytes, partitions, config, replication_factor });
         Applied::TopicCreated { id, keys }
+    }
+
+    fn grow(&mut self, id: &TopicId, first: i32, added: Vec<PartitionPlacement>) -> Applied {
+        let keys = added.iter().map(|partition| partition.key).collect();
+        self.extend(id, added);
+        Applied::PartitionsCreated { id: *id, first, keys }
     }
 
     /// Places new partitions of an existing topic on groups like those that it already uses.
@@ -311,6 +329,21 @@ impl Catalog {
             return Ok((present, count));
         };
         Err(CatalogError::InvalidPartitions(refusal))
+    }
+
+    /// Returns the number of the partition that a topic gets in a group.
+    fn checked_partition_in(&self, id: &TopicId, group: RaftGroupId) -> Result<i32, CatalogError> {
+        if self.level < FeatureLevel::QUEUES {
+            return Err(CatalogError::NoQueues);
+        }
+        let partitions = &self.checked_topic(id)?.partitions;
+        let is_held =
+            self.layout.groups.get(group.0 as usize).is_some_and(|it| !it.nodes.is_empty());
+        if !is_held || partitions.iter().any(|it| it.group == group) {
+            let why = format!("Group {group} is gone, or has a partition of the topic already.");
+            return Err(CatalogError::InvalidPartitions(why));
+        }
+        Ok(self.checked_growth(id, partitions.len() as i32 + 1)?.0)
     }
 
     fn checked_config(

@@ -110,7 +110,7 @@ impl Asked {
 
     /// Translates changes of a consumer group's settings.
     pub(crate) fn of_group(changes: Vec<(String, ConfigChange)>) -> Result<Asked, ConfigError> {
-        Asked::sort(&[GROUP_SETTINGS], |_| None, changes)
+        Asked::sort(GROUP_SETTINGS, |_| None, changes)
     }
 
     fn sort(

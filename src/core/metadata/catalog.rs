@@ -15,6 +15,7 @@ use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::name::collision_form;
 use super::placement::coordinator_of;
+use super::share_groups::ShareGroups;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -65,6 +66,7 @@ pub struct Catalog {
     pub(super) next_producer_id: i64,
     pub(super) broker_config: BrokerConfig,
     pub(super) group_configs: GroupConfigs,
+    pub(super) share_groups: ShareGroups,
     pub(super) access: Access,
     slots: Vec<Option<Topic>>,
     free_slots: Vec<u32>,
@@ -93,6 +95,7 @@ impl Catalog {
             next_producer_id: 0,
             broker_config: BrokerConfig::default(),
             group_configs: GroupConfigs::default(),
+            share_groups: ShareGroups::default(),
             access: Access::default(),
             slots: Vec::new(),
             free_slots: Vec::new(),
@@ -259,6 +262,7 @@ impl Catalog {
     pub(super) fn remove(&mut self, id: &TopicId) -> Option<Topic> {
         let slot = self.by_id.remove(id)?;
         let topic = self.slots.get_mut(slot as usize)?.take()?;
+        self.share_groups.forget_topic(*id);
         self.free_slots.push(slot);
         self.by_name.remove(&topic.name);
         self.by_name_bytes.remove(topic.name.as_bytes());
@@ -317,6 +321,7 @@ impl PartialEq for Catalog {
             && self.layout == other.layout
             && self.broker_config == other.broker_config
             && self.group_configs == other.group_configs
+            && self.share_groups == other.share_groups
             && self.access == other.access
             && self.topics().eq(other.topics())
     }

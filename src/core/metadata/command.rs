@@ -14,9 +14,10 @@ use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::layout::Layout;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
+use super::share_groups::ShareChange;
 use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
-use hutong_protocol::model::ids::{NodeId, TopicId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
 pub use super::setting::ConfigChange;
@@ -91,6 +92,20 @@ pub enum Command {
         /// Whether settings that aren't listed return to those of the brokers.
         replace_all: bool,
     },
+    /// Creates, changes or deletes a share group.
+    ChangeShareGroup {
+        /// The group's id.
+        id: String,
+        /// What happens to it.
+        change: ShareChange,
+    },
+    /// Gives a topic for dead letters a partition in a group, unless it has one there.
+    AddPartitionIn {
+        /// The topic.
+        id: TopicId,
+        /// The group of a partition whose records may become dead letters.
+        group: RaftGroupId,
+    },
     /// Allocates a block of producer ids.
     AllocateProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
@@ -145,6 +160,14 @@ impl Command {
                 put_text(out, id);
                 put_changes(out, changes, *replace_all);
             }
+            Command::ChangeShareGroup { id, change } => {
+                put_text(out, id);
+                change.encode(out);
+            }
+            Command::AddPartitionIn { id, group } => {
+                out.extend_from_slice(&id.0);
+                out.extend_from_slice(&group.0.to_le_bytes());
+            }
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
@@ -186,6 +209,8 @@ impl Command {
             Command::Access(_) => 11,
             Command::SetTransactionVersion(_) => 12,
             Command::AlterGroupConfig { .. } => 13,
+            Command::ChangeShareGroup { .. } => 14,
+            Command::AddPartitionIn { .. } => 15,
         }
     }
 
@@ -223,6 +248,14 @@ impl Command {
                 id: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
                 replace_all: reader.boolean()?,
                 changes: read_changes(reader)?,
+            },
+            14 => Command::ChangeShareGroup {
+                id: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
+                change: ShareChange::decode(reader)?,
+            },
+            15 => Command::AddPartitionIn {
+                id: reader.topic_id()?,
+                group: RaftGroupId(reader.u32()?),
             },
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })

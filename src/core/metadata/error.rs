@@ -54,6 +54,12 @@ pub enum CatalogError {
     /// A change of users, ACLs or quotas can't be made.
     #[error("{1}")]
     Access(AccessFault, String),
+    /// The cluster's level is too low for share groups.
+    #[error("{}", super::NO_QUEUES)]
+    NoQueues,
+    /// There would be too many share groups or subscriptions.
+    #[error("{0}")]
+    TooManyQueues(String),
     /// The client is over its quota for partitions. Applying a command never returns this.
     #[error("The client's controller_mutation_rate is used up. Try again later.")]
     Throttled,

@@ -1,15 +1,18 @@
-//! The settings of single consumer groups. They may come before their group, and outlive it.
+//! The settings of single groups of any kind. They may come before their group, and outlive it.
 //!
-//! A setting that a group doesn't have is that of the brokers, whose name begins with `group.`.
+//! A setting that a consumer group doesn't have is that of the brokers, whose name begins with
+//! `group.`.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use super::broker_config::{BROKER_SETTINGS, BrokerConfig, ConsumerGroupConfig};
 use super::codec::{put_settings, read_settings};
 use super::setting::{
-    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, boolean, change_settings,
-    find, int,
+    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Tables, boolean,
+    change_settings, find, int,
 };
+use super::share_config::{SHARE_SETTINGS, ShareConfig};
 use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 use hutong_protocol::model::release::FeatureLevel;
@@ -24,7 +27,9 @@ const ASSIGNED_BY_SHARD: &str = "Accepted for compatibility, without effect: a s
      assignments as often as its time allows.";
 
 /// The settings of a group, in the order in which they are described.
-pub(super) const GROUP_SETTINGS: &[Setting] = &[
+pub(super) const GROUP_SETTINGS: Tables<'static> = &[CONSUMER_SETTINGS, SHARE_SETTINGS];
+
+const CONSUMER_SETTINGS: &[Setting] = &[
     int(SESSION, 45_000, 1).about("How long a member of the consumer protocol may be silent."),
     int(HEARTBEAT, 5_000, 1)
         .about("How often members of the consumer protocol are to be heard of."),
@@ -37,12 +42,17 @@ type Own = BTreeMap<String, String>;
 
 /// The groups that have settings of their own, by their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupConfigs(BTreeMap<String, Own>);
+pub struct GroupConfigs {
+    groups: BTreeMap<String, Own>,
+    /// The parsed settings of these groups, and those of all others.
+    shares: BTreeMap<String, Rc<ShareConfig>>,
+    default_share: Rc<ShareConfig>,
+}
 
 impl GroupConfigs {
     /// The ids of the groups, in order.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.groups.keys().map(String::as_str)
     }
 
     /// Refuses a level at which nodes of an earlier release may run.
@@ -62,7 +72,7 @@ impl GroupConfigs {
     /// The brokers' settings may have changed since the group's were checked. They win then, but
     /// never so that members are told to be silent for longer than their session.
     pub(crate) fn of(&self, id: &str, all: ConsumerGroupConfig) -> ConsumerGroupConfig {
-        let Some(own) = self.0.get(id) else { return all };
+        let Some(own) = self.groups.get(id) else { return all };
         let bounded = |ms: i64| ms.min(all.session_timeout_ms_max).max(all.session_timeout_ms_min);
         let session = number(own, SESSION).map_or(all.consumer_session_timeout_ms, bounded);
         let heartbeat = number(own, HEARTBEAT).unwrap_or(all.consumer_heartbeat_interval_ms);
@@ -74,6 +84,11 @@ impl GroupConfigs {
         }
     }
 
+    /// The settings that hold for a share group.
+    pub(crate) fn of_share(&self, id: &str) -> &Rc<ShareConfig> {
+        self.shares.get(id).unwrap_or(&self.default_share)
+    }
+
     /// The settings of a group with their values. Those without effect only come if they are set.
     pub fn describe(
         &self,
@@ -81,11 +96,12 @@ impl GroupConfigs {
         brokers: &BrokerConfig,
         level: FeatureLevel,
     ) -> Vec<DescribedConfig> {
-        let described = GROUP_SETTINGS.iter().filter_map(|setting| {
-            let own = self.0.get(id).and_then(|own| own.get(setting.name));
+        let described = GROUP_SETTINGS.iter().copied().flatten().filter_map(|setting| {
+            let own = self.groups.get(id).and_then(|own| own.get(setting.name));
             let of_brokers = format!("group.{}", setting.name);
             let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
                 Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
+                Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
                 Err(_) => own.map(|_| setting.describe(None))?,
             };
             if let Some(value) = own {
@@ -106,16 +122,12 @@ impl GroupConfigs {
         replace_all: bool,
         all: &ConsumerGroupConfig,
     ) -> Result<Own, ConfigError> {
-        let current = self.0.get(id);
-        let own = change_settings(
-            &[GROUP_SETTINGS],
-            current.unwrap_or(&Own::new()),
-            changes,
-            replace_all,
-        )?;
+        let current = self.groups.get(id);
+        let own =
+            change_settings(GROUP_SETTINGS, current.unwrap_or(&Own::new()), changes, replace_all)?;
         let own = checked(id, own)?;
         check_timing(&own, all)?;
-        if current.is_none() && !own.is_empty() && self.0.len() >= CONFIGURED_GROUPS_MAX {
+        if current.is_none() && !own.is_empty() && self.groups.len() >= CONFIGURED_GROUPS_MAX {
             return Err(ConfigError(format!(
                 "{CONFIGURED_GROUPS_MAX} groups have settings of their own, and no more may: \
                  delete the settings of groups that aren't used"
@@ -126,18 +138,22 @@ impl GroupConfigs {
 
     /// Replaces the settings of a group. A group without any takes no room.
     pub(super) fn put(&mut self, id: &str, own: Own) {
-        match own.is_empty() {
-            true => self.0.remove(id),
-            false => self.0.insert(id.to_owned(), own),
-        };
+        if own.is_empty() {
+            self.shares.remove(id);
+            self.groups.remove(id);
+        } else {
+            let share = ShareConfig::from_map(&own).expect("they were checked");
+            self.shares.insert(id.to_owned(), Rc::new(share));
+            self.groups.insert(id.to_owned(), own);
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.groups.is_empty()
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        put_list(out, &self.0, |out, (id, own)| {
+        put_list(out, &self.groups, |out, (id, own)| {
             put_text(out, id);
             put_settings(out, own);
         });
@@ -145,18 +161,19 @@ impl GroupConfigs {
 
     /// Reads what `encode` wrote. The timing isn't checked: the brokers' may have changed since.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<GroupConfigs, DecodeError> {
-        let mut groups = BTreeMap::<String, Own>::new();
+        let mut all = GroupConfigs::default();
         for _ in 0..reader.count("groups with settings", CONFIGURED_GROUPS_MAX)? {
             let id = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?;
             let own = checked(id, read_settings(reader)?)
                 .map_err(|error| DecodeError::Inconsistent(error.0))?;
-            if own.is_empty() || groups.last_key_value().is_some_and(|(last, _)| **last >= *id) {
+            if own.is_empty() || all.groups.last_key_value().is_some_and(|(last, _)| **last >= *id)
+            {
                 let why = format!("group {id:?} has no settings, or is out of order");
                 return Err(DecodeError::Inconsistent(why));
             }
-            groups.insert(id.to_owned(), own);
+            all.put(id, own);
         }
-        Ok(GroupConfigs(groups))
+        Ok(all)
     }
 }
 
@@ -173,10 +190,11 @@ fn checked(id: &str, mut own: Own) -> Result<Own, ConfigError> {
         )));
     }
     for (name, value) in &mut own {
-        let setting = find(&[GROUP_SETTINGS], name)?;
+        let setting = find(GROUP_SETTINGS, name)?;
         setting.parse(value)?;
         *value = setting.stored(value);
     }
+    ShareConfig::from_map(&own)?;
     Ok(own)
 }
 

@@ -28,6 +28,7 @@
 //! - `transaction_config`: the settings of transactions, and the level that they need
 //! - `topic_config`: the settings of one topic, parsed once
 //! - `group_config`: the settings of single consumer groups
+//! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
@@ -48,6 +49,8 @@ pub mod layout;
 pub mod name;
 pub mod placement;
 pub mod setting;
+mod share_config;
+mod share_groups;
 mod snapshot;
 pub mod topic_config;
 mod topic_settings;
@@ -66,6 +69,8 @@ pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
+pub use share_config::{Reset, ShareConfig};
+pub use share_groups::{NO_QUEUES, ShareChange, ShareGroup, ShareGroups, Subscription};
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
@@ -110,6 +115,8 @@ pub enum Applied {
     BrokerConfigAltered,
     /// A consumer group's settings have changed.
     GroupConfigAltered,
+    /// A share group was created, changed or deleted.
+    ShareGroupChanged,
     /// Whoever asked owns the producer ids `first .. first + count`. They are never allocated
     /// again.
     ProducerIds {

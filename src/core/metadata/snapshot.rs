@@ -16,6 +16,14 @@
 //! 6 u8 | groups u32, in the order of their ids, each: id string | settings map
 //! ```
 //!
+//! If there are share groups, this comes first of all:
+//!
+//! ```text
+//! 7 u8 | groups u32, in the order of their ids, each: id string | since u64 | subscriptions u32,
+//!     each: topic id 16 bytes | key u64 | partitions i32 | altered starts u32,
+//!         each: partition i32 | number u64 | offset i64
+//! ```
+//!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Whoever stores the bytes adds a checksum.
 //!
@@ -32,6 +40,7 @@ use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::name;
 use super::setting::ConfigError;
+use super::share_groups::ShareGroups;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, put_text};
@@ -47,6 +56,8 @@ const WITH_ACCESS: u8 = 4;
 const WITH_FEATURES: u8 = 5;
 /// The settings of consumer groups, and behind them a catalog of another format.
 const WITH_GROUPS: u8 = 6;
+/// Share groups, and behind them a catalog of another format.
+const WITH_SHARES: u8 = 7;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -54,6 +65,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if !self.share_groups.is_empty() {
+            out.push(WITH_SHARES);
+            self.share_groups.encode(out);
+        }
         if !self.group_configs.is_empty() {
             out.push(WITH_GROUPS);
             self.group_configs.encode(out);
@@ -92,6 +107,19 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        let [WITH_SHARES, bytes @ ..] = bytes else { return Catalog::decode_settings(bytes) };
+        let mut reader = Reader::new(bytes);
+        let share_groups = ShareGroups::decode(&mut reader)?;
+        let mut catalog = Catalog::decode_settings(reader.rest)?;
+        if share_groups.is_empty() || catalog.level < FeatureLevel::QUEUES {
+            return inconsistent("it has a place for share groups, but can have none".to_owned());
+        }
+        catalog.share_groups = share_groups;
+        Ok(catalog)
+    }
+
+    /// Reads all but the share groups.
+    fn decode_settings(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_GROUPS, bytes @ ..] = bytes else { return Catalog::decode_rest(bytes) };
         let mut reader = Reader::new(bytes);
         let group_configs = GroupConfigs::decode(&mut reader)?;
@@ -104,7 +132,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads all but the settings of consumer groups.
+    /// Reads all but the share groups and the settings of groups.
     fn decode_rest(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;

@@ -11,11 +11,11 @@ use super::setting::{
     find, list_items,
 };
 use super::topic_settings::{
-    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELETE,
-    DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS,
-    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, SEGMENT_BYTES, SEGMENT_MS,
-    TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
-    TIMESTAMP_TYPE, TOPIC_SETTINGS,
+    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS, DELAY_MS,
+    DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES,
+    MIN_LAG_MS, OF_QUEUES, PRIORITIES, RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT,
+    SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
+    TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
@@ -105,7 +105,7 @@ impl Compaction {
 /// The settings of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// How long records are kept, in milliseconds. `None` means forever.
+    /// How long records are kept, in milliseconds, including their delays. `None` means forever.
     pub retention_ms: Option<i64>,
     /// How many bytes each partition keeps before old records may be deleted. `None` means no
     /// limit.
@@ -130,6 +130,16 @@ pub struct TopicConfig {
     pub acks_all: AckLevel,
     /// Whether the records of compressed batches are counted before the batches are accepted.
     pub check_compressed: bool,
+    /// How old a record must be before a consumer gets it, in milliseconds.
+    pub delay_ms: i64,
+    /// How far ahead a record's own time of delivery may be. With 0, records have none.
+    pub delay_max_ms: i64,
+    /// How many priorities its records can have.
+    pub priorities: u8,
+    /// Whether the last two give a meaning to headers, which must then be checked.
+    pub has_queue_headers: bool,
+    /// Whether it may get dead letters.
+    pub takes_letters: bool,
     /// The topic's own settings, with their values as they were written.
     pub raw: BTreeMap<String, String>,
 }
@@ -148,6 +158,11 @@ impl Default for TopicConfig {
             acks_one: AckLevel::Flushed,
             acks_all: AckLevel::Durable,
             check_compressed: true,
+            delay_ms: 0,
+            delay_max_ms: 0,
+            priorities: 1,
+            has_queue_headers: false,
+            takes_letters: false,
             raw: BTreeMap::new(),
         }
     }
@@ -172,6 +187,10 @@ impl TopicConfig {
             config.set(setting, text)?;
             config.raw.insert(name.clone(), setting.stored(text));
         }
+        config.has_queue_headers = config.delay_max_ms > 0 || config.priorities > 1;
+        // A record must not expire before it is due.
+        let delays = config.delay_ms.saturating_add(config.delay_max_ms);
+        config.retention_ms = config.retention_ms.map(|ms| ms.saturating_add(delays));
         let policy = all.value(&config.raw, CLEANUP_POLICY).unwrap_or(DELETE);
         let has = |wanted| list_items(policy).any(|item| item == wanted);
         config.compaction = has(COMPACT).then(|| Compaction::read(&config.raw, all));
@@ -209,6 +228,8 @@ impl TopicConfig {
     pub fn describe(&self, all: ForAllTopics<'_>) -> Vec<DescribedConfig> {
         let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
+        let is_new = |it: &&Setting| all.level >= FeatureLevel::QUEUES && it.name != TAKES_LETTERS;
+        let more = more.chain(OF_QUEUES.iter().filter(is_new));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
         let at_level = topic_settings::at(all.level);
         let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
@@ -242,6 +263,10 @@ impl TopicConfig {
                 self.acks_all = AckLevel::from_name(level).unwrap_or(self.acks_all);
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
+            (DELAY_MS, Value::Number(ms)) => self.delay_ms = ms,
+            (DELAY_MAX_MS, Value::Number(ms)) => self.delay_max_ms = ms,
+            (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
+            (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             // The other settings belong to the cleanup policy, or have no effect.
             _ => {}
         }

@@ -25,6 +25,10 @@ pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
 pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
 pub(super) const SEGMENT_MS: &str = "segment.ms";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
+pub(super) const DELAY_MS: &str = "hutong.delay.ms";
+pub(super) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
+pub(super) const PRIORITIES: &str = "hutong.priorities";
+pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// The items of [`CLEANUP_POLICY`].
 pub(super) const COMPACT: &str = "compact";
@@ -48,9 +52,30 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[TOPIC_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
-        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, KEPT_LATER, TOPIC_SETTINGS],
+        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_QUEUES, KEPT_LATER, TOPIC_SETTINGS],
     }
 }
+
+/// The settings that topics have from [`FeatureLevel::QUEUES`] on.
+pub(super) const OF_QUEUES: &[Setting] = &[
+    long(DELAY_MS, 0, 0).about(
+        "How old a record must be before any consumer gets it, in milliseconds. It is added to \
+         retention.ms.",
+    ),
+    long(DELAY_MAX_MS, 0, 0).about(
+        "How far ahead the header hutong.deliver.at of a record may be, in milliseconds. Share \
+         groups get the record at that time. With 0 the header has no meaning. It is added to \
+         retention.ms.",
+    ),
+    Setting { rule: Rule::Number { min: 1, max: 4 }, ..int(PRIORITIES, 1, 1) }.about(
+        "How many priorities the header hutong.priority of a record can name. A share group keeps \
+         the number with which it began to read a partition, until its offsets are reset.",
+    ),
+    boolean(TAKES_LETTERS, false).about(
+        "Whether share groups may put their dead letters into this topic. It then gets a \
+         partition beside each partition that they read.",
+    ),
+];
 
 /// The settings of compaction, which the first level accepts without effect or with fewer values.
 /// They keep all earlier values, because topics may have them already.

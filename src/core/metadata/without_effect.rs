@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 
 use super::setting::ConfigKind::{self, Boolean, Double, Int, List, Long};
 use super::setting::{DefaultValue, Rule, Setting, find};
-use super::topic_settings::ONLY_DELETE;
+use super::topic_settings::{ONLY_DELETE, TAKES_LETTERS};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// Kafka hides this setting when a client asks for all settings.
@@ -43,11 +43,11 @@ pub(super) const KEPT_LATER: &[Setting] = &[
     number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, LOCAL),
     number("remote.copy.lag.bytes", Long, -1, -1..=i64::MAX, LOCAL),
     setting(
-        "errors.deadletterqueue.group.enable",
+        TAKES_LETTERS,
         Boolean,
         "false",
         Rule::Boolean,
-        "Accepted for compatibility, without effect: there are no share groups.",
+        "Accepted for compatibility, without effect: share groups need level 3 of the cluster.",
     ),
 ];
 

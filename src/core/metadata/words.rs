@@ -28,6 +28,14 @@ impl Catalog {
             Command::AlterGroupConfig { id, changes, replace_all } => {
                 format!("alter group {id}{}", settings(changes, *replace_all))
             }
+            Command::ChangeShareGroup { id, change } => {
+                let topics =
+                    change.topics().into_iter().map(|it| format!(", topic {}", topic(&it)));
+                format!("{change} {id}{}", String::from_iter(topics))
+            }
+            Command::AddPartitionIn { id, group } => {
+                format!("give topic {} a partition in group {group}", topic(id))
+            }
             Command::AllocateProducerIds { count } => format!("allocate {count} producer ids"),
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),

@@ -36,6 +36,7 @@ use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::produce::ProduceState;
 use crate::shard::clients::producer_ids::ProducerIds;
 use crate::shard::clients::random::Random;
+use crate::shard::clients::shares::Shares;
 use crate::shard::clients::transactions::Transactions;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
@@ -94,6 +95,7 @@ pub struct Shard<P: Page> {
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
     transactions: Transactions,
+    shares: Shares<P>,
     upkeep: Upkeep,
     random: Random,
     metrics: ShardMetrics,
@@ -170,6 +172,7 @@ impl<P: Page> Shard<P> {
             producer_ids: ProducerIds::default(),
             consumer_groups: ConsumerGroups::default(),
             transactions: Transactions::default(),
+            shares: Shares::new(),
             upkeep: Upkeep::new(now.time),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
@@ -220,6 +223,7 @@ impl<P: Page> Shard<P> {
             Input::ConnectionClosed { connection } => {
                 self.peers.on_closed(connection);
                 self.fetches.on_connection_closed(connection);
+                self.shares.on_connection_closed(connection);
                 self.connections.closed(connection);
                 self.login(now).on_closed(connection);
                 self.quotas.closed(connection);

@@ -260,6 +260,9 @@ impl ShardIo {
                 Question::Surroundings(reply) => {
                     let _ = reply.try_send(shard.surroundings());
                 }
+                Question::Queues(from, wallclock, reply) if !reply.is_disconnected() => {
+                    let _ = reply.try_send(shard.queues(from, wallclock));
+                }
                 Question::Topics(from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.topic_sizes(from));
                 }

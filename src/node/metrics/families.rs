@@ -291,6 +291,17 @@ families! {
     TOPICS_OMITTED "hutong_omitted_topics" Gauge []
         "Topics without lines of their own, as there are too many."
 
+    QUEUE_RECORDS "hutong_queue_records" Gauge ["share_group", "topic", "state"]
+        "Unfinished records of a share group in the partitions that this node leads: ready for a \
+         consumer, locked by one, waiting for a delay or a backoff, or dying before a dead letter."
+    QUEUE_AGE "hutong_queue_oldest_record_age_seconds" Gauge ["share_group", "topic"]
+        "Age of the oldest of these records. It is looked at every ten seconds."
+    QUEUE_FATES "hutong_queue_records_total" Counter ["share_group", "topic", "fate"]
+        "Records that were delivered, accepted, released or rejected, whose lock expired, that are \
+         dead, or that were lost to retention, since this node began to lead their partitions."
+    QUEUES_OMITTED "hutong_omitted_queues" Gauge []
+        "Topics of share groups without lines of their own, as there are too many."
+
     CONSUMER_MEMBERS "hutong_consumer_group_members" Gauge ["consumer_group"]
         "Members of a consumer group that is coordinated by this node."
     CONSUMER_PARTITIONS "hutong_consumer_group_partitions" Gauge ["consumer_group"]

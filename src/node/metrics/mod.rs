@@ -3,9 +3,9 @@
 //! Each request that needs the shards has a thread, so that probes never wait behind a scrape. The
 //! thread asks each shard through its mailbox, and the shard answers between two turns. A shard
 //! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
-//! [`collect`] fills in their values. [`lag`] finds out about consumer groups. [`text`] and
-//! [`json`] are the two output formats, and [`http`] is the server. [`pulses`] collects a few
-//! numbers of all nodes for the page.
+//! [`collect`] fills in their values. [`lag`] finds out about consumer groups, and `queues` about
+//! share groups. [`text`] and [`json`] are the two output formats, and [`http`] is the server.
+//! [`pulses`] collects a few numbers of all nodes for the page.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -19,6 +19,7 @@ use crate::http::{self, Answer, Request, Response, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
 use collect::Page;
 use lag::LastSeen;
+use queues::Queues;
 use topics::Topics;
 
 pub mod collect;
@@ -26,6 +27,7 @@ pub mod families;
 pub mod json;
 pub mod lag;
 pub mod pulses;
+mod queues;
 mod ready;
 mod security;
 pub mod text;
@@ -70,7 +72,8 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
     let consumers = LastSeen::new(facts.security.tls.dialer());
-    let scraped = Mutex::new(Scraped { consumers, topics: Topics::default() });
+    let scraped =
+        Mutex::new(Scraped { consumers, topics: Topics::default(), queues: Queues::default() });
     let asked = Arc::new(Asked { facts, at: Mutex::default(), scraped });
     http::start("metrics", listener, asked).context("can't start the metrics thread")
 }
@@ -86,6 +89,7 @@ struct Asked {
 struct Scraped {
     consumers: LastSeen,
     topics: Topics,
+    queues: Queues,
 }
 
 impl Asked {
@@ -111,6 +115,8 @@ impl Asked {
         let mut page = collect::page(&self.facts, &reports, scraped.consumers.now(&shards));
         scraped.topics.refresh(&shards);
         scraped.topics.report(&mut page);
+        scraped.queues.refresh(&shards);
+        scraped.queues.report(&mut page);
         page
     }
 }

@@ -12,7 +12,11 @@ use hutong_protocol::model::ids::RaftGroupId;
 fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
     let facts = NodeFacts { node: 7, data_dir, shards, security };
-    let scraped = Scraped { consumers: LastSeen::default(), topics: Topics::default() };
+    let scraped = Scraped {
+        consumers: LastSeen::default(),
+        topics: Topics::default(),
+        queues: Queues::default(),
+    };
     Arc::new(Asked { facts, at: Mutex::default(), scraped: Mutex::new(scraped) })
 }
 

@@ -78,7 +78,10 @@ impl Recovery {
 pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
     let files = files_of(dir)?;
     let checkpoints = files.iter().filter_map(|files| files.checkpoint.as_deref());
-    if checkpoints.flat_map(checkpoint::decode).all(|it| it.stores.transactions.is_empty()) {
+    if checkpoints
+        .flat_map(checkpoint::decode)
+        .all(|it| it.stores.transactions.is_empty() && it.stores.queues.iter().len() == 0)
+    {
         return Ok(());
     }
     let alone = begin_anew(dir, |node, source| node.copied(&files, source, dir.facts().directory))?;

@@ -18,6 +18,14 @@ export const speed = (bytes) => (bytes == null ? UNKNOWN : `${size(bytes)}/s`);
 export const duration = (micros) => scaled(micros, 1000, ["µs", "ms", "s"]);
 export const sentence = (text) => (text ? `${text[0].toUpperCase()}${text.slice(1).trim()}.` : "");
 
+/** An age in the largest unit of which it has two. An empty queue has the age 0. */
+export function age(millis) {
+  if (!millis) return UNKNOWN;
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000 });
+  const [unit, step] = units.find(([, step]) => millis >= 2 * step) ?? ["s", 1000];
+  return `${count(millis / step)} ${unit}`;
+}
+
 /** A timestamp in the browser's time zone. Producers may send any number. */
 export function time(millis) {
   const local = new Date(millis - new Date(millis).getTimezoneOffset() * 60_000);

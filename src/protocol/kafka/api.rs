@@ -11,11 +11,11 @@ use kafka_protocol::messages::{self, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use thiserror::Error;
 
-use super::bounds;
 use super::header::RequestHeader;
 use super::produce::{PRODUCE_FLEXIBLE_FROM, PRODUCE_KEY, PRODUCE_VERSION_MAX};
 use super::topic_id_requests::{self, TOPIC_IDS_FROM};
 use super::wire::{begin_frame, end_frame};
+use super::{bounds, share};
 use crate::model::release::FeatureLevel;
 
 pub use super::decode_error::DecodeError;
@@ -27,6 +27,8 @@ const OFFSET_FETCH_KEY: i16 = 9;
 pub const GROUP_VERSION: &str = "group.version";
 /// Clients speak the second version of transactions (KIP-890) at level 2 of this feature.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// Kafka's tools recognize share groups with dead letters (KIP-1191) by level 2 of this feature.
+pub const SHARE_VERSION: &str = "share.version";
 /// The feature that tells Kafka's tools the cluster's level.
 pub const LEVEL_FEATURE: &str = "hutong.level";
 /// The first version of ApiVersions that lists features.
@@ -222,6 +224,13 @@ requests! {
     69 ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1 flexible from 0,
     74 ListConfigResources ListConfigResourcesRequest 0..=1 flexible from 0,
     75 DescribeTopicPartitions DescribeTopicPartitionsRequest 0..=0 flexible from 0,
+    76 ShareGroupHeartbeat ShareGroupHeartbeatRequest 1..=1 flexible from 0,
+    77 ShareGroupDescribe ShareGroupDescribeRequest 1..=1 flexible from 0,
+    78 ShareFetch ShareFetchRequest 1..=2 flexible from 0,
+    79 ShareAcknowledge ShareAcknowledgeRequest 1..=2 flexible from 0,
+    90 DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest 0..=1 flexible from 0,
+    91 AlterShareGroupOffsets AlterShareGroupOffsetsRequest 0..=0 flexible from 0,
+    92 DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest 0..=0 flexible from 0,
 }
 
 /// Decodes the body of any request except Produce, for which it returns `UnknownApi`. First the
@@ -262,7 +271,12 @@ fn decode_by_hand(
     if !is_read_by_hand(api_key, api_version) {
         return Ok(None);
     }
-    let (request, bytes) = if api_key == OFFSET_COMMIT_KEY {
+    let (request, bytes) = if share::KEYS.contains(&api_key) {
+        // The crate reads these as the version before, which lacks a few flags.
+        let mut earlier = share::without_flags(api_key, body)?;
+        let request = decode_body(api_key, api_version - 1, &mut earlier)?;
+        (request, body.len() - earlier.len())
+    } else if api_key == OFFSET_COMMIT_KEY {
         let (request, bytes) = topic_id_requests::offset_commit(body)?;
         (Request::OffsetCommit(request), bytes)
     } else {
@@ -275,7 +289,12 @@ fn decode_by_hand(
 
 /// Whether the crate doesn't support requests of this version.
 pub(super) fn is_read_by_hand(api_key: i16, api_version: i16) -> bool {
-    matches!(api_key, OFFSET_COMMIT_KEY | OFFSET_FETCH_KEY) && api_version >= TOPIC_IDS_FROM
+    match api_key {
+        OFFSET_COMMIT_KEY | OFFSET_FETCH_KEY => api_version >= TOPIC_IDS_FROM,
+        share::FETCH_KEY | share::ACKNOWLEDGE_KEY => api_version >= share::FLAGS_FROM,
+        share::DESCRIBE_OFFSETS_KEY => api_version >= share::LAG_FROM,
+        _ => false,
+    }
 }
 
 /// The crate could not encode a response. A field is set that doesn't exist in this version, or
@@ -325,7 +344,9 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
     let unsupported = super::error_code::ErrorCode::UNSUPPORTED_VERSION.code();
     // A refusal names only this API, as in Kafka (KIP-511). Given the whole table, franz-go doesn't
     // ask again, and so never learns the features.
-    let ranges = APIS.iter().filter(|api| offered || api.key == API_VERSIONS_KEY).map(|api| {
+    let ranges = APIS.iter().filter(|api| offered || api.key == API_VERSIONS_KEY);
+    let has_queues = level.is_none_or(|level| FeatureLevel(level) >= FeatureLevel::QUEUES);
+    let ranges = ranges.filter(|api| has_queues || !share::KEYS.contains(&api.key)).map(|api| {
         ApiVersion::default()
             .with_api_key(api.key)
             .with_min_version(api.min)
@@ -343,8 +364,9 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
                 (1, FeatureLevel::NEWEST.0 as i16),
                 level as i16,
             );
+            add_feature(&mut response, SHARE_VERSION, (0, 2), if has_queues { 2 } else { 0 });
         }
-        // The epoch rises whenever the features change. Of these two, only the level does.
+        // The epoch rises whenever the features change. These only change with the level.
         response.finalized_features_epoch = level.map_or(0, i64::from);
     }
     response

@@ -39,7 +39,12 @@ const TXN_OFFSET_COMMIT_KEY: i16 = 28;
 fn names_partitions(api_key: i16) -> bool {
     matches!(
         api_key,
-        FETCH_KEY | LIST_OFFSETS_KEY | DELETE_RECORDS_KEY | OFFSET_FOR_LEADER_EPOCH_KEY
+        FETCH_KEY
+            | LIST_OFFSETS_KEY
+            | DELETE_RECORDS_KEY
+            | OFFSET_FOR_LEADER_EPOCH_KEY
+            | super::share::FETCH_KEY
+            | super::share::ACKNOWLEDGE_KEY
     )
 }
 

@@ -37,7 +37,7 @@ pub struct Keyed<'a> {
 ///
 /// A compressed batch is decompressed into `scratch`, up to the size that Produce accepts.
 pub fn keys(batch: &[u8], scratch: &mut Vec<u8>, mut visit: impl FnMut(Keyed<'_>)) {
-    let Some(header) = open(batch, scratch) else { return };
+    let Some(header) = open(batch, scratch, PRODUCE_DECOMPRESSED_BYTES_MAX) else { return };
     let mut records = records_of(&header, batch, scratch);
     while let Some(record) = record_front(records) {
         visit(keyed(&header, &record));
@@ -57,11 +57,13 @@ pub fn retain(
     out: &mut Vec<u8>,
     mut keeps: impl FnMut(Keyed<'_>) -> bool,
 ) {
-    let Some(header) = open(batch, scratch) else { return out.extend_from_slice(batch) };
+    let Some(header) = open(batch, scratch, PRODUCE_DECOMPRESSED_BYTES_MAX) else {
+        return out.extend_from_slice(batch);
+    };
     let is_compressed = header.codec() != CODEC_NONE;
     let start = out.len();
     out.extend_from_slice(&batch[..BATCH_HEADER_BYTES]);
-    let mut kept = Kept { count: 0, bytes: 0, last_offset_delta: 0, max_timestamp: NO_TIMESTAMP };
+    let mut kept = Kept::NONE;
     let mut at = 0;
     while let Some(record) = record_front(&records_of(&header, batch, scratch)[at..]) {
         let place = at..at + record.bytes;
@@ -96,7 +98,11 @@ pub fn retain(
 }
 
 /// Checks a batch, and decompresses its records into `scratch` if they are compressed.
-fn open(batch: &[u8], scratch: &mut Vec<u8>) -> Option<BatchHeader> {
+pub(super) fn open(
+    batch: &[u8],
+    scratch: &mut Vec<u8>,
+    mut bytes_left: u64,
+) -> Option<BatchHeader> {
     let header = BatchHeader::read(batch).filter(|header| header.batch_bytes == batch.len())?;
     // A rebuilt batch gets a new crc, which must not vouch for damaged records.
     if header.is_control() || crc32c(&batch[ATTRIBUTES_AT..]) != header.crc {
@@ -106,7 +112,6 @@ fn open(batch: &[u8], scratch: &mut Vec<u8>) -> Option<BatchHeader> {
         scratch.clear();
         // One huge batch mustn't hold its memory for as long as the caller goes on.
         scratch.shrink_to(RECORD_BATCH_BYTES_MAX);
-        let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let compressed = &batch[BATCH_HEADER_BYTES..];
         let mut reader = compression::reader(header.codec(), compressed, &mut bytes_left)?;
         reader.read_to_end(scratch).ok()?;
@@ -138,7 +143,7 @@ fn keyed<'a>(header: &BatchHeader, record: &RecordFront<'a>) -> Keyed<'a> {
 }
 
 /// The sum of the records that stay.
-struct Kept {
+pub(super) struct Kept {
     count: i32,
     bytes: usize,
     last_offset_delta: i32,
@@ -146,8 +151,11 @@ struct Kept {
 }
 
 impl Kept {
+    pub(super) const NONE: Kept =
+        Kept { count: 0, bytes: 0, last_offset_delta: 0, max_timestamp: NO_TIMESTAMP };
+
     #[inline]
-    fn add(&mut self, header: &BatchHeader, record: &RecordFront<'_>) {
+    pub(super) fn add(&mut self, header: &BatchHeader, record: &RecordFront<'_>) {
         self.count += 1;
         self.bytes += record.bytes;
         // `open` has seen that no offset is beyond the header's last one.
@@ -157,7 +165,7 @@ impl Kept {
     }
 
     /// Makes the old header at the front of `batch` describe the records that follow it now.
-    fn correct_header(&self, old: &BatchHeader, batch: &mut [u8]) {
+    pub(super) fn correct_header(&self, old: &BatchHeader, batch: &mut [u8]) {
         const LENGTH: Range<usize> = 8..12;
         const LAST_OFFSET_DELTA: Range<usize> = 23..27;
         const RECORD_COUNT: Range<usize> = 57..61;

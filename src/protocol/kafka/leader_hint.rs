@@ -26,7 +26,7 @@ impl NodeEndpoint<'_> {
         4 + string(self.host) + 4 + self.rack.map_or(1, string) + 1
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.node_id.to_be_bytes());
         put_string(out, true, self.host.as_bytes());
         out.extend_from_slice(&self.port.to_be_bytes());

@@ -18,6 +18,9 @@
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
+//! - `share`, `share_offsets`: the messages of share groups that are written by hand
+//! - `queue_headers`: the headers of records that mean something to a queue
+//! - `slice`: makes a small batch of some records of a large one
 //! - `record_batch`, `record_check`, `compression`: read the header of a batch, count its records,
 //!   and decompress them
 
@@ -38,12 +41,16 @@ pub mod leader_hint;
 pub mod partitioner;
 pub mod produce;
 mod produce_response;
+pub mod queue_headers;
 pub mod record_batch;
 mod record_check;
 mod record_search;
 mod records;
 mod request_schemas;
 pub mod response_errors;
+pub mod share;
+pub mod share_offsets;
+pub mod slice;
 pub mod snapshot_progress;
 pub mod topic_id_requests;
 pub mod unpack;

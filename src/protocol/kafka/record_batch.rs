@@ -35,7 +35,7 @@ const CRC_AT: usize = 17;
 pub(super) const ATTRIBUTES_AT: usize = 21;
 pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 
-const CODEC_BITS: i16 = 0x07;
+pub(super) const CODEC_BITS: i16 = 0x07;
 const APPEND_TIME_BIT: i16 = 0x08;
 pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
 pub(super) const CONTROL_BIT: i16 = 0x20;
@@ -215,6 +215,23 @@ pub enum BatchError {
         .0.count
     )]
     NoKey(BadRecords),
+    /// A record has a time of delivery that is no number, or too far away.
+    #[error(
+        "record {index} of the batch has a wrong header hutong.deliver.at: it must be milliseconds \
+         since 1970 in decimal digits, at most {delay_max_ms} ms from now (hutong.delay.max.ms)"
+    )]
+    BadDueTime {
+        /// The record's index in its batch.
+        index: i32,
+        /// How far ahead the time may be.
+        delay_max_ms: i64,
+    },
+    /// The record with this index has a priority that is no number.
+    #[error(
+        "record {0} of the batch has a wrong header hutong.priority: it must be a number from 0 \
+         up in decimal digits"
+    )]
+    BadPriority(i32),
     /// The batch becomes too large when it is decompressed.
     #[error("the record batch has more than {bytes_max} bytes when decompressed")]
     TooLargeInside {
@@ -274,6 +291,8 @@ impl BatchError {
             | BatchError::BadRecord { .. }
             | BatchError::MoreRecords { .. }
             | BatchError::NoKey(_)
+            | BatchError::BadDueTime { .. }
+            | BatchError::BadPriority(_)
             | BatchError::Control
             | BatchError::Sequence => ErrorCode::INVALID_RECORD,
         }
@@ -405,7 +424,7 @@ pub fn update_crc(batch: &mut [u8]) {
 /// The consecutive batches in `records`, each with its range.
 ///
 /// It ends at the first batch that is invalid or incomplete. The crcs aren't checked.
-pub fn batches(records: &[u8]) -> impl Iterator<Item = (Range<usize>, BatchHeader)> + '_ {
+pub fn batches(records: &[u8]) -> impl Iterator<Item = (Range<usize>, BatchHeader)> + Clone + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {
         let header = BatchHeader::read(&records[at..])?;

@@ -145,6 +145,13 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         69 => &CONSUMER_GROUP_DESCRIBE,
         74 => &LIST_CONFIG_RESOURCES,
         75 => &DESCRIBE_TOPIC_PARTITIONS,
+        76 => &SHARE_GROUP_HEARTBEAT,
+        77 => &CONSUMER_GROUP_DESCRIBE,
+        78 => &SHARE_FETCH,
+        79 => &SHARE_ACKNOWLEDGE,
+        90 => &DESCRIBE_SHARE_OFFSETS,
+        91 => &ALTER_SHARE_OFFSETS,
+        92 => &DELETE_SHARE_OFFSETS,
         _ => return None,
     })
 }
@@ -387,3 +394,35 @@ static DESCRIBED_USER: Struct = fields(&[STRING]);
 static ALTER_USERS: Struct = fields(&[array(&DELETED_CREDENTIAL), array(&SET_CREDENTIAL)]);
 static DELETED_CREDENTIAL: Struct = fields(&[STRING, INT8]);
 static SET_CREDENTIAL: Struct = fields(&[STRING, INT8, INT32, BYTES, BYTES]);
+
+static SHARE_GROUP_HEARTBEAT: Struct =
+    fields(&[STRING, STRING, INT32, NULLABLE_STRING, NULLABLE_STRINGS]);
+
+static SHARE_FETCH: Struct = fields(&[
+    NULLABLE_STRING,
+    NULLABLE_STRING,
+    INT32,
+    INT32,
+    INT32,
+    INT32,
+    INT32,
+    INT32,
+    INT8.since(2),
+    BOOL.since(2),
+    array(&SHARE_TOPIC),
+    array(&CONSUMER_GROUP_TOPIC),
+]);
+static SHARE_ACKNOWLEDGE: Struct =
+    fields(&[NULLABLE_STRING, NULLABLE_STRING, INT32, BOOL.since(2), array(&SHARE_TOPIC)]);
+static SHARE_TOPIC: Struct = fields(&[UUID, array(&SHARE_PARTITION)]);
+static SHARE_PARTITION: Struct = fields(&[INT32, array(&ACKNOWLEDGED)]);
+static ACKNOWLEDGED: Struct = fields(&[INT64, INT64, Field::new(Kind::Integers(1))]);
+
+static DESCRIBE_SHARE_OFFSETS: Struct = fields(&[array(&SHARE_OFFSETS_GROUP)]);
+static SHARE_OFFSETS_GROUP: Struct = fields(&[STRING, nullable_array(&REASSIGNMENTS_TOPIC)]);
+
+static ALTER_SHARE_OFFSETS: Struct = fields(&[STRING, array(&SHARE_STARTS)]);
+static SHARE_STARTS: Struct = fields(&[STRING, array(&SHARE_START)]);
+static SHARE_START: Struct = fields(&[INT32, INT64]);
+
+static DELETE_SHARE_OFFSETS: Struct = fields(&[STRING, array(&DESCRIBED_TOPIC)]);

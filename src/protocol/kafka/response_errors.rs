@@ -3,19 +3,21 @@
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
-    AlterConfigsResponse, AlterUserScramCredentialsResponse, ApiVersionsResponse,
-    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse, CreateAclsResponse,
-    CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse,
-    DeleteRecordsResponse, DeleteTopicsResponse, DescribeAclsResponse,
-    DescribeClientQuotasResponse, DescribeClusterResponse, DescribeConfigsResponse,
-    DescribeGroupsResponse, DescribeLogDirsResponse, DescribeProducersResponse,
-    DescribeQuorumResponse, DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
+    AlterConfigsResponse, AlterShareGroupOffsetsResponse, AlterUserScramCredentialsResponse,
+    ApiVersionsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
+    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteShareGroupOffsetsResponse,
+    DeleteTopicsResponse, DescribeAclsResponse, DescribeClientQuotasResponse,
+    DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
+    DescribeLogDirsResponse, DescribeProducersResponse, DescribeQuorumResponse,
+    DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
     DescribeUserScramCredentialsResponse, EndTxnResponse, FindCoordinatorResponse,
     HeartbeatResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse,
     LeaveGroupResponse, ListConfigResourcesResponse, ListGroupsResponse, ListOffsetsResponse,
     ListPartitionReassignmentsResponse, ListTransactionsResponse, MetadataResponse,
     OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
-    SaslAuthenticateResponse, SaslHandshakeResponse, SyncGroupResponse, TxnOffsetCommitResponse,
+    SaslAuthenticateResponse, SaslHandshakeResponse, ShareGroupDescribeResponse,
+    ShareGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitResponse,
     UpdateFeaturesResponse, WriteTxnMarkersResponse,
 };
 
@@ -51,6 +53,7 @@ error_codes! {
     }
     AlterClientQuotasResponse { ; entries => error_code }
     AlterConfigsResponse { ; responses => error_code }
+    AlterShareGroupOffsetsResponse { error_code; responses / partitions => error_code }
     AlterUserScramCredentialsResponse { ; results => error_code }
     ApiVersionsResponse { error_code }
     ConsumerGroupDescribeResponse { ; groups => error_code }
@@ -61,6 +64,7 @@ error_codes! {
     DeleteAclsResponse { ; filter_results => error_code }
     DeleteGroupsResponse { ; results => error_code }
     DeleteRecordsResponse { ; topics / partitions => error_code }
+    DeleteShareGroupOffsetsResponse { error_code; responses => error_code }
     DeleteTopicsResponse { ; responses => error_code }
     DescribeAclsResponse { error_code }
     DescribeClientQuotasResponse { error_code }
@@ -99,6 +103,8 @@ error_codes! {
     OffsetForLeaderEpochResponse { ; topics / partitions => error_code }
     SaslAuthenticateResponse { error_code }
     SaslHandshakeResponse { error_code }
+    ShareGroupDescribeResponse { ; groups => error_code }
+    ShareGroupHeartbeatResponse { error_code }
     SyncGroupResponse { error_code }
     TxnOffsetCommitResponse { ; topics / partitions => error_code }
     UpdateFeaturesResponse { error_code; results => error_code }

@@ -28,6 +28,8 @@ pub struct FeatureLevel(pub u16);
 impl FeatureLevel {
     /// The level of clusters whose nodes don't know levels.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// The first level with share groups, and with the settings of queues.
+    pub const QUEUES: FeatureLevel = FeatureLevel(3);
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(3);
 

@@ -66,6 +66,7 @@ responses! {
     }
     AlterClientQuotasResponse { entries { error_code } }
     AlterConfigsResponse { responses { error_code } }
+    AlterShareGroupOffsetsResponse { error_code responses { partitions { error_code } } }
     AlterUserScramCredentialsResponse { results { error_code } }
     ApiVersionsResponse { error_code }
     ConsumerGroupDescribeResponse { groups { error_code } }
@@ -76,6 +77,7 @@ responses! {
     DeleteAclsResponse { filter_results { error_code matching_acls { error_code } } }
     DeleteGroupsResponse { results { error_code } }
     DeleteRecordsResponse { topics { partitions { error_code } } }
+    DeleteShareGroupOffsetsResponse { error_code responses { error_code } }
     DeleteTopicsResponse { responses { error_code } }
     DescribeAclsResponse { error_code }
     DescribeClientQuotasResponse { error_code }
@@ -85,6 +87,7 @@ responses! {
     DescribeLogDirsResponse { error_code results { error_code } }
     DescribeProducersResponse { topics { partitions { error_code } } }
     DescribeQuorumResponse { error_code topics { partitions { error_code } } }
+    DescribeShareGroupOffsetsResponse { groups { error_code topics { partitions { error_code } } } }
     DescribeTopicPartitionsResponse { topics { error_code partitions { error_code } } }
     DescribeTransactionsResponse { transaction_states { error_code } }
     DescribeUserScramCredentialsResponse { error_code results { error_code } }
@@ -113,6 +116,10 @@ responses! {
     ProduceResponse { responses { partition_responses { error_code } } }
     SaslAuthenticateResponse { error_code }
     SaslHandshakeResponse { error_code }
+    ShareAcknowledgeResponse { error_code responses { partitions { error_code } } }
+    ShareFetchResponse { error_code responses { partitions { error_code acknowledge_error_code } } }
+    ShareGroupDescribeResponse { groups { error_code } }
+    ShareGroupHeartbeatResponse { error_code }
     SyncGroupResponse { error_code }
     TxnOffsetCommitResponse { topics { partitions { error_code } } }
     UpdateFeaturesResponse { error_code results { error_code } }

@@ -46,14 +46,22 @@ pub enum ShardMessage {
     Leaves { id: NodeId },
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: RaftGroupId, messages: Bytes },
+    /// The same for one message about queues.
+    Queues { group: RaftGroupId, message: Bytes },
 }
 
 impl ShardMessage {
-    /// Whether a full mailbox may drop the message. Messages about transactions are repeated until
-    /// they are answered. A quota's debt passes with time, so it is outdated when a shard gets to
+    /// Whether a full mailbox may drop the message. Those about transactions and queues are
+    /// repeated until they are answered.
+    /// A quota's debt passes with time, so it is outdated when a shard gets to
     /// it that late, and would throttle clients for no reason.
     pub fn may_be_dropped(&self) -> bool {
-        matches!(self, ShardMessage::Transactions { .. } | ShardMessage::QuotasSpent { .. })
+        matches!(
+            self,
+            ShardMessage::Transactions { .. }
+                | ShardMessage::Queues { .. }
+                | ShardMessage::QuotasSpent { .. }
+        )
     }
 
     /// About how much memory the message takes.
@@ -68,6 +76,7 @@ impl ShardMessage {
             ShardMessage::AskQuorum { groups, .. } => size_of_val(&groups[..]),
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
+            ShardMessage::Queues { message, .. } => message.len(),
             // These answer the receiver's own requests, so its limits bound them.
             ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,
             ShardMessage::Acknowledged { .. }

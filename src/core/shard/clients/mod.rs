@@ -31,6 +31,7 @@
 //! - `admin/log_dirs`: DescribeLogDirs: what the data directory holds, and how large its disk is
 //! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the cluster level
 //! - `admin/acls`, `admin/users`, `admin/quotas`: describe and change ACLs, users and quotas
+//! - `admin/share_offsets`: alters and deletes the offsets of share groups
 //! - `admin/reassignments`: ListPartitionReassignments. The list is always empty
 //! - `consumer_groups/find`: FindCoordinator: which broker coordinates a consumer group
 //! - `consumer_groups/classic`, `consumer_groups/consumer`: the requests of the classic protocol
@@ -41,6 +42,7 @@
 //! - `consumer_groups/describe`: describes, lists and deletes consumer groups
 //! - `consumer_groups/retention`: deletes committed offsets that have expired
 //! - `consumer_groups/topics`: the part of the catalog that consumer groups need
+//! - `shares/`: share groups: their members, their sessions, and the records that they acquire
 //! - `waitlist`: the requests that wait for the leaders of consumer groups or transactions
 //! - `random`: the shard's only source of randomness
 
@@ -52,5 +54,6 @@ pub mod fetch;
 pub mod produce;
 pub mod producer_ids;
 pub mod random;
+pub mod shares;
 pub mod transactions;
 mod waitlist;

@@ -15,6 +15,7 @@ use rustc_hash::FxHashMap;
 use crate::journal::page::Page;
 use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
 use crate::partition::Partition;
+use crate::replicated::Caller;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
@@ -51,6 +52,8 @@ pub struct Proposal {
 pub enum CommandWaiter {
     /// One part of an admin request.
     Admin { request: usize, part: usize },
+    /// One share group of a DeleteGroups request, with the Raft group that coordinates it.
+    ShareGroup { caller: Caller, part: usize, raft_group: RaftGroupId },
     /// The shard's next block of producer ids.
     ProducerIds,
     /// A visitor that asked for a change of the layout or the level.

@@ -21,7 +21,7 @@ pub enum ControlItem {
     LogStart { partition: PartitionKey, offset: Offset, request: Option<LogStartRequest> },
     /// The members of the group from this entry on.
     Members(Members),
-    /// Records about consumer groups or transactions.
+    /// Records about consumer groups, transactions or queues.
     State(Decided),
 }
 

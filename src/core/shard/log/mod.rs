@@ -5,9 +5,9 @@
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
 //!
 //! - `request_queue`: checked batches that wait to be appended
-//! - `append/`: turns the queue into entries. `control` adds what isn't records, and `transactions`
-//!   the markers
-//! - `states`: the stores and leaders of consumer groups and transactions
+//! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions`
+//!   the markers, and `own` the broker's own batches
+//! - `states`: the stores and leaders of consumer groups, transactions and queues
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
 //! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
 //! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's

@@ -90,7 +90,7 @@ fn runs(
                 let kind = StateKind::ALL.into_iter().find(|kind| kind.run() == other);
                 let kind = kind.expect("each other run is of a replicated state");
                 let batch = Batch { records: entry.data(data).to_vec(), ..Batch::default() };
-                appended.control.push(ControlItem::State(Decided { kind, batch, endings: vec![] }));
+                appended.control.push(ControlItem::State(Decided::new(kind, batch)));
             }
         }
     }

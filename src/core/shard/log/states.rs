@@ -7,6 +7,7 @@
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
 use crate::journal::page::Page;
+use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
@@ -19,6 +20,7 @@ use hutong_protocol::model::position::Term;
 pub enum StateKind {
     ConsumerGroups = 16,
     Transactions = 17,
+    Queues = 18,
 }
 
 /// The committed state of each kind.
@@ -26,6 +28,7 @@ pub enum StateKind {
 pub struct Stores {
     pub consumer_groups: coordinator::Store,
     pub transactions: transactions::Store,
+    pub queues: queues::Store,
 }
 
 /// The leader of each kind, while this node leads the group.
@@ -34,6 +37,8 @@ pub struct Leaders {
     pub consumer_groups: Seat<Coordinator>,
     /// It is only there once the shard has had to do with transactions.
     pub transactions: Seat<Leader>,
+    /// It is only there once the shard has had to do with share groups.
+    pub queues: Seat<queues::Leader>,
 }
 
 /// A batch of one kind of state in an entry.
@@ -43,6 +48,15 @@ pub struct Decided {
     pub batch: Batch,
     /// On the leader, the markers that go into the same entry.
     pub endings: Vec<Ending>,
+    /// On the leader, the dead letters that go into the same entry.
+    pub letters: Vec<Letters>,
+}
+
+impl Decided {
+    /// A batch that adds nothing to partitions.
+    pub(crate) fn new(kind: StateKind, batch: Batch) -> Decided {
+        Decided { kind, batch, endings: Vec::new(), letters: Vec::new() }
+    }
 }
 
 /// The leader of one kind of state, as a log sees it.
@@ -51,8 +65,8 @@ pub(crate) trait Lead: Sized {
 
     fn seat(leaders: &mut Leaders) -> &mut Seat<Self>;
 
-    /// The next batch to append, with its markers.
-    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)>;
+    /// The next batch to append, with what it adds to partitions.
+    fn take_batch(&mut self) -> Option<Decided>;
 }
 
 impl Lead for Coordinator {
@@ -63,8 +77,8 @@ impl Lead for Coordinator {
     }
 
     #[inline]
-    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)> {
-        self.take_batch().map(|batch| (batch, Vec::new()))
+    fn take_batch(&mut self) -> Option<Decided> {
+        self.take_batch().map(|batch| Decided::new(Self::KIND, batch))
     }
 }
 
@@ -75,19 +89,35 @@ impl Lead for Leader {
         &mut leaders.transactions
     }
 
-    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)> {
-        self.take_batch()
+    fn take_batch(&mut self) -> Option<Decided> {
+        let (batch, endings) = self.take_batch()?;
+        Some(Decided { endings, ..Decided::new(Self::KIND, batch) })
+    }
+}
+
+impl Lead for queues::Leader {
+    const KIND: StateKind = StateKind::Queues;
+
+    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+        &mut leaders.queues
+    }
+
+    fn take_batch(&mut self) -> Option<Decided> {
+        let (batch, letters) = self.take_batch()?;
+        Some(Decided { letters, ..Decided::new(Self::KIND, batch) })
     }
 }
 
 impl StateKind {
-    pub(crate) const ALL: [StateKind; 2] = [StateKind::ConsumerGroups, StateKind::Transactions];
+    pub(crate) const ALL: [StateKind; 3] =
+        [StateKind::ConsumerGroups, StateKind::Transactions, StateKind::Queues];
 
     /// The kind of the runs that hold its records.
     pub(crate) fn run(self) -> RunKind {
         match self {
             StateKind::ConsumerGroups => RunKind::Coordinator,
             StateKind::Transactions => RunKind::Transactions,
+            StateKind::Queues => RunKind::Queues,
         }
     }
 
@@ -96,6 +126,7 @@ impl StateKind {
         match self {
             StateKind::ConsumerGroups => "consumer groups",
             StateKind::Transactions => "transactions",
+            StateKind::Queues => "queues",
         }
     }
 }
@@ -105,6 +136,7 @@ impl Stores {
         match kind {
             StateKind::ConsumerGroups => &self.consumer_groups,
             StateKind::Transactions => &self.transactions,
+            StateKind::Queues => &self.queues,
         }
     }
 
@@ -112,6 +144,7 @@ impl Stores {
         match kind {
             StateKind::ConsumerGroups => &mut self.consumer_groups,
             StateKind::Transactions => &mut self.transactions,
+            StateKind::Queues => &mut self.queues,
         }
     }
 
@@ -124,6 +157,7 @@ impl Stores {
         let applied = match kind {
             StateKind::ConsumerGroups => self.apply_consumer_groups(&batch.records),
             StateKind::Transactions => self.apply_transactions(&batch.records),
+            StateKind::Queues => self.queues.apply_all(&batch.records),
         };
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
@@ -160,6 +194,7 @@ impl Leaders {
     pub(crate) fn resign(&mut self) {
         self.consumer_groups.leader = None;
         self.transactions.leader = None;
+        self.queues.leader = None;
     }
 
     /// Whether the leader that has put a batch into an entry of this term is still here.
@@ -167,6 +202,7 @@ impl Leaders {
         match kind {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
+            StateKind::Queues => self.queues.is_held_in(term),
         }
     }
 }
@@ -213,9 +249,7 @@ impl<P: Page> Log<P> {
     pub(crate) fn take_decisions<L: Lead>(&mut self) -> bool {
         let Some(leader) = &mut L::seat(&mut self.leaders).leader else { return false };
         let before = self.control.len();
-        while let Some((batch, endings)) = leader.take_batch() {
-            self.control.push(ControlItem::State(Decided { kind: L::KIND, batch, endings }));
-        }
+        self.control.extend(std::iter::from_fn(|| leader.take_batch()).map(ControlItem::State));
         self.control.len() > before
     }
 }

@@ -78,6 +78,8 @@ pub enum PeerEvent {
     Settled { from: NodeId, group: RaftGroupId, number: u64, answer: SettledAnswer },
     /// Messages about transactions, for the leader of a group.
     Transact { group: RaftGroupId, messages: Bytes },
+    /// A message about queues, for the leader of a group.
+    Queues { group: RaftGroupId, message: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
     AsksMark { level: FeatureLevel, reply: ReplyTo },
@@ -218,6 +220,9 @@ impl<P> Peers<P> {
             }
             Request::Transact { group, messages } => {
                 PeerEvent::Transact { group, messages: bytes.slice_ref(messages) }
+            }
+            Request::Queues { group, message } => {
+                PeerEvent::Queues { group, message: bytes.slice_ref(message) }
             }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {

@@ -106,4 +106,5 @@ requests! {
     Cleaned  = 23, since 8, from Nodes, answer Full;
     Transact = 24, since 8, from Nodes, answer Empty;
     Leaves   = 28, since 9, from Nodes, answer Empty;
+    Queues   = 29, since 9, from Nodes, answer Empty;
 }

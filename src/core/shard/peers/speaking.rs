@@ -88,6 +88,11 @@ impl<P> Peers<P> {
         self.ask(self.place_of(to, group), Asked::Nothing, &Request::Transact { group, messages });
     }
 
+    /// Sends a message about queues to the leader of a group.
+    pub(crate) fn tell_queues(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
+        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Queues { group, message });
+    }
+
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = Place { node: to, shard: ShardId(0) };

@@ -103,6 +103,11 @@ pub enum Request<'a> {
         group: RaftGroupId,
         messages: &'a [u8],
     },
+    /// A message for the leader of a group, in the format of `queues/message`.
+    Queues {
+        group: RaftGroupId,
+        message: &'a [u8],
+    },
     /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
     /// running node.
     Damaged {
@@ -145,6 +150,7 @@ impl Request<'_> {
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
             Request::Transact { .. } => RequestKind::Transact,
+            Request::Queues { .. } => RequestKind::Queues,
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
         })
@@ -181,7 +187,8 @@ impl Request<'_> {
                 out.extend(group.0.to_le_bytes());
                 out.push((*is_full).into());
             }
-            Request::Transact { group, messages } => {
+            Request::Transact { group, messages }
+            | Request::Queues { group, message: messages } => {
                 out.extend(group.0.to_le_bytes());
                 out.extend(*messages);
             }
@@ -277,6 +284,7 @@ impl Request<'_> {
             RequestKind::Transact => {
                 Request::Transact { group: reader.group()?, messages: reader.rest }
             }
+            RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {
                 let node = NodeId(reader.u32()?);
                 let place = JournalPlace::decode(&mut reader)?;

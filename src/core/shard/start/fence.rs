@@ -27,6 +27,7 @@ pub(super) fn fence(
 ) -> Result<(), String> {
     let producer_id = groups.values().flat_map(producer_ids).filter(|id| *id < MADE_UP_FROM).max();
     catalog.pass(producer_id, groups.values().flat_map(partition_keys).max());
+    groups.values_mut().for_each(|it| it.stores.queues.go_back_to(catalog.version));
     let mut allocate = |count| match catalog.apply(&Command::AllocateProducerIds { count }) {
         Ok(Applied::ProducerIds { first, .. }) => Ok(first),
         Ok(other) => unreachable!("a block of producer ids is {other:?}"),

@@ -18,6 +18,7 @@ impl<P: Page> Shard<P> {
             match event {
                 LogEvent::Committed { partition, bytes } => {
                     self.fetches.on_committed(partition, bytes);
+                    self.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
                     self.produce.deleted_topics.note(&command, &self.control.catalog);
@@ -31,8 +32,13 @@ impl<P: Page> Shard<P> {
                 LogEvent::State { kind: StateKind::Transactions, batch } => {
                     self.groups.at_mut(index).log.transactions_applied(batch);
                 }
+                LogEvent::State { kind: StateKind::Queues, batch } => {
+                    let raft_group = self.groups.at(index).log.id;
+                    self.sharing(now).applied(raft_group, batch);
+                }
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
+                    self.shares.on_committed(partition);
                     let group = self.groups.at(index);
                     let log_start = group.log.partitions.by_key(partition).map(|p| p.log_start().0);
                     if trimmable.last() != Some(&index) {
@@ -72,6 +78,14 @@ impl<P: Page> Shard<P> {
                 CommandWaiter::Admin { request, part } => {
                     let connections = &mut self.connections;
                     self.admin_requests.command_done(request, part, &done.result, connections);
+                }
+                CommandWaiter::ShareGroup { caller, part, raft_group } => {
+                    let (whose, has_failed) = ((caller, part, raft_group), done.result.is_err());
+                    self.consumer_groups.on_share_group_deleted(
+                        whose,
+                        has_failed,
+                        &mut self.connections,
+                    );
                 }
                 CommandWaiter::ProducerIds => {
                     self.producer_ids.on_block(&done.result, &mut self.connections);

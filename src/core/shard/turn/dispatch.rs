@@ -5,6 +5,7 @@ use crate::shard::Shard;
 use crate::shard::clients::fetch::list_offsets;
 use crate::shard::clients::transactions::Attempt;
 use hutong_protocol::kafka::api::Request;
+use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
@@ -59,7 +60,29 @@ impl<P: Page> Shard<P> {
             Request::ConsumerGroupDescribe(it) => {
                 self.coordination(now).describe_consumer_groups(ticket, &it)
             }
-            Request::DeleteGroups(it) => self.coordination(now).delete_groups(ticket, &it),
+            Request::DeleteGroups(it) => self.delete_groups(now, ticket, &it),
+            Request::ShareGroupHeartbeat(it) => {
+                let client_id = ticket.header.client_id(frame).unwrap_or_default();
+                self.shares(now).share_heartbeat(ticket, client_id, &it);
+            }
+            Request::ShareGroupDescribe(it) => self.shares(now).describe_share_groups(ticket, &it),
+            Request::ShareFetch(it) => {
+                self.shares(now).share_fetch(ticket, Flags::of(&ticket.header, frame), &it);
+            }
+            Request::ShareAcknowledge(it) => {
+                self.shares(now).share_acknowledge(ticket, Flags::of(&ticket.header, frame), &it);
+            }
+            Request::DescribeShareGroupOffsets(it) => {
+                self.shares(now).describe_share_offsets(ticket, &it)
+            }
+            Request::AlterShareGroupOffsets(it) => {
+                self.shares(now);
+                self.admin(now).alter_share_offsets(ticket, &it);
+            }
+            Request::DeleteShareGroupOffsets(it) => {
+                self.shares(now);
+                self.admin(now).delete_share_offsets(ticket, &it);
+            }
             Request::ApiVersions(it) => self.admin(now).api_versions(ticket, &it),
             Request::Metadata(it) => self.admin(now).metadata(ticket, it),
             Request::DescribeCluster(it) => self.admin(now).describe_cluster(ticket, &it),

@@ -9,6 +9,7 @@ use crate::shard::clients::admin::Admin;
 use crate::shard::clients::consumer_groups::Coordination;
 use crate::shard::clients::fetch::{FetchContext, Fetches};
 use crate::shard::clients::produce::Produce;
+use crate::shard::clients::shares::Sharing;
 use crate::shard::clients::transactions::Transacting;
 use crate::shard::repair::Repair;
 use crate::shard::turn::layout::Holding;
@@ -72,6 +73,25 @@ impl<P: Page> Shard<P> {
             rights: self.sessions.rights(&self.control.catalog),
             state: &mut self.transactions,
             outputs: &mut self.outputs,
+        }
+    }
+
+    pub(crate) fn sharing(&mut self, now: Now) -> Sharing<'_, P> {
+        Sharing {
+            now,
+            config: &self.config,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            sessions: &self.sessions,
+            quotas: &mut self.quotas,
+            fetches: &mut self.fetches,
+            repairs: &mut self.repairs,
+            peers: &mut self.peers,
+            random: &mut self.random,
+            outputs: &mut self.outputs,
+            state: &mut self.shares,
         }
     }
 

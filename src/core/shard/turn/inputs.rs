@@ -105,6 +105,7 @@ impl<P: Page> Shard<P> {
             ShardMessage::Transactions { group, messages } => {
                 self.transactions.on_shard_messages(group, messages);
             }
+            ShardMessage::Queues { group, message } => self.shares.on_message(group, message, true),
             ShardMessage::QuotasSpent { spent } => {
                 for (budget, cost) in spent {
                     self.quotas.note_spent(budget, cost, now.time);

@@ -10,8 +10,8 @@
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
 //! - `groups`: one group's part of the turn: append, commit, answer
 //! - `applied`: what changes in the shard when entries are applied
-//! - `repairs`, `snapshots`, `settling`, `transactions`: the parts of these that need the whole
-//!   shard
+//! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
+//!   whole shard
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
 //! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `lost_segments`: notices that the first segments of a journal are missing
@@ -44,6 +44,7 @@ mod repairs;
 pub mod requests;
 pub mod serving;
 mod settling;
+mod shares;
 mod snapshots;
 mod timers;
 mod transactions;
@@ -54,6 +55,7 @@ impl<P: Page> Shard<P> {
     /// Does one turn.
     pub fn advance(&mut self, now: Now) {
         // Disks and the other shards of this node have finished something, or have sent messages.
+        self.fetches.begin_turn(now.wallclock);
         self.take_inputs();
         self.again = false;
         // This node may have lost a group, or have become its leader, since the last turn.
@@ -69,6 +71,7 @@ impl<P: Page> Shard<P> {
         self.carry_out_applied(now);
         // Fetches go on if there are new records for them.
         self.wake_fetches(now);
+        self.again |= self.shares.is_used && self.tend_shares(now);
         // Damaged entries are looked for and repaired.
         self.drive_repairs(now);
         // Requests whose deadline has passed get an error, and old records are deleted.
@@ -97,6 +100,9 @@ impl<P: Page> Shard<P> {
         self.connections.begin_turn(now.time);
         if self.state != State::Starting {
             self.coordination(now).follow_leadership();
+            if self.shares.is_used || !self.control.catalog.share_groups().is_empty() {
+                self.sharing(now).follow_leadership();
+            }
         }
     }
 
@@ -104,6 +110,9 @@ impl<P: Page> Shard<P> {
         self.carry_out_done();
         if self.transactions.is_used {
             self.tend_transactions(now);
+        }
+        if self.shares.is_used {
+            self.append_queues(now);
         }
         consumer_groups::append(&mut self.groups);
         for index in self.groups.indexes() {

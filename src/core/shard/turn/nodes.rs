@@ -177,6 +177,7 @@ impl<P: Page> Shard<P> {
             PeerEvent::Transact { group, messages } => {
                 self.transactions.on_node_messages(group, messages)
             }
+            PeerEvent::Queues { group, message } => self.shares.on_message(group, message, false),
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
             PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
             PeerEvent::Propose { command, reply } => {

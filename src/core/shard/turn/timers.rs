@@ -19,7 +19,7 @@ impl<P: Page> Shard<P> {
 
     /// The timers that a shard has once.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 14] {
+    fn timers(&self) -> [Option<Time>; 15] {
         let has_raft = self.cluster.has_others() && self.state != State::Stopped;
         let of_nodes = [self.peers.next_deadline(), self.member_reads.next_deadline()];
         [
@@ -32,6 +32,10 @@ impl<P: Page> Shard<P> {
             consumer_groups::next_deadline(&self.groups),
             match self.transactions.is_used {
                 true => self.transactions.next_deadline(&self.groups, self.state == State::Serving),
+                false => None,
+            },
+            match self.shares.is_used && self.state == State::Serving {
+                true => Some(self.shares.next_deadline(&self.groups)),
                 false => None,
             },
             // Disks

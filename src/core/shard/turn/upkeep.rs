@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::journal::page::Page;
+use crate::replicated::Store;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
@@ -53,6 +54,8 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.upgrade().remind_of_level();
+        // The queues of deleted share groups must be swept, even if no other group is left.
+        self.shares.is_used |= self.groups.iter().any(|it| !it.log.stores.queues.is_empty());
         self.look_for_lost_segments(now);
         // A node without others has no check of leaders, at which this is done otherwise.
         if !self.cluster.has_others() {

@@ -1,9 +1,9 @@
-// The list of consumer groups, and one group with its members and partitions.
+// The list of consumer groups and share groups, and one group with its members and partitions.
 
 import { get, poll } from "../api.js";
 import { sparkline } from "../charts.js";
 import { badge, h, link, muted, patch, tile } from "../dom.js";
-import { count, UNKNOWN, visible } from "../format.js";
+import { age, count, UNKNOWN, visible } from "../format.js";
 import { remember } from "../history.js";
 import { numbers, Table } from "../table.js";
 import { topicLink } from "./topics.js";
@@ -64,6 +64,22 @@ const PARTITIONS = {
   ],
 };
 
+const QUEUES = {
+  title: "Queues",
+  empty: "The group reads no topic.",
+  nameOf: PARTITIONS.nameOf,
+  columns: [
+    ...PARTITIONS.columns.slice(0, 2),
+    { ...numbers("Start", "committed", count, "wide"), cell: committed },
+    numbers("Ready", "ready"),
+    numbers("Locked", "locked"),
+    numbers("Waiting", "waiting"),
+    numbers("Dying", "dying", count, "wide"),
+    numbers("Dead", "dead"),
+    numbers("Oldest", "ageMs", age, "wide"),
+  ],
+};
+
 const MEMBERS = {
   title: "Members",
   empty: "No consumer of this group runs.",
@@ -77,18 +93,25 @@ const MEMBERS = {
 
 export function group({ group = "" }, signal) {
   const [partitions, members] = [new Table(PARTITIONS), new Table(MEMBERS)];
+  const queues = new Table(QUEUES);
+  let shown = partitions;
+  queues.element.hidden = true;
   const top = h("div", { class: "tiles" });
   const lags = [];
   const alert = poll(signal, async () => {
-    const answer = await get("group", { group, filter: partitions.filter }, signal);
+    const answer = await get("group", { group, filter: shown.filter }, signal);
     for (const row of answer.rows) row.owner = answer.members.rows[row.member]?.id ?? UNKNOWN;
-    partitions.show(answer);
+    const isQueue = answer.protocol === "share";
+    shown = isQueue ? queues : partitions;
+    [partitions.element.hidden, queues.element.hidden] = [isQueue, !isQueue];
+    shown.show(answer);
     members.show(answer.members);
     patch(top, [
       tile("Lag in records", count(answer.lag), sparkline(remember(lags, answer.lag))),
       tile("Members", count(answer.members.rows.length + answer.members.omitted), state(answer)),
-      tile("Protocol", answer.protocol),
+      isQueue ? tile("Oldest record", age(answer.ageMs)) : tile("Protocol", answer.protocol),
     ]);
   });
-  return [h("h1", {}, nameOf(group)), alert, top, partitions.element, members.element];
+  const tables = [partitions, queues, members].map((table) => table.element);
+  return [h("h1", {}, nameOf(group)), alert, top, ...tables];
 }

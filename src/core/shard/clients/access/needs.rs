@@ -86,6 +86,13 @@ needs! {
     ConsumerGroupDescribe { group: Describe, topic: Describe }
     ListConfigResources { cluster: DescribeConfigs }
     DescribeTopicPartitions { topic: Describe }
+    ShareGroupHeartbeat { group: Read, topic: Describe }
+    ShareGroupDescribe { group: Describe, topic: Describe }
+    ShareFetch { group: Read, topic: Read }
+    ShareAcknowledge { group: Read, topic: Read }
+    DescribeShareGroupOffsets { group: Describe, topic: Describe }
+    AlterShareGroupOffsets { group: Read, topic: Read }
+    DeleteShareGroupOffsets { group: Delete, topic: Read }
 }
 
 /// The row of the API with this key.

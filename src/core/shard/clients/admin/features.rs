@@ -1,20 +1,23 @@
 //! UpdateFeatures: Kafka's words for raising the cluster's level (`kafka-features.sh upgrade`).
 //!
 //! To Kafka's tools the level is the feature `hutong.level`. `transaction.version` tells
-//! producers which protocol to use, and can go both ways. `group.version` stays at its one level.
+//! producers which protocol to use, and can go both ways. `group.version` and `share.version`
+//! stay at their one level.
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::journal::page::Page;
-use crate::metadata::{Catalog, Command};
+use crate::metadata::{Catalog, Command, NO_QUEUES};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::peers::Peers;
-use hutong_protocol::kafka::api::{GROUP_VERSION, LEVEL_FEATURE, TRANSACTION_VERSION};
+use hutong_protocol::kafka::api::{
+    GROUP_VERSION, LEVEL_FEATURE, SHARE_VERSION, TRANSACTION_VERSION,
+};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -122,6 +125,10 @@ impl<P: Page> Admin<'_, P> {
         let (finalized, newest) = match feature {
             LEVEL_FEATURE => (self.control.catalog.level(), self.config.release.level),
             GROUP_VERSION => (FeatureLevel(1), FeatureLevel(1)),
+            SHARE_VERSION if self.control.catalog.level() < FeatureLevel::QUEUES => {
+                return refused(NO_QUEUES.to_owned());
+            }
+            SHARE_VERSION => (FeatureLevel(2), FeatureLevel(2)),
             _ => return refused(format!("there is no feature '{feature}'")),
         };
         match u16::try_from(wanted).map(FeatureLevel) {

@@ -14,9 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AlterClientQuotasResponse, AlterConfigsResponse, AlterUserScramCredentialsResponse,
-    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
-    DeleteRecordsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
+    AlterClientQuotasResponse, AlterConfigsResponse, AlterShareGroupOffsetsResponse,
+    AlterUserScramCredentialsResponse, CreateAclsResponse, CreatePartitionsResponse,
+    CreateTopicsResponse, DeleteAclsResponse, DeleteRecordsResponse,
+    DeleteShareGroupOffsetsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
     IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -51,6 +52,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
 pub mod records;
+mod share_offsets;
 pub mod topics;
 pub mod users;
 
@@ -110,6 +112,8 @@ pub enum Response {
     DeleteAcls(DeleteAclsResponse),
     AlterUsers(AlterUserScramCredentialsResponse),
     AlterQuotas(AlterClientQuotasResponse),
+    AlterShareOffsets(AlterShareGroupOffsetsResponse),
+    DeleteShareOffsets(DeleteShareGroupOffsetsResponse),
 }
 
 /// The timeout for changes of settings, because these requests have no field for it.
@@ -215,6 +219,8 @@ impl AdminRequests {
             Response::DeleteAcls(response) => connections.respond(ticket, response),
             Response::AlterUsers(response) => connections.respond(ticket, response),
             Response::AlterQuotas(response) => connections.respond(ticket, response),
+            Response::AlterShareOffsets(response) => connections.respond(ticket, response),
+            Response::DeleteShareOffsets(response) => connections.respond(ticket, response),
             Response::UpdateFeatures(response) => {
                 let response = features::in_version(response, ticket.version());
                 connections.respond(ticket, &response);
@@ -328,6 +334,8 @@ impl Response {
             Response::UpdateFeatures(response) => error_of!(response.results[part]),
             Response::AlterUsers(response) => error_of!(response.results[part]),
             Response::AlterQuotas(response) => error_of!(response.entries[part]),
+            Response::AlterShareOffsets(response) => error_of!(*response),
+            Response::DeleteShareOffsets(response) => error_of!(*response),
             Response::CreateAcls(response) => {
                 return acls::fill_created(response, &outcome(result));
             }
@@ -416,7 +424,10 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::InvalidReplicationFactor(_) => ErrorCode::INVALID_REPLICATION_FACTOR,
         CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
         CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,
-        CatalogError::TooManyPartitions(_) => ErrorCode::POLICY_VIOLATION,
+        CatalogError::NoQueues => ErrorCode::UNSUPPORTED_VERSION,
+        CatalogError::TooManyPartitions(_) | CatalogError::TooManyQueues(_) => {
+            ErrorCode::POLICY_VIOLATION
+        }
         CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
         CatalogError::Access(fault, _) => match fault {
             AccessFault::Level => ErrorCode::UNSUPPORTED_VERSION,

@@ -444,9 +444,19 @@ impl<P> Connections<P> {
     /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
     /// gets no response.
     pub(crate) fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice<P>>) {
+        self.answer_with(FETCH_INDEX, request_id, parts);
+    }
+
+    /// Answers a request of the API with this index with the parts of a frame.
+    pub(crate) fn answer_with(
+        &mut self,
+        api: usize,
+        request_id: RequestId,
+        parts: Vec<ResponseSlice<P>>,
+    ) {
         let Some(slot) = self.slot_of(request_id.connection) else { return };
         let connection = &mut self.slots[slot];
-        self.traffic.response(FETCH_INDEX, parts.iter().map(ResponseSlice::len).sum());
+        self.traffic.response(api, parts.iter().map(ResponseSlice::len).sum());
         if request_id.sequence == connection.next_answer {
             connection.take_parts(parts);
             connection.next_answer += 1;

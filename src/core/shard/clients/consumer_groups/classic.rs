@@ -50,7 +50,11 @@ impl<P: Page> Coordination<'_, P> {
         };
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
-            Err(code) => {
+            Err(mut code) => {
+                // The id is a share group's. Classic members only know this error for that.
+                if code == ErrorCode::GROUP_ID_NOT_FOUND {
+                    code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
+                }
                 let response = join_refused(ticket.version(), code, request.member_id);
                 return self.connections.respond(ticket, &response);
             }

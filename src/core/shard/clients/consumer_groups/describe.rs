@@ -11,12 +11,17 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Coordination, Reply, code_of, group_of, text};
+use super::{ConsumerGroups, Coordination, Reply, code_of, group_of, text};
 use crate::coordinator::classic::{ClassicGroup, State};
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::journal::page::Page;
+use crate::metadata::{Command, ShareChange};
+use crate::replicated::Caller;
 use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::shares::{check_empty, is_share_group};
+use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
@@ -29,6 +34,7 @@ const STATES_FROM: i16 = 4;
 /// The first version of ListGroups that has the groups' types.
 const TYPES_FROM: i16 = 5;
 const CLASSIC: &str = "classic";
+const SHARE: &str = "share";
 const DEAD: &str = "Dead";
 
 impl<P: Page> Coordination<'_, P> {
@@ -115,7 +121,7 @@ impl<P: Page> Coordination<'_, P> {
         self.connections.respond(ticket, &response);
     }
 
-    /// The consumer groups of one coordinator.
+    /// The consumer groups and share groups of one coordinator.
     fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, Listed<'_>> {
         let Some(coordinator) = self.coordinator(raft_group) else { return BTreeMap::new() };
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.groups();
@@ -131,11 +137,26 @@ impl<P: Page> Coordination<'_, P> {
             let (state, protocol_type) = (group.state.name(), &group.protocol_type);
             listed.insert(id, Listed { state, protocol_type, group_type: CLASSIC });
         }
+        if let Some(shares) = &group_of(self.groups, raft_group).log.leaders.queues.leader {
+            let all = self.catalog.share_groups().ids();
+            let own = all.filter(|id| self.catalog.coordinator_of(id) == raft_group);
+            let stable = shares.members.ids().map(|id| (id, State::Stable));
+            for (id, state) in own.map(|id| (id, State::Empty)).chain(stable) {
+                listed.insert(
+                    id,
+                    Listed { state: state.name(), protocol_type: SHARE, group_type: SHARE },
+                );
+            }
+        }
         listed
     }
 
-    /// Handles a DeleteGroups request.
-    pub(crate) fn delete_groups(&mut self, ticket: Ticket, request: &DeleteGroupsRequest) {
+    /// Handles a DeleteGroups request. Returns the commands that delete share groups.
+    pub(crate) fn delete_groups(
+        &mut self,
+        ticket: Ticket,
+        request: &DeleteGroupsRequest,
+    ) -> Vec<(Command, CommandWaiter)> {
         // Clients discard a response that has two entries for one group.
         let mut named = BTreeSet::new();
         let mut request = request.clone();
@@ -144,10 +165,22 @@ impl<P: Page> Coordination<'_, P> {
         let reply = Reply::DeleteGroups(DeleteGroupsResponse::default());
         let caller = self.wait(ticket, reply, Vec::new());
         let mut missing = Vec::new();
-        let mut results = Vec::new();
-        for id in &request.groups_names {
-            let routed = self.route_recorded(id);
-            let deleted = routed.and_then(|raft_group| {
+        let (mut results, mut commands) = (Vec::new(), Vec::new());
+        for (part, id) in request.groups_names.iter().enumerate() {
+            let deleted = self.route(id).and_then(|raft_group| {
+                if is_share_group(self.catalog, &group_of(self.groups, raft_group).log, id) {
+                    let asker = (self.rights, self.now.time);
+                    check_empty(self.catalog, self.groups, asker, id).map_err(|(code, _)| code)?;
+                    let command = Command::ChangeShareGroup {
+                        id: id.to_string(),
+                        change: ShareChange::Delete,
+                    };
+                    commands
+                        .push((command, CommandWaiter::ShareGroup { caller, part, raft_group }));
+                    missing.push(raft_group);
+                    return Ok(());
+                }
+                self.route_recorded(id)?;
                 let delete = self.with(raft_group, |coordinator, context| {
                     coordinator.delete_group(context, caller, id.to_string())
                 });
@@ -161,13 +194,33 @@ impl<P: Page> Coordination<'_, P> {
             );
         }
         let response = DeleteGroupsResponse::default().with_results(results);
-        let Some(waiting) = self.state.waitlist.requests.get_mut(&caller) else { return };
         if missing.is_empty() {
             self.state.waitlist.requests.remove(&caller);
-            return self.connections.respond(ticket, &response);
+            self.connections.respond(ticket, &response);
+        } else if let Some(waiting) = self.state.waitlist.requests.get_mut(&caller) {
+            (waiting.missing, waiting.reply) = (missing, Reply::DeleteGroups(response));
         }
-        waiting.missing = missing;
-        waiting.reply = Reply::DeleteGroups(response);
+        commands
+    }
+}
+
+impl ConsumerGroups {
+    /// Notes that the command is done that deletes a share group for a DeleteGroups request.
+    pub(crate) fn on_share_group_deleted<P>(
+        &mut self,
+        (caller, part, raft_group): (Caller, usize, RaftGroupId),
+        has_failed: bool,
+        connections: &mut Connections<P>,
+    ) {
+        let Some(waiting) = self.waitlist.answered(raft_group, caller) else { return };
+        let Reply::DeleteGroups(response) = &mut waiting.reply else { return };
+        if has_failed {
+            response.results[part].error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE.code();
+        }
+        if waiting.missing.is_empty() {
+            connections.respond(waiting.ticket, response);
+            self.waitlist.requests.remove(&caller);
+        }
     }
 }
 

@@ -24,6 +24,7 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
+use crate::shard::clients::shares::is_share_group;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
 use crate::shard::log::retention::RETENTION_INTERVAL;
@@ -154,10 +155,12 @@ impl<P: Page> Coordination<'_, P> {
     /// Like `route`, for requests that must be recorded. They are refused on a full disk, because
     /// the remaining space is kept for entries that free space. Kafka does the same if it can't
     /// write: the error makes clients look for another coordinator, and another node may soon be
-    /// one.
+    /// one. The id of a share group is refused, too.
     fn route_recorded(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         let raft_group = self.route(id)?;
-        match group_of(self.groups, raft_group).log.refuses_records(0) {
+        let log = &group_of(self.groups, raft_group).log;
+        match log.refuses_records(0) {
+            _ if is_share_group(self.catalog, log, id) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             true => Err(ErrorCode::NOT_COORDINATOR),
             false => Ok(raft_group),
         }

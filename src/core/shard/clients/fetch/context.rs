@@ -12,7 +12,8 @@ use crate::shard::cluster::Cluster;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::MemorySizes;
+use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, MemorySizes};
+use hutong_protocol::model::ids::ConnectionId;
 
 /// The state that jobs need.
 pub(crate) struct FetchContext<'a, P> {
@@ -37,6 +38,17 @@ pub(crate) struct ReadContext<'a, P> {
 }
 
 impl<P> FetchContext<'_, P> {
+    /// How many bytes of records a client may get that asks for so many.
+    pub(crate) fn response_bytes(&self, connection: ConnectionId, asked: i32) -> usize {
+        // Clients that don't read their responses still take up memory. So when the unread
+        // responses of all clients are large, new responses become smaller. That limits the memory,
+        // however many clients there are.
+        let crowded = self.connections.unsent_bytes() > self.memory.unsent;
+        let allowed = if crowded { FETCH_RESPONSE_BYTES_SHORT } else { self.memory.fetch_response };
+        let allowed = allowed.min(self.quotas.fetch_bytes_max(connection));
+        usize::try_from(asked).unwrap_or(0).min(allowed)
+    }
+
     pub(super) fn for_reading(&mut self) -> ReadContext<'_, P> {
         ReadContext {
             memory: self.memory,

@@ -9,11 +9,12 @@ use crate::journal::page::Page;
 use crate::metadata::{PartitionPlacement, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
+use crate::shard::clients::fetch::for_queues::ReadFor;
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
-use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
+use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
@@ -21,7 +22,6 @@ use hutong_protocol::model::time::Time;
 /// A request that reads partitions.
 #[derive(Debug)]
 pub struct Job<P> {
-    pub ticket: Ticket,
     pub purpose: Purpose,
     pub progress: Progress<P>,
     /// Whether the request waits until more records are committed.
@@ -32,12 +32,14 @@ pub struct Job<P> {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Fetch(Fetch),
-    ListOffsets(ListOffsets),
+    ListOffsets(Ticket, ListOffsets),
+    Queue(ReadFor),
 }
 
 /// The topics, the session and the wait of a Fetch request.
 #[derive(Debug)]
 pub struct Fetch {
+    pub ticket: Ticket,
     /// Each topic with its number of partitions, in the order of the job's parts.
     pub topics: Vec<(Named, usize)>,
     /// Its fetch session, or `NO_SESSION`.
@@ -121,7 +123,7 @@ impl Wanted {
 
     fn asked(self, key: PartitionKey, committed_only: bool) -> Asked {
         let bytes_max = usize::try_from(self.bytes_max).unwrap_or(0);
-        Asked { key, offset: self.offset, bytes_max, committed_only }
+        Asked { key, offset: self.offset, bytes_max, committed_only, until: None }
     }
 }
 
@@ -140,8 +142,8 @@ impl<P: Page> FetchPartition<P> {
 
 impl<P: Page> Job<P> {
     /// A job that doesn't wait for records yet.
-    pub fn new(ticket: Ticket, purpose: Purpose, progress: Progress<P>) -> Job<P> {
-        Job { ticket, purpose, progress, parked: false }
+    pub fn new(purpose: Purpose, progress: Progress<P>) -> Job<P> {
+        Job { purpose, progress, parked: false }
     }
 
     /// The job of a Fetch request, still without partitions.
@@ -151,16 +153,10 @@ impl<P: Page> Job<P> {
         request: &FetchRequest,
         context: &FetchContext<'_, P>,
     ) -> Job<P> {
-        // Clients that don't read their responses still take up memory. So when the unread
-        // responses of all clients are large, new responses become smaller. That limits the memory,
-        // however many clients there are.
-        let crowded = context.connections.unsent_bytes() > context.memory.unsent;
-        let allowed =
-            if crowded { FETCH_RESPONSE_BYTES_SHORT } else { context.memory.fetch_response };
-        let allowed = allowed.min(context.quotas.fetch_bytes_max(ticket.connection()));
-        let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
+        let bytes_max = context.response_bytes(ticket.connection(), request.max_bytes);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let purpose = Purpose::Fetch(Fetch {
+            ticket,
             topics: Vec::new(),
             session_id: NO_SESSION,
             opens_session: false,
@@ -173,12 +169,13 @@ impl<P: Page> Job<P> {
             // One batch always fits.
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
         };
-        Job::new(ticket, purpose, Progress::new(Vec::new(), Some(budget)))
+        Job::new(purpose, Progress::new(Vec::new(), Some(budget)))
     }
 
     /// Adds the partitions that its request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_, P>) {
-        let by_id = self.ticket.version() >= FETCH_TOPIC_IDS_FROM;
+        let Purpose::Fetch(fetch) = &self.purpose else { return };
+        let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
             let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));

@@ -196,7 +196,11 @@ fn find_in(
 }
 
 /// The offset from which to search for the first record with this timestamp or a later one.
-fn search_from(partition: &Partition, manifest: &Manifest, timestamp: i64) -> Option<Offset> {
+pub(crate) fn search_from(
+    partition: &Partition,
+    manifest: &Manifest,
+    timestamp: i64,
+) -> Option<Offset> {
     let mut next = partition.log_start();
     for block in manifest.blocks_from(partition.key, next) {
         // The record may be among missing ones. Then the search ends with an error.

@@ -4,6 +4,8 @@
 //! A fetch counts down the bytes that are committed. A part that an open transaction holds back
 //! wakes its fetch only if the stable offset has moved as well.
 
+use std::time::Duration;
+
 use crate::journal::page::Page;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::job::Purpose;
@@ -42,6 +44,12 @@ pub fn missing<P: Page>(
     missing as i64
 }
 
+/// How soon a batch is due that the delay of its topic has kept from one of these parts.
+pub fn due_in<P>(parts: &[FetchPartition<P>]) -> Option<Duration> {
+    let readers = parts.iter().filter_map(|part| part.reader.as_ref());
+    readers.filter_map(|it| Some(it.young?.abs_diff(it.latest))).min().map(Duration::from_millis)
+}
+
 impl<P: Page> Fetches<P> {
     /// Lets a job wait for more records.
     pub(super) fn park(&mut self, id: JobId, now: Time) {
@@ -56,7 +64,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
-            self.parked_of.insert(job.ticket.connection(), id);
+            self.parked_of.insert(fetch.ticket.connection(), id);
         }
         if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
@@ -112,7 +120,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.remove(&(fetch.deadline, id));
-            self.parked_of.remove(&job.ticket.connection());
+            self.parked_of.remove(&fetch.ticket.connection());
         }
     }
 
@@ -246,18 +254,23 @@ mod tests {
 
     /// A long poll of `count` partitions with a deadline.
     fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
-        let asked =
-            Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
+        let asked = Asked {
+            key: PartitionKey(7),
+            offset: Offset(0),
+            bytes_max: 1,
+            committed_only: false,
+            until: None,
+        };
         let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
         let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);
-        let fetch = Fetch { topics, session_id, opens_session, deadline, missing };
         let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
         let budget = Budget { bytes_max: 1, bytes_min: 1 };
         let progress = Progress::new((0..count).map(part).collect(), Some(budget));
         let ticket = Ticket { id: request_id, header };
-        let id = fetches.jobs.insert(Job::new(ticket, Purpose::Fetch(fetch), progress));
+        let fetch = Fetch { ticket, topics, session_id, opens_session, deadline, missing };
+        let id = fetches.jobs.insert(Job::new(Purpose::Fetch(fetch), progress));
         fetches.park(id, Time(0));
     }
 

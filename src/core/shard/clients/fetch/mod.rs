@@ -20,6 +20,7 @@
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
 //! - `response`: the response to a fetch
 //! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch
+//! - `for_queues`: reads for share groups, which answer by themselves
 
 use std::collections::BTreeSet;
 
@@ -50,12 +51,13 @@ use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadId};
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 mod behind;
 pub mod blocks;
 mod chunks;
 mod context;
+mod for_queues;
 mod ids;
 mod incremental;
 mod job;
@@ -72,6 +74,10 @@ mod source;
 mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
+pub(crate) use for_queues::{Found, Read, ReadFor};
+pub(crate) use progress::readable_end;
+pub(crate) use reader::Piece;
+pub(crate) use response::Response;
 
 /// All jobs of a shard.
 #[derive(Debug)]
@@ -91,6 +97,8 @@ pub(crate) struct Fetches<P> {
     ready: Vec<JobId>,
     /// Waiting parts whose stable offset or log start may have moved.
     stirred: Vec<PartId>,
+    /// The reads for queues that are done.
+    found: Vec<(ReadFor, Result<Found<P>, ErrorCode>)>,
     session_cache: SessionCache,
     metrics: FetchMetrics,
 }
@@ -108,6 +116,7 @@ impl<P> Fetches<P> {
             parked_of: FxHashMap::default(),
             ready: Vec::new(),
             stirred: Vec::new(),
+            found: Vec::new(),
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
         }
@@ -115,6 +124,12 @@ impl<P> Fetches<P> {
 }
 
 impl<P: Page> Fetches<P> {
+    /// Begins a turn.
+    #[inline]
+    pub(crate) fn begin_turn(&mut self, wallclock: Wallclock) {
+        self.source.wallclock = wallclock;
+    }
+
     /// Handles a Fetch request.
     pub(crate) fn on_fetch(
         &mut self,
@@ -162,9 +177,7 @@ impl<P: Page> Fetches<P> {
         let of_lookup =
             |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
         let progress = Progress::new(lookups.into_iter().map(of_lookup).collect(), None);
-        let purpose = Purpose::ListOffsets(request);
-        let job = Job::new(ticket, purpose, progress);
-        let id = self.jobs.insert(job);
+        let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket, request), progress));
         self.run(id, now, context);
     }
 
@@ -285,30 +298,34 @@ impl<P: Page> Fetches<P> {
             let short = job.progress.bytes_short();
             let failed = job.progress.parts.iter().any(|part| !part.error.is_none());
             // If the client has disconnected during the read, nothing would ever end its long poll.
-            let open = context.connections.is_open(job.ticket.connection());
+            let open = context.connections.is_open(fetch.ticket.connection());
             if short > 0 && !failed && open && now < fetch.deadline {
                 fetch.missing = long_poll::missing(short, &job.progress.parts, context);
+                if let Some(due_in) = long_poll::due_in(&job.progress.parts) {
+                    fetch.deadline = fetch.deadline.min(now + due_in);
+                }
                 return self.park(id, now);
             }
         }
         let mut job = self.jobs.remove(id);
-        if let Err(code) = self.keep_news(id, &mut job, context) {
-            return answer_empty(job.ticket, code, NO_SESSION, context);
-        }
+        let kept = self.keep_news(id, &mut job, context);
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
+                if let Err(code) = kept {
+                    return answer_empty(fetch.ticket, code, NO_SESSION, context);
+                }
                 self.count(&job, context);
-                let (connection, key) = (job.ticket.connection(), QuotaKey::FetchedBytes);
+                let (connection, key) = (fetch.ticket.connection(), QuotaKey::FetchedBytes);
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);
                 }
                 let response = fetch_response(&job, fetch, context);
-                context.connections.answer_parts(job.ticket.id, response);
+                context.connections.answer_parts(fetch.ticket.id, response);
             }
-            Purpose::ListOffsets(request) => {
-                let found = &job.progress.parts;
-                request.answer(job.ticket, found, context.connections);
+            Purpose::ListOffsets(ticket, request) => {
+                request.answer(ticket, &job.progress.parts, context.connections);
             }
+            Purpose::Queue(reader) => self.found.push((reader, Found::of(job.progress))),
         }
     }
 

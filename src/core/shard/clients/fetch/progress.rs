@@ -175,7 +175,7 @@ impl<P: Page> FetchPartition<P> {
             lacked: None,
             needs_block: false,
             held_at: None,
-            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false },
+            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false, until: None },
         }
     }
 
@@ -192,9 +192,10 @@ impl<P: Page> FetchPartition<P> {
     /// Creates the reader if there is none and there is something to read. Returns the offset
     /// before which the reader must stop, if there is a reader.
     pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
-        let Asked { key, offset, committed_only, .. } = self.asked;
+        let Asked { key, offset, committed_only, until, .. } = self.asked;
         let end = readable_end(partition, committed_only);
         self.held_at = (end < partition.high_watermark()).then_some(end);
+        let end = until.map_or(end, |until| until.min(end));
         if self.reader.is_some() {
             return Some(end);
         }
@@ -226,4 +227,6 @@ pub struct Asked {
     pub bytes_max: usize,
     /// Whether records of open and aborted transactions are kept from it.
     pub committed_only: bool,
+    /// For a queue, the offset from which on no batch is needed. A queue minds delays by itself.
+    pub until: Option<Offset>,
 }

@@ -34,6 +34,10 @@ pub struct PartitionReader<P> {
     next: Offset,
     /// The offset before which it stops. It is set before each step.
     pub end: Offset,
+    /// It stops at the first batch with a later timestamp, because the topic has a delay.
+    pub latest: i64,
+    /// The timestamp of that batch, if it has stopped there.
+    pub young: Option<i64>,
     /// Where in the journal to continue, if the next record isn't in the cache.
     scan: Option<Position>,
     /// The checksum of the entry before `scan`, if that entry was read.
@@ -107,6 +111,8 @@ impl<P: Page> PartitionReader<P> {
             goal,
             next: offset,
             end: offset,
+            latest: i64::MAX,
+            young: None,
             scan: cursor.map(|cursor| cursor.position),
             previous_crc: cursor.and_then(|cursor| cursor.previous_crc),
             crc_before_damage: None,
@@ -329,7 +335,9 @@ impl<P: Page> PartitionReader<P> {
     /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
     pub(crate) fn take_block(&mut self, page: &P, block: &Block) -> bool {
         self.used_chunks = true;
-        let block = block.within(self.next..self.end);
+        // The batch in which the end lies is wanted as a whole.
+        let end = if self.is_search() { self.end } else { block.next };
+        let block = block.within(self.next..end);
         let place = block.batches(page.bytes());
         let Goal::Timestamp(wanted) = self.goal else {
             return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
@@ -397,9 +405,11 @@ impl<P: Page> PartitionReader<P> {
         let mut end = records.len();
         let mut next = Offset(last_offset.0 + 1);
         // The stable offset may lie inside a run.
-        if end - start > room || next > self.end {
-            (end, next) = self.whole_batches(&records[start..], room);
-            end += start;
+        if end - start > room || next > self.end || max_timestamp > self.latest {
+            let (bytes, reached) = self.whole_batches(&records[start..], room);
+            if start + bytes < end {
+                (end, next) = (start + bytes, reached);
+            }
         }
         if end > start {
             self.bytes += end - start;
@@ -422,12 +432,17 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// How many bytes of whole batches before the end fit into `room`, and the offset after them.
-    fn whole_batches(&self, records: &[u8], room: usize) -> (usize, Offset) {
+    fn whole_batches(&mut self, records: &[u8], room: usize) -> (usize, Offset) {
         let mut end = 0;
         let mut next = self.next;
         for (range, batch) in record_batch::batches(records) {
             let first = self.bytes == 0 && end == 0 && self.first_at_any_size;
-            if (range.end > room && !first) || batch.base_offset >= self.end.0 {
+            if batch.base_offset >= self.end.0 {
+                // Compaction may have left no batch up to there.
+                return (end, next.max(self.end));
+            }
+            self.young = Some(batch.max_timestamp).filter(|it| *it > self.latest);
+            if (range.end > room && !first) || self.young.is_some() {
                 break;
             }
             end = range.end;

@@ -37,14 +37,14 @@ pub fn fetch_response<P: Page>(
     fetch: &Fetch,
     context: &FetchContext<'_, P>,
 ) -> Vec<ResponseSlice<P>> {
-    let (version, correlation_id) = (job.ticket.version(), job.ticket.header.correlation_id);
+    let (version, correlation_id) = (fetch.ticket.version(), fetch.ticket.header.correlation_id);
     let topics = fetch.topics.len();
     let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
-    let throttle_ms = context.connections.throttle_ms(job.ticket.connection());
+    let throttle_ms = context.connections.throttle_ms(fetch.ticket.connection());
     let mut encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
-    let listener = context.connections.listener(job.ticket.connection());
+    let listener = context.connections.listener(fetch.ticket.connection());
     let mut rest = job.progress.parts.iter();
     for (named, count) in &fetch.topics {
         match named {
@@ -65,7 +65,7 @@ pub fn fetch_response<P: Page>(
     hints.dedup();
     let frame = encoder.finish(&hints);
     let bytes = Bytes::from(frame.bytes);
-    let mut response = Response { parts: Vec::new(), tail: Vec::new() };
+    let mut response = Response::new();
     let mut at = 0;
     for splice in frame.splices {
         response.bytes(&bytes[at..splice.at]);
@@ -106,7 +106,7 @@ pub(crate) fn partition_header<P: Page>(
 
 /// A response that is being built. Large pieces of pages are sent without a copy. Small ones are
 /// copied, because that is cheaper than to send them one by one.
-struct Response<P> {
+pub(crate) struct Response<P> {
     parts: Vec<ResponseSlice<P>>,
     tail: Vec<u8>,
 }
@@ -115,7 +115,11 @@ struct Response<P> {
 const COPY_BELOW_BYTES: usize = 4096;
 
 impl<P: Page> Response<P> {
-    fn bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn new() -> Response<P> {
+        Response { parts: Vec::new(), tail: Vec::new() }
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
     }
 
@@ -129,7 +133,7 @@ impl<P: Page> Response<P> {
         }
     }
 
-    fn piece(&mut self, piece: &Piece<P>) {
+    pub(crate) fn piece(&mut self, piece: &Piece<P>) {
         if piece.end - piece.start < COPY_BELOW_BYTES {
             return self.bytes(piece.bytes());
         }
@@ -147,7 +151,7 @@ impl<P: Page> Response<P> {
         }
     }
 
-    fn finish(mut self) -> Vec<ResponseSlice<P>> {
+    pub(crate) fn finish(mut self) -> Vec<ResponseSlice<P>> {
         self.flush_tail();
         self.parts
     }

@@ -21,6 +21,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, FETCH_CHUNKS_MAX, MemorySizes};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Wallclock;
 
 /// How many cursors are kept. They only save a search, so when there are too many, all are dropped.
 const CURSORS_MAX: usize = 4096;
@@ -28,6 +29,8 @@ const CURSORS_MAX: usize = 4096;
 /// The caches and disk reads that all jobs of a shard share.
 #[derive(Debug)]
 pub(crate) struct RecordSource<P> {
+    /// The time of day in this turn.
+    pub wallclock: Wallclock,
     pub chunks: Chunks<P>,
     pub blocks: Blocks<P>,
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
@@ -40,6 +43,7 @@ impl<P> RecordSource<P> {
     /// Starts with empty caches.
     pub fn new(memory: &MemorySizes) -> Self {
         RecordSource {
+            wallclock: Wallclock(0),
             chunks: Chunks::default(),
             blocks: Blocks::new(memory.dense_cache),
             cursors: Cursors::default(),
@@ -159,6 +163,12 @@ impl<P: Page> RecordSource<P> {
             reader.bound(part.asked.bytes_max.min(room), others == 0 || is_overtaken);
         }
         reader.end = end;
+        if part.asked.until.is_none()
+            && let Some((topic, _)) = context.catalog.partition(part.asked.key)
+            && topic.config.delay_ms > 0
+        {
+            reader.latest = self.wallclock.0.saturating_sub(topic.config.delay_ms);
+        }
         let sift_from = part.asked.committed_only.then_some(reader.next_offset());
         if self.take_settled(id, progress, group, partition, context) {
             self.take_journal(id, progress, allowed, group, partition, context);

@@ -33,6 +33,7 @@ use hutong_protocol::kafka::produce::{
     PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProducePartition, ProduceRequest,
     set_throttle_time,
 };
+use hutong_protocol::kafka::queue_headers;
 use hutong_protocol::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
@@ -517,7 +518,8 @@ pub(crate) fn find_topic<'c>(
     }
 }
 
-/// Counts a batch's records, and checks whether the topic accepts their keys and timestamps.
+/// Counts a batch's records, and checks whether the topic accepts their headers, keys and
+/// timestamps.
 /// Returns the largest timestamp if the header has a different one. The header must then be
 /// corrected, because everything else reads the timestamp from there.
 #[inline(always)]
@@ -528,6 +530,10 @@ fn look_inside(
     records: &[u8],
     bytes_left: &mut u64,
 ) -> Result<Option<i64>, BatchError> {
+    if config.has_queue_headers {
+        let has_priorities = config.priorities > 1;
+        queue_headers::check(records, clock.0, config.delay_max_ms, has_priorities, bytes_left)?;
+    }
     let timestamps = if config.compaction.is_some() {
         record_batch::check_keyed_records(*batch, records, bytes_left)?
     } else if config.check_compressed || batch.codec() == CODEC_NONE {

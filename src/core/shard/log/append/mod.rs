@@ -18,7 +18,6 @@ use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
 use crate::shard::log::transactions::Edge;
 use control::{control_bytes, control_run, take_control};
-use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::record_batch::{
     BatchHeader, set_append_time, set_base_offset_and_epoch,
 };
@@ -27,6 +26,7 @@ use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Now;
 
 mod control;
+mod own;
 mod transactions;
 
 /// Buffers that are reused in every turn, so that requests need no allocations.
@@ -39,8 +39,10 @@ pub struct Workspace {
     lines: Vec<Run>,
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
-    /// The markers of this entry, each with the index of its run, and sorted by that.
-    markers: Vec<(u32, [u8; MARKER_BYTES])>,
+    /// The broker's own batches in this entry: markers and dead letters. Each has the index of its
+    /// run, by which they are sorted, and its place in `own_bytes`.
+    own: Vec<(u32, std::ops::Range<usize>)>,
+    own_bytes: Vec<u8>,
     edges: Vec<Edge>,
 }
 
@@ -61,7 +63,7 @@ enum Fate {
 #[derive(Debug)]
 struct RunInProgress {
     partition: PartitionSlot,
-    /// Its first and its last batch in the queue. They are `NONE` while it only has markers.
+    /// Its first and its last batch in the queue. They are `NONE` while it only has the broker's.
     first: u32,
     last: u32,
     line: Run,
@@ -156,7 +158,7 @@ fn append_entry<P: Page>(
     let (control, commands) = take_control(log);
     workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
     if !control.is_empty() {
-        transactions::place_markers(&control, &log.partitions, workspace, plan.term, plan.now);
+        own::place_all(&control, &log.partitions, workspace, plan.term, plan.now);
     }
     decide(log, workspace, count, plan.now);
     workspace.lines.clear();
@@ -306,7 +308,10 @@ fn write_entry<P: Page>(
         control,
         undecodable: None,
     };
-    workspace.markers.clear();
+    if !workspace.own.is_empty() {
+        // A letter may be very large, so the memory isn't kept.
+        (workspace.own, workspace.own_bytes) = Default::default();
+    }
     log.appended(entry, descriptor);
     log.metrics.entry(requests, bytes);
 }
@@ -316,13 +321,13 @@ fn write_entry<P: Page>(
 fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], plan: &EntryPlan) {
     let epoch = plan.term.0 as i32;
     let mut at = 0;
-    let mut markers = &workspace.markers[..];
+    let mut own = &workspace.own[..];
     for (index, run) in workspace.runs.iter().enumerate() {
-        while let [(of, marker), rest @ ..] = markers
+        while let [(of, place), rest @ ..] = own
             && *of as usize == index
         {
-            into[at..at + MARKER_BYTES].copy_from_slice(marker);
-            (at, markers) = (at + MARKER_BYTES, rest);
+            into[at..at + place.len()].copy_from_slice(&workspace.own_bytes[place.clone()]);
+            (at, own) = (at + place.len(), rest);
         }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {

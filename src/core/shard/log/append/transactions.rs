@@ -4,10 +4,9 @@
 //! transactions before, so batches of those that still wait are refused, and the batches of a
 //! producer's next transaction follow the marker of its last one.
 
-use super::{Fate, NONE, RunInProgress, Workspace, place};
-use crate::journal::format::{RUN_BYTES, Run, RunKind};
+use super::{Fate, Workspace, own, place};
+use crate::journal::format::RUN_BYTES;
 use crate::partition::Partition;
-use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::request_queue::QueuedBatch;
@@ -15,9 +14,9 @@ use crate::shard::log::transactions::Edge;
 use crate::transactions::{Ending, Fault, Leader, Outcome};
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::MARKER_RUN_BYTES;
-use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Now;
 
 const _: () = assert!(MARKER_RUN_BYTES == RUN_BYTES + MARKER_BYTES);
@@ -30,22 +29,8 @@ pub(super) const OUTSIDE: ProduceOutcome = ProduceOutcome::Refused(
     "this producer has an open transaction here: end it before writing outside of it",
 );
 
-/// Gives the markers of these items their offsets and runs.
+/// Gives the markers of a transaction their offsets and runs.
 pub(super) fn place_markers(
-    control: &[ControlItem],
-    partitions: &Partitions,
-    workspace: &mut Workspace,
-    term: Term,
-    now: Now,
-) {
-    for item in control {
-        let ControlItem::State(decided) = item else { continue };
-        decided.endings.iter().for_each(|it| place_ending(it, partitions, workspace, term, now));
-    }
-    workspace.markers.sort_by_key(|(run, _)| *run);
-}
-
-fn place_ending(
     ending: &Ending,
     partitions: &Partitions,
     workspace: &mut Workspace,
@@ -55,33 +40,12 @@ fn place_ending(
     let Outcome { producer, commit, .. } = ending.outcome;
     let (producer_id, coordinator_epoch) = (producer.id, ending.coordinator_term.0 as i32);
     let marker = Marker { producer_id, epoch: producer.epoch, commit, coordinator_epoch };
-    let mut bytes = marker.encode(now.wallclock.0);
-    // A partition that was deleted needs no marker.
-    for slot in ending.partitions.iter().filter_map(|key| partitions.slot(*key)) {
-        let partition = partitions.get(slot).expect("it has a slot");
-        let run = &mut workspace.run_of_slot[slot.0 as usize];
-        if *run == NONE {
-            *run = workspace.runs.len() as u32;
-            let line = Run {
-                kind: RunKind::Records,
-                partition: partition.key,
-                bytes: 0,
-                batches: 0,
-                base_offset: partition.log_end(),
-                last_offset: Offset(partition.log_end().0 - 1),
-                max_timestamp: now.wallclock.0,
-            };
-            workspace.runs.push(RunInProgress { partition: slot, first: NONE, last: NONE, line });
+    let (bytes, end) = (marker.encode(now.wallclock.0), Some((commit, coordinator_epoch)));
+    for &partition in &ending.partitions {
+        // A partition that was deleted needs no marker.
+        if let Some(offset) = own::place(partition, &bytes, partitions, workspace, term) {
+            workspace.edges.push(Edge { partition, producer_id, offset, end });
         }
-        let line = &mut workspace.runs[*run as usize].line;
-        line.bytes += MARKER_BYTES as u32;
-        line.batches += 1;
-        line.last_offset.0 += 1;
-        let (partition, offset) = (partition.key, line.last_offset);
-        set_base_offset_and_epoch(&mut bytes, offset.0, term.0 as i32);
-        workspace.markers.push((*run, bytes));
-        let end = Some((commit, coordinator_epoch));
-        workspace.edges.push(Edge { partition, producer_id, offset, end });
     }
 }
 

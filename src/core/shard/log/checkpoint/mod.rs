@@ -19,6 +19,7 @@ use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::replica::Members;
+use crate::replicated::Store;
 use crate::shard::log::Log;
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
@@ -116,7 +117,8 @@ impl Content<'_> {
         out.extend(self.applied.index.0.to_le_bytes());
         out.extend(self.applied.term.0.to_le_bytes());
         out.extend(self.applied.end.0.to_le_bytes());
-        let version = match level >= SECTIONS_FROM {
+        // A queue proves the level, of which this node's catalog may not know yet.
+        let version = match level >= SECTIONS_FROM || !self.stores.queues.is_empty() {
             true => sections::encode(self, &mut out),
             false => untagged::encode(self, &mut out),
         };

@@ -44,6 +44,7 @@ fn about_groups() -> Vec<Example> {
         (Request::Where { group: GROUP }, "04 06000000"),
         (Request::Members { group: GROUP }, "05 06000000"),
         (Request::Transact { group: GROUP, messages: b"ab" }, "18 06000000 6162"),
+        (Request::Queues { group: GROUP, message: b"ab" }, "1d 06000000 6162"),
         (Request::Leaves, "1c"),
         (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),
         (Request::Unfit { group: GROUP, is_full: true }, "0d 06000000 01"),

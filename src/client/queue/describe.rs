@@ -1,0 +1,131 @@
+//! A share group's members, and how far it has come in each partition.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, TopicName,
+    alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe,
+};
+
+use crate::cluster::Cluster;
+use crate::connection::check;
+use crate::group::consumer_group::{ConsumerGroup, Member};
+use crate::group::coordinator::{Committed, Subject, group_id};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, QueueState};
+use hutong_protocol::model::codec::Reader;
+
+/// The type and the protocol of share groups.
+pub const SHARE: &str = "share";
+
+/// A share group's queue in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Queue {
+    /// `None` if the group hasn't begun to read the partition, or its leader hasn't answered.
+    pub start: Option<i64>,
+    /// What Hutong tells beyond that.
+    pub state: Option<QueueState>,
+}
+
+/// The queues of a share group, by partition.
+pub type Queues = BTreeMap<(TopicName, i32), Queue>;
+
+/// A share group with its members. `None` if there is none with this id.
+pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGroup>> {
+    let broker = Subject::Group(id).coordinator(cluster)?;
+    if id.is_empty() || cluster.broker(broker)?.version::<ShareGroupDescribeRequest>().is_err() {
+        return Ok(None);
+    }
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    })?;
+    let group = answer.groups.into_iter().next().context("the answer names no group")?;
+    // Kafka names the request even if share groups are turned off.
+    if let ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION =
+        ErrorCode(group.error_code)
+    {
+        return Ok(None);
+    }
+    check(group.error_code, group.error_message.as_ref())?;
+    let members = group.members.into_iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let partitions =
+            topics.flat_map(|it| it.partitions.iter().map(|p| (it.topic_name.clone(), *p)));
+        Member {
+            id: member.member_id.to_string(),
+            instance: None,
+            client: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            epoch: Some(member.member_epoch),
+            kind: SHARE,
+            partitions: partitions.collect(),
+        }
+    });
+    Ok(Some(ConsumerGroup {
+        members: members.collect(),
+        id: id.to_owned(),
+        state: group.group_state.to_string(),
+        kind: SHARE,
+        protocol_type: SHARE.to_owned(),
+        assignor: group.assignor_name.to_string(),
+        epoch: Some(group.group_epoch),
+    }))
+}
+
+/// The queues of all topics that a share group reads.
+pub fn queues(cluster: &mut Cluster, id: &str) -> Result<Queues> {
+    let group = describe::DescribeShareGroupOffsetsRequestGroup::default();
+    let group = group.with_group_id(group_id(id)).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    })?;
+    let group = answer.groups.into_iter().next().context("the answer names no group")?;
+    check(group.error_code, group.error_message.as_ref())?;
+    let all = group.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            let field = it.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
+            let state = field.and_then(|bytes| QueueState::decode(&mut Reader::new(bytes)).ok());
+            let start = Some(it.start_offset).filter(|start| *start >= 0 && it.error_code == 0);
+            ((topic.topic_name.clone(), it.partition_index), Queue { start, state })
+        })
+    });
+    Ok(all.collect())
+}
+
+/// The start offsets of the queues that have one.
+pub fn starts(queues: &Queues) -> Committed {
+    queues.iter().filter_map(|(key, queue)| Some((key.clone(), queue.start?))).collect()
+}
+
+/// The sum of these queues. `None` unless each has a state.
+pub fn sum<'a>(mut queues: impl Iterator<Item = &'a Queue>) -> Option<QueueState> {
+    let first = queues.next()?.state?;
+    queues.try_fold(first, |mut sum, queue| {
+        sum.add(&queue.state?);
+        Some(sum)
+    })
+}
+
+/// Lets a share group without members begin again at these offsets. A missing group is created.
+pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Result<()> {
+    let mut topics = BTreeMap::<&TopicName, Vec<_>>::new();
+    for ((topic, number), start) in starts {
+        let partition = alter::AlterShareGroupOffsetsRequestPartition::default();
+        let partition = partition.with_partition_index(*number).with_start_offset(*start);
+        topics.entry(topic).or_default().push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        let topic = alter::AlterShareGroupOffsetsRequestTopic::default();
+        topic.with_topic_name(name.clone()).with_partitions(partitions)
+    });
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(group_id(id));
+    let codes = |answer: &AlterShareGroupOffsetsResponse| vec![answer.error_code];
+    let answer = Subject::Group(id).ask(cluster, &request.with_topics(topics.collect()), codes)?;
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+}

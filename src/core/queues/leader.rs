@@ -1,0 +1,205 @@
+//! The queues of a Raft group that this shard leads, and the records about them.
+//!
+//! A record that somebody waits for is appended at once. Others, such as those about acquired
+//! records, go with the next such record, or after a moment. So a fetch alone causes no flush.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::letters::Letters;
+use super::live::{Env, Live};
+use super::members::Members;
+use super::record::{QueueId, Record};
+use super::store::{Queue, Store};
+use crate::replicated::{Batch, Caller, Outbox, Then};
+use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX};
+use hutong_protocol::model::time::Time;
+
+/// How long a record may wait if nobody waits for it. A crash loses the counts of this time.
+const LAZY_MS: u32 = 100;
+
+/// With this much that isn't applied, nothing more is delivered, and no letter is written.
+const UNAPPLIED_BYTES_MAX: usize = 8 * ENTRY_BYTES_TARGET;
+
+/// What it takes of an entry's directory to add letters.
+const RUN_BYTES: usize = 40;
+
+/// It lives for one term.
+#[derive(Debug)]
+pub struct Leader {
+    /// The members of the share groups that this Raft group coordinates.
+    pub members: Members,
+    queues: BTreeMap<QueueId, Live>,
+    /// Its own part has the letters of the batches that weren't taken yet, by their numbers.
+    outbox: Outbox<(), (), BTreeMap<u64, Vec<Letters>>>,
+    /// When the batches must be appended.
+    append_at: Time,
+    /// When the locks of each queue are next searched for expired ones.
+    expiries: BTreeSet<(Time, QueueId)>,
+    /// The queues with dying records whose letters may be written.
+    dying: BTreeSet<QueueId>,
+    /// The queues whose letters can't be written now.
+    blocked: BTreeSet<QueueId>,
+}
+
+impl Leader {
+    /// A leader that begins with what the store has.
+    pub(crate) fn recover(store: &Store, members: Members) -> Leader {
+        Leader {
+            members,
+            queues: BTreeMap::new(),
+            outbox: Outbox::new(BTreeMap::new()),
+            append_at: Time::NEVER,
+            expiries: BTreeSet::new(),
+            dying: store.iter().filter(|(_, it)| it.has_dying()).map(|(id, _)| id).collect(),
+            blocked: BTreeSet::new(),
+        }
+    }
+
+    /// A queue that this leader has used.
+    pub fn live(&self, id: QueueId) -> Option<&Live> {
+        self.queues.get(&id)
+    }
+
+    /// The number with which a queue has begun, if it has.
+    pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
+        self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
+    }
+
+    /// Begins a queue at an offset, or begins it again. Returns false if there are too many.
+    pub(crate) fn begin(
+        &mut self,
+        store: &Store,
+        id: QueueId,
+        (number, lanes, offset): (u64, u8, i64),
+    ) -> bool {
+        let count = store.iter().len().max(self.queues.len());
+        if count >= QUEUES_MAX && self.number(store, id).is_none() {
+            return false;
+        }
+        self.forget(id);
+        let batch = self.outbox.batch();
+        Record::Begin { id, number, lanes, offset }.encode(&mut batch.records);
+        let mut live = Live::of(&Queue::new(number, lanes, offset));
+        (live.begun_in, self.append_at) = (batch.number, Time(0));
+        self.queues.insert(id, live);
+        true
+    }
+
+    /// Deletes a queue whose subscription has ended.
+    pub(crate) fn delete(&mut self, id: QueueId) {
+        self.forget(id);
+        Record::Drop(id).encode(&mut self.outbox.batch().records);
+        self.append_at = Time(0);
+    }
+
+    fn forget(&mut self, id: QueueId) {
+        if let Some(live) = self.queues.remove(&id) {
+            self.expiries.remove(&(live.next_expiry, id));
+        }
+        self.dying.remove(&id);
+        self.blocked.remove(&id);
+    }
+
+    /// Whether a queue's beginning may still be lost.
+    pub(crate) fn is_beginning(&self, id: QueueId) -> bool {
+        self.live(id).is_some_and(|live| !self.outbox.is_applied(live.begun_in))
+    }
+
+    /// Lets `work` change a queue, and records all its changes as one. `None` if it hasn't begun.
+    /// Letters that it makes go into the same entry.
+    pub(crate) fn with<T>(
+        &mut self,
+        store: &Store,
+        id: QueueId,
+        env: &Env<'_>,
+        work: impl FnOnce(&mut Live) -> (T, Option<Letters>),
+    ) -> Option<T> {
+        let live = match self.queues.get_mut(&id) {
+            Some(live) => live,
+            None => self.queues.entry(id).or_insert(Live::of(store.get(id)?)),
+        };
+        let expiry = live.next_expiry;
+        live.cut(env.log_start);
+        let (result, letters) = work(live);
+        if live.next_expiry != expiry {
+            self.expiries.remove(&(expiry, id));
+            self.expiries.extend(Some((live.next_expiry, id)).filter(|(at, _)| *at != Time::NEVER));
+        }
+        let edits = live.take_edits();
+        if edits.is_empty() {
+            return Some(result);
+        }
+        if live.lanes.iter().any(|lane| lane.dying.count() > 0) && !self.blocked.contains(&id) {
+            self.dying.insert(id);
+        }
+        let batch = self.outbox.batch();
+        Record::Change(id, edits).encode(&mut batch.records);
+        let is_urgent = letters.is_some() || batch.records.len() >= ENTRY_BYTES_TARGET;
+        if let Some(letters) = letters {
+            batch.partition_bytes += RUN_BYTES + letters.batch.len();
+            let number = batch.number;
+            self.outbox.own.entry(number).or_default().push(letters);
+        }
+        let wait_ms = if is_urgent { 0 } else { LAZY_MS };
+        self.append_at = self.append_at.min(env.now.time.after_ms(wait_ms));
+        Some(result)
+    }
+
+    /// Answers a caller once all records so far are applied.
+    pub(crate) fn confirm(&mut self, caller: Caller) {
+        self.outbox.then(Then::Answer(caller, ()));
+        self.append_at = Time(0);
+    }
+
+    /// Notes that a batch has been applied. Returns the callers that have waited for it.
+    pub(crate) fn applied(&mut self, batch: u64) -> impl Iterator<Item = Caller> + use<> {
+        self.outbox.next_step(batch);
+        self.outbox.take_answers().into_iter().map(|(caller, ())| caller)
+    }
+
+    /// Whether so much isn't applied that the leader should only take acknowledgements.
+    pub(crate) fn is_far_ahead(&self) -> bool {
+        self.outbox.unapplied_bytes() >= UNAPPLIED_BYTES_MAX
+    }
+
+    /// When its batches must be appended.
+    pub(crate) fn append_at(&self) -> Time {
+        self.append_at
+    }
+
+    /// The next batch to append, with its letters.
+    pub(crate) fn take_batch(&mut self) -> Option<(Batch, Vec<Letters>)> {
+        self.append_at = Time::NEVER;
+        let batch = self.outbox.take_batch()?;
+        let letters = self.outbox.own.remove(&batch.number).unwrap_or_default();
+        Some((batch, letters))
+    }
+
+    /// When a lock may end next, and in which queue.
+    pub(crate) fn next_expiry(&self) -> Option<(Time, QueueId)> {
+        self.expiries.first().copied()
+    }
+
+    /// Takes a queue whose letters should be written. The first one after `last` has its turn.
+    pub(crate) fn take_dying(&mut self, last: Option<QueueId>) -> Option<QueueId> {
+        let later = last.and_then(|last| self.dying.range(last..).find(|id| **id != last));
+        let id = *later.or(self.dying.first())?;
+        self.dying.take(&id)
+    }
+
+    /// Whether `take_dying` has a queue.
+    pub(crate) fn has_dying(&self) -> bool {
+        !self.dying.is_empty()
+    }
+
+    /// Sets a queue's letters aside until `unblock`.
+    pub(crate) fn block(&mut self, id: QueueId) {
+        self.dying.remove(&id);
+        self.blocked.insert(id);
+    }
+
+    /// Tries the letters of all blocked queues again.
+    pub(crate) fn unblock(&mut self) {
+        self.dying.append(&mut self.blocked);
+    }
+}

@@ -1,0 +1,156 @@
+//! Dead letters (KIP-1191). A letter goes into the same entry as the change that finishes its
+//! record, so each record gets exactly one.
+
+use std::ops::Range;
+
+use super::live::Live;
+use super::ranges::size;
+use super::record::Cause;
+use hutong_protocol::kafka::queue_headers::LETTER_PREFIX;
+use hutong_protocol::kafka::record_batch::{
+    BatchHeader, CODEC_NONE, NewHeader, NewRecord, Producer, build_full_batch,
+};
+use hutong_protocol::kafka::unpack::{Record, Unpacked};
+use hutong_protocol::limits::{
+    ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX,
+};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// How many offsets one batch of letters is about.
+const OFFSETS_AT_ONCE: i64 = 500;
+
+/// More than the six headers of a letter and the header of its batch take.
+const ENVELOPE_BYTES: usize = 4096;
+
+/// A batch of dead letters, for a partition of the same Raft group.
+#[derive(Clone, Debug)]
+pub struct Letters {
+    pub partition: PartitionKey,
+    pub batch: Vec<u8>,
+}
+
+/// Where the records of dead letters come from.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub group: &'a str,
+}
+
+/// A letter that is being made.
+struct Letter {
+    offset: i64,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<NewHeader>,
+}
+
+impl Live {
+    /// The offsets to read for the next letters.
+    pub fn next_dying(&self) -> Option<Range<i64>> {
+        let start = self.lanes.iter().filter_map(|it| Some(it.dying.first()?.0.start)).min()?;
+        let near = self.lanes.iter().flat_map(|it| it.dying.within(start..start + OFFSETS_AT_ONCE));
+        Some(start..near.map(|(offsets, _)| offsets.end).max()?)
+    }
+
+    /// Finishes all dying records without letters, because the group wants none any more.
+    pub fn bury(&mut self) {
+        self.finish_dying(0..i64::MAX);
+    }
+
+    /// Finishes dying records among the `covered` offsets, and returns the batch of their letters.
+    /// A letter has a copy of its record if that is in one of the batches, and isn't too large.
+    pub fn write_letters<'a>(
+        &mut self,
+        origin: Origin<'_>,
+        covered: Range<i64>,
+        batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
+        now_ms: i64,
+    ) -> Option<Vec<u8>> {
+        let dying = self.lanes.iter().flat_map(|lane| lane.dying.within(covered.clone()));
+        let dying = dying.flat_map(|(offsets, why)| offsets.map(move |it| (it, why)));
+        let mut letters: Vec<_> = dying.map(|(it, why)| Letter::new(origin, it, why)).collect();
+        letters.sort_unstable_by_key(|letter| letter.offset);
+        letters.truncate(OFFSETS_AT_ONCE as usize);
+        let mut bytes = 0;
+        for (batch, header) in batches {
+            let at = letters.partition_point(|letter| letter.offset < header.base_offset);
+            if letters.get(at).is_some_and(|letter| letter.offset <= header.last_offset()) {
+                copy_records(batch, &mut letters, &mut bytes);
+            }
+        }
+        self.finish_dying(covered.start..letters.last()?.offset + 1);
+        let records = letters.iter().map(|Letter { key, value, headers, .. }| {
+            let (key, value) = (key.as_deref(), value.as_deref());
+            (NewRecord { key, value, timestamp_delta_ms: 0 }, &headers[..])
+        });
+        let batch = build_full_batch(records, now_ms, Producer::NONE, CODEC_NONE);
+        Some(batch.expect("nothing is compressed"))
+    }
+
+    fn finish_dying(&mut self, offsets: Range<i64>) {
+        for lane in &mut self.lanes {
+            for (offsets, _) in lane.dying.take(offsets.clone()) {
+                self.counts.dead += size(&offsets);
+                lane.note(offsets, None);
+            }
+        }
+    }
+}
+
+/// Copies the records of a batch into their letters, and adds their size to `bytes`. If they don't
+/// fit into one batch, the later letters are removed. They come with the next one.
+fn copy_records(batch: &[u8], letters: &mut Vec<Letter>, bytes: &mut usize) {
+    let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else { return };
+    for record in batch.records().map_while(Result::ok) {
+        let Ok(at) = letters.binary_search_by_key(&record.offset, |it| it.offset) else { continue };
+        let own = bytes_of(&record);
+        if own + ENVELOPE_BYTES > RECORD_BATCH_BYTES_MAX {
+            continue;
+        }
+        if at > 0 && *bytes + own > ENTRY_BYTES_TARGET {
+            return letters.truncate(at);
+        }
+        *bytes += own;
+        letters[at].copy(&record);
+        if own > ENTRY_BYTES_TARGET {
+            return letters.truncate(at + 1);
+        }
+    }
+}
+
+/// How many bytes a record's key, value and headers take at most.
+fn bytes_of(record: &Record<'_>) -> usize {
+    let field = |field: Option<&[u8]>| 5 + field.map_or(0, <[u8]>::len);
+    let headers = record.headers.map(|(name, value)| field(Some(name)) + field(value));
+    field(record.key) + field(record.value) + headers.sum::<usize>()
+}
+
+impl Letter {
+    fn new(origin: Origin<'_>, offset: i64, (deliveries, cause): (u16, Cause)) -> Letter {
+        // These are Kafka's words, which applications compare.
+        let message = match cause {
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
+        };
+        let headers = [
+            ("topic", origin.topic.to_owned()),
+            ("partition", origin.partition.to_string()),
+            ("offset", offset.to_string()),
+            ("group", origin.group.to_owned()),
+            ("delivery.count", deliveries.to_string()),
+            ("message", message.to_owned()),
+        ];
+        let header = |(name, value): (&str, String)| {
+            (format!("{LETTER_PREFIX}{name}").into_bytes(), Some(value.into_bytes()))
+        };
+        Letter { offset, key: None, value: None, headers: headers.map(header).into() }
+    }
+
+    /// The record's own headers come first, so that the letter's win where names are equal.
+    fn copy(&mut self, record: &Record<'_>) {
+        let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
+        (self.key, self.value) = (owned(record.key), owned(record.value));
+        self.headers.splice(..0, record.headers.map(|(name, it)| (name.to_vec(), owned(it))));
+    }
+}

@@ -1,0 +1,81 @@
+//! A coordinator asks the leaders of partitions how far a share group has come. This is the only
+//! message about queues between Raft groups. `docs/dev/peer-protocol.md` has its bytes.
+
+use super::record::QueueId;
+use hutong_protocol::kafka::share_offsets::QueueState;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
+use hutong_protocol::model::ids::RaftGroupId;
+
+/// How many queues one message is about at most.
+pub const QUEUES_PER_MESSAGE: usize = 10_000;
+
+/// A queue as the coordinator's catalog has it, which may be ahead of the leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Asked {
+    pub id: QueueId,
+    /// The altered start offset, behind its number.
+    pub altered: Option<(u64, i64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// The answer goes to the leader of `from`.
+    Question { from: RaftGroupId, request: u64, queues: Vec<Asked> },
+    /// A queue that hasn't begun has no state.
+    Answer { request: u64, queues: Vec<(QueueId, Option<QueueState>)> },
+}
+
+impl Message {
+    /// The message's bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Message::Question { from, request, queues } => {
+                out.push(1);
+                out.extend(request.to_le_bytes());
+                out.extend(from.0.to_le_bytes());
+                put_list(&mut out, queues, |out, Asked { id, altered }| {
+                    id.encode(out);
+                    put_option(out, *altered, |out, (number, offset)| {
+                        out.extend(number.to_le_bytes());
+                        out.extend(offset.to_le_bytes());
+                    });
+                });
+            }
+            Message::Answer { request, queues } => {
+                out.push(2);
+                out.extend(request.to_le_bytes());
+                put_list(&mut out, queues, |out, (id, state)| {
+                    id.encode(out);
+                    put_option(out, state.as_ref(), |out, state| state.encode(out));
+                });
+            }
+        }
+        out
+    }
+
+    /// Reads what `encode` wrote.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
+        let asked = |it: &mut Reader<'_>| {
+            let id = QueueId::decode(it)?;
+            Ok(Asked { id, altered: it.option(|it| Ok((it.u64()?, it.i64()?)))? })
+        };
+        let told = |it: &mut Reader<'_>| Ok((QueueId::decode(it)?, it.option(QueueState::decode)?));
+        let reader = &mut Reader::new(bytes);
+        let message = match (reader.u8()?, reader.u64()?) {
+            (1, request) => {
+                let from = RaftGroupId(reader.u32()?);
+                let queues = read_list(reader, QUEUES_PER_MESSAGE, asked)?;
+                Message::Question { from, request, queues }
+            }
+            (2, request) => {
+                Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
+            }
+            (tag, _) => return Err(DecodeError::UnknownTag { what: "message about queues", tag }),
+        };
+        reader.end().map(|()| message)
+    }
+}

@@ -1,0 +1,38 @@
+//! Queues. A *queue* is one share group's state in one partition, and only lists what is
+//! unfinished. It names offsets and never positions, so it pins no journal.
+//!
+//! A queue has a *lane* for each priority. Whatever lies before a lane's `next` is finished, unless
+//! it is in a *span* or a *stretch*. A span has records that wait for a delivery or a dead letter,
+//! or that a consumer has. A stretch only sums up delayed records, which are read again in time.
+//!
+//! - `ranges`: ranges of offsets, each with a value
+//! - `record`, `store`: the records in the journal, and their result on every replica
+//! - `leader`: the queues that a Raft group's leader works on, and its decisions
+//! - `live`, `lane`: one such queue with its locks, and what it delivers next
+//! - `acknowledge`: the ends of deliveries
+//! - `sift`: sorts records by priority, filter and due time
+//! - `letters`: dead letters
+//! - `members`: the members of share groups, and their partitions
+//! - `message`: the question for a queue's state, from a coordinator to a partition's leader
+
+mod acknowledge;
+mod lane;
+mod leader;
+mod letters;
+mod live;
+pub mod members;
+pub mod message;
+mod ranges;
+mod record;
+mod sift;
+mod store;
+
+#[cfg(test)]
+mod tests;
+
+pub use acknowledge::{Acknowledgement, Refusal, acknowledgements};
+pub use leader::Leader;
+pub use letters::{Letters, Origin};
+pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};
+pub use record::{Edit, QueueId, Record};
+pub use store::{Queue, Store};

@@ -1,0 +1,197 @@
+//! The records about queues, and their bytes. `docs/dev/journal-format.md` has the drawing.
+
+use std::ops::Range;
+
+use hutong_protocol::model::codec::{
+    DecodeError, Reader, put_list, put_option, read_all, read_list,
+};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// Identifies a queue for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueueId {
+    pub partition: PartitionKey,
+    /// The key of the share group's subscription to the partition's topic.
+    pub subscription: u64,
+}
+
+/// Why a record gets a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Rejected,
+    DeliveredTooOften,
+}
+
+/// The state of the records of a span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    /// They may be delivered from the time `due` on, in milliseconds since 1970. Locks aren't
+    /// stored.
+    Open { deliveries: u16, due: i64 },
+    /// They wait for their dead letters.
+    Dying { deliveries: u16, cause: Cause },
+}
+
+/// Delayed records, from some offset up to `end`. Each one that is due after `floor` still waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stretch {
+    pub end: i64,
+    /// It never falls, even if the clock does.
+    pub floor: i64,
+    /// When the earliest of them is due.
+    pub wake: i64,
+    /// How many wait.
+    pub count: u32,
+    /// The size of the batches that it covers.
+    pub bytes: u32,
+}
+
+/// One step of a change of a lane.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    /// The first offset that was never looked at moves here.
+    Next(i64),
+    /// These offsets get a state, or are finished.
+    Span(Range<i64>, Option<Span>),
+    /// The stretch that begins at this offset is replaced or removed.
+    Stretch(i64, Option<Stretch>),
+}
+
+/// A record about a queue. To apply one, no clock, setting or catalog is needed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// The queue begins at an offset, and forgets all that it had. `number` is that of the
+    /// subscription or the altered start offset that it follows.
+    Begin { id: QueueId, number: u64, lanes: u8, offset: i64 },
+    /// The queue is deleted.
+    Drop(QueueId),
+    /// Edits that belong together, each with its lane.
+    Change(QueueId, Vec<(u8, Edit)>),
+}
+
+impl QueueId {
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
+        out.extend(self.partition.0.to_le_bytes());
+        out.extend(self.subscription.to_le_bytes());
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<QueueId, DecodeError> {
+        Ok(QueueId { partition: PartitionKey(reader.u32()?), subscription: reader.u64()? })
+    }
+}
+
+impl Record {
+    /// Appends the record's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Record::Begin { id, number, lanes, offset } => {
+                out.push(1);
+                id.encode(out);
+                out.extend(number.to_le_bytes());
+                out.push(*lanes);
+                out.extend(offset.to_le_bytes());
+            }
+            Record::Drop(id) => {
+                out.push(2);
+                id.encode(out);
+            }
+            Record::Change(id, edits) => {
+                out.push(3);
+                id.encode(out);
+                put_list(out, edits, |out, (lane, edit)| {
+                    out.push(*lane);
+                    edit.encode(out);
+                });
+            }
+        }
+    }
+
+    /// The records in `bytes`, up to the first that can't be read.
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
+        read_all(bytes, |reader| {
+            let (tag, id) = (reader.u8()?, QueueId::decode(reader)?);
+            let edit = |it: &mut Reader<'_>| Ok((it.u8()?, Edit::decode(it)?));
+            match tag {
+                1 => {
+                    let (number, lanes) = (reader.u64()?, reader.u8()?);
+                    Ok(Record::Begin { id, number, lanes, offset: offset(reader)? })
+                }
+                2 => Ok(Record::Drop(id)),
+                3 => Ok(Record::Change(id, read_list(reader, usize::MAX, edit)?)),
+                tag => Err(DecodeError::UnknownTag { what: "record about a queue", tag }),
+            }
+        })
+    }
+}
+
+impl Edit {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Edit::Next(next) => {
+                out.push(1);
+                out.extend(next.to_le_bytes());
+            }
+            Edit::Span(offsets, span) => {
+                out.push(2);
+                out.extend(offsets.start.to_le_bytes());
+                out.extend(offsets.end.to_le_bytes());
+                put_option(out, *span, |out, span| span.encode(out));
+            }
+            Edit::Stretch(start, stretch) => {
+                out.push(3);
+                out.extend(start.to_le_bytes());
+                put_option(out, *stretch, |out, Stretch { end, floor, wake, count, bytes }| {
+                    out.extend([end, floor, wake].map(i64::to_le_bytes).as_flattened());
+                    out.extend([count, bytes].map(u32::to_le_bytes).as_flattened());
+                });
+            }
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Edit, DecodeError> {
+        let stretch = |it: &mut Reader<'_>| {
+            let (end, floor, wake) = (offset(it)?, it.i64()?, it.i64()?);
+            Ok(Stretch { end, floor, wake, count: it.u32()?, bytes: it.u32()? })
+        };
+        Ok(match reader.u8()? {
+            1 => Edit::Next(offset(reader)?),
+            2 => Edit::Span(offset(reader)?..offset(reader)?, reader.option(Span::decode)?),
+            3 => Edit::Stretch(offset(reader)?, reader.option(stretch)?),
+            tag => return Err(DecodeError::UnknownTag { what: "edit of a queue", tag }),
+        })
+    }
+}
+
+impl Span {
+    fn encode(self, out: &mut Vec<u8>) {
+        let (Span::Open { deliveries, .. } | Span::Dying { deliveries, .. }) = self;
+        out.extend(deliveries.to_le_bytes());
+        match self {
+            Span::Open { due: 0, .. } => out.push(0),
+            Span::Open { due, .. } => {
+                out.push(1);
+                out.extend(due.to_le_bytes());
+            }
+            Span::Dying { cause: Cause::Rejected, .. } => out.push(2),
+            Span::Dying { cause: Cause::DeliveredTooOften, .. } => out.push(3),
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Span, DecodeError> {
+        let deliveries = reader.u16()?;
+        Ok(match reader.u8()? {
+            0 => Span::Open { deliveries, due: 0 },
+            1 => Span::Open { deliveries, due: reader.i64()? },
+            2 => Span::Dying { deliveries, cause: Cause::Rejected },
+            3 => Span::Dying { deliveries, cause: Cause::DeliveredTooOften },
+            tag => return Err(DecodeError::UnknownTag { what: "state of a span", tag }),
+        })
+    }
+}
+
+fn offset(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
+    match reader.i64()? {
+        offset @ 0.. => Ok(offset),
+        offset => Err(DecodeError::Inconsistent(format!("offset {offset} is negative"))),
+    }
+}

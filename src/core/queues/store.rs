@@ -1,0 +1,174 @@
+//! The queues of one Raft group after all applied records. A checkpoint has them as the records
+//! that lead there.
+
+use std::collections::BTreeMap;
+
+use super::ranges::Ranges;
+use super::record::{Edit, QueueId, Record, Span, Stretch};
+use hutong_protocol::model::codec::DecodeError;
+
+/// The committed state of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queue {
+    /// See [`Record::Begin`].
+    pub number: u64,
+    /// From the lowest priority up. There is at least one.
+    pub(super) lanes: Vec<StoredLane>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct StoredLane {
+    pub next: i64,
+    pub spans: Ranges<Span>,
+    pub stretches: BTreeMap<i64, Stretch>,
+}
+
+/// All queues of a Raft group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    queues: BTreeMap<QueueId, Queue>,
+    /// How many spans and stretches they have together.
+    places: (usize, usize),
+}
+
+impl Queue {
+    pub(super) fn new(number: u64, lanes: u8, next: i64) -> Queue {
+        let lane = StoredLane { next, ..StoredLane::default() };
+        Queue { number, lanes: vec![lane; lanes.max(1).into()] }
+    }
+
+    /// The offset before which all records are finished.
+    pub fn start(&self) -> i64 {
+        let starts = self.lanes.iter().flat_map(|lane| {
+            let stretch = lane.stretches.keys().next().copied();
+            [Some(lane.next), lane.spans.first().map(|(span, _)| span.start), stretch]
+        });
+        starts.flatten().min().expect("it has a lane")
+    }
+
+    /// How many records before `end` aren't finished. Where no lane has looked yet, each offset
+    /// counts.
+    pub fn lag(&self, end: i64) -> i64 {
+        let unseen = self.lanes.iter().map(|lane| end - lane.next).fold(0, i64::max);
+        let listed = self.lanes.iter().map(|lane| {
+            let delayed: u64 = lane.stretches.values().map(|it| u64::from(it.count)).sum();
+            (lane.spans.offsets() + delayed) as i64
+        });
+        (unseen + listed.sum::<i64>()).min(end - self.start()).max(0)
+    }
+
+    pub(super) fn has_dying(&self) -> bool {
+        let mut spans = self.lanes.iter().flat_map(|lane| lane.spans.iter());
+        spans.any(|(_, span)| matches!(span, Span::Dying { .. }))
+    }
+
+    fn places(&self) -> (usize, usize) {
+        let add = |(spans, stretches), lane: &StoredLane| {
+            (spans + lane.spans.count(), stretches + lane.stretches.len())
+        };
+        self.lanes.iter().fold((0, 0), add)
+    }
+
+    fn edit(&mut self, (lane, edit): (u8, Edit)) -> Result<(), DecodeError> {
+        let unknown = || DecodeError::Inconsistent(format!("a queue has no lane {lane}"));
+        let lane = self.lanes.get_mut(usize::from(lane)).ok_or_else(unknown)?;
+        match edit {
+            Edit::Next(next) => lane.next = next,
+            Edit::Span(offsets, span) => {
+                lane.spans.take(offsets.clone());
+                span.into_iter().for_each(|span| lane.spans.put(offsets.clone(), span));
+            }
+            Edit::Stretch(start, Some(stretch)) => drop(lane.stretches.insert(start, stretch)),
+            Edit::Stretch(start, None) => drop(lane.stretches.remove(&start)),
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// The queue with this id.
+    pub fn get(&self, id: QueueId) -> Option<&Queue> {
+        self.queues.get(&id)
+    }
+
+    /// All queues, in the order of their ids.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (QueueId, &Queue)> {
+        self.queues.iter().map(|(id, queue)| (*id, queue))
+    }
+
+    /// The ids of the queues from one on.
+    pub(crate) fn ids_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
+        self.queues.range(first..).map(|(id, _)| *id)
+    }
+
+    /// How many spans all queues have together, and how many stretches.
+    pub(crate) fn places(&self) -> (usize, usize) {
+        self.places
+    }
+
+    /// Applies the records of a batch.
+    ///
+    /// # Errors
+    /// Why a record can't be decoded, or doesn't fit. Those before it are applied.
+    pub fn apply_all(&mut self, records: &[u8]) -> Result<(), DecodeError> {
+        Record::decode_all(records).try_for_each(|record| self.apply(record?))
+    }
+
+    fn apply(&mut self, record: Record) -> Result<(), DecodeError> {
+        let (Record::Begin { id, .. } | Record::Drop(id) | Record::Change(id, _)) = record;
+        let before = self.places_of(id);
+        let mut applied = Ok(());
+        match record {
+            Record::Begin { number, lanes, offset, .. } => {
+                self.queues.insert(id, Queue::new(number, lanes, offset));
+            }
+            Record::Drop(_) => drop(self.queues.remove(&id)),
+            Record::Change(_, edits) => {
+                let unknown = || DecodeError::Inconsistent("a queue has never begun".into());
+                let queue = self.queues.get_mut(&id).ok_or_else(unknown)?;
+                applied = edits.into_iter().try_for_each(|edit| queue.edit(edit));
+            }
+        }
+        let after = self.places_of(id);
+        self.places = (self.places.0 + after.0 - before.0, self.places.1 + after.1 - before.1);
+        applied
+    }
+
+    fn places_of(&self, id: QueueId) -> (usize, usize) {
+        self.get(id).map_or((0, 0), Queue::places)
+    }
+
+    /// Fits the queues to a catalog of this version, which has lost its later commands. Otherwise a
+    /// new subscription could get the key of a lost one, and inherit its queues.
+    pub(crate) fn go_back_to(&mut self, version: u64) {
+        let lost = self.iter().map(|(id, _)| id).filter(|id| id.subscription > version);
+        for id in lost.collect::<Vec<_>>() {
+            self.apply(Record::Drop(id)).expect("a queue can always be dropped");
+        }
+        self.queues.values_mut().for_each(|queue| queue.number = queue.number.min(version));
+    }
+}
+
+impl crate::replicated::Store for Store {
+    fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        for (id, Queue { number, lanes }) in self.iter() {
+            Record::Begin { id, number: *number, lanes: lanes.len() as u8, offset: 0 }.encode(out);
+            let edits = lanes.iter().zip(0..).flat_map(|(lane, index)| {
+                let spans = lane.spans.iter().map(|(offsets, it)| Edit::Span(offsets, Some(it)));
+                let stretches = lane.stretches.iter().map(|(at, it)| Edit::Stretch(*at, Some(*it)));
+                let all = spans.chain(stretches).chain([Edit::Next(lane.next)]);
+                all.map(move |edit| (index, edit))
+            });
+            Record::Change(id, edits.collect()).encode(out);
+        }
+    }
+
+    fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        *self = Store::default();
+        self.apply_all(bytes)
+    }
+}

@@ -1,0 +1,284 @@
+//! Compares a queue with a model that has one state for each offset.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use super::members::Members;
+use super::record::Span;
+use super::*;
+use crate::replicated::Store as _;
+use hutong_protocol::kafka::queue_headers::{DELIVER_AT, PRIORITY};
+use hutong_protocol::kafka::record_batch::{
+    BatchHeader, NewRecord, Producer, build_full_batch, set_base_offset_and_epoch,
+};
+use hutong_protocol::kafka::share::Verdict;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+
+const ID: QueueId = QueueId { partition: PartitionKey(1), subscription: 1 };
+const RULES: Rules<'static> = Rules {
+    lock_ms: 5000,
+    deliveries_max: 4,
+    locks_max: 12,
+    may_renew: true,
+    backoff_ms: 700,
+    backoff_max_ms: 2000,
+    delay_ms: 0,
+    has_due_times: true,
+    has_letters: false,
+    filter: None,
+};
+
+#[derive(Clone, Debug)]
+enum Action {
+    /// A batch of records, each with its delay and its priority.
+    Produce(Vec<(i64, usize)>),
+    /// A consumer asks for so many records. A read ends after so many batches.
+    Fetch(u64, usize, usize),
+    /// A consumer judges each of its records by a bit of this.
+    Judge(u64, u32),
+    Disconnect(u64),
+    /// Both clocks move, or only the time of day goes back.
+    Wait(i64),
+    DeleteRecords(i64),
+    NewLeader,
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    let record = (prop_oneof![Just(0), 0..9000_i64], 0..3_usize);
+    prop_oneof![
+        3 => prop::collection::vec(record, 1..6).prop_map(Action::Produce),
+        6 => (0..3_u64, 1..9_usize, 1..4_usize).prop_map(|(a, b, c)| Action::Fetch(a, b, c)),
+        4 => (0..3_u64, any::<u32>()).prop_map(|(owner, bits)| Action::Judge(owner, bits)),
+        1 => (0..3_u64).prop_map(Action::Disconnect),
+        4 => (-2000..3000_i64).prop_map(Action::Wait),
+        1 => (0..4_i64).prop_map(Action::DeleteRecords),
+        1 => Just(Action::NewLeader),
+    ]
+}
+
+/// An unfinished record.
+#[derive(Clone, Copy, Debug)]
+struct Modelled {
+    due: i64,
+    deliveries: u16,
+    lock: Option<(u64, Time)>,
+}
+
+struct World {
+    now: Now,
+    /// The latest time of day so far.
+    latest: i64,
+    log_start: i64,
+    batches: Vec<(Vec<u8>, BatchHeader)>,
+    model: BTreeMap<i64, Modelled>,
+    store: Store,
+    leader: Leader,
+}
+
+impl World {
+    fn new(lanes: u8) -> World {
+        let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
+        let mut leader = Leader::recover(&store, Members::new((Time(0), 0)));
+        assert!(leader.begin(&store, ID, (1, lanes, 0)));
+        let (batches, model) = Default::default();
+        World { now, latest: 0, log_start: 0, batches, model, store, leader }
+    }
+
+    fn end(&self) -> i64 {
+        self.batches.last().map_or(0, |(_, header)| header.last_offset() + 1)
+    }
+
+    /// Lets the leader work, and applies its records.
+    fn with<T>(
+        &mut self,
+        work: impl FnOnce(&mut Live, &Env<'_>, &[(Vec<u8>, BatchHeader)]) -> T,
+    ) -> T {
+        let env = Env {
+            now: self.now,
+            rules: RULES,
+            log_start: self.log_start,
+            end: self.end(),
+            places: (0, 0),
+        };
+        let done =
+            self.leader.with(&self.store, ID, &env, |live| (work(live, &env, &self.batches), None));
+        while let Some((batch, _)) = self.leader.take_batch() {
+            self.store.apply_all(&batch.records).unwrap();
+        }
+        done.unwrap()
+    }
+
+    fn produce(&mut self, records: &[(i64, usize)]) {
+        let (first, now) = (self.end(), self.now.wallclock.0);
+        let text = |name: &str, number: String| (name.into(), Some(number.into_bytes()));
+        let headers = records.iter().zip(first..).map(|((delay, priority), offset)| {
+            self.model.insert(offset, Modelled { due: now + delay, deliveries: 0, lock: None });
+            [text(DELIVER_AT, (now + delay).to_string()), text(PRIORITY, priority.to_string())]
+        });
+        let headers: Vec<_> = headers.collect();
+        let records = headers.iter().map(|it| (NewRecord::default(), &it[..]));
+        let mut batch = build_full_batch(records, now, Producer::NONE, 0).unwrap();
+        set_base_offset_and_epoch(&mut batch, first, 0);
+        let header = BatchHeader::read(&batch).unwrap();
+        self.batches.push((batch, header));
+    }
+
+    /// Returns how many records it has acquired.
+    fn fetch(&mut self, owner: u64, records: usize, batches_max: usize) -> usize {
+        let acquired = self.with(|live, env, batches| {
+            let (mut want, mut acquired) = (Want::new(records, false), Vec::new());
+            while let Some(mut step) = live.step(env, &want) {
+                let read = batches.iter().filter(|(_, it)| it.last_offset() >= step.offsets.start);
+                let read =
+                    read.take_while(|(_, it)| it.base_offset < step.offsets.end).take(batches_max);
+                let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
+                match step.kind {
+                    Kind::Sift | Kind::Wake => {
+                        _ = live.sift(env, &step, covered, read.map(|(a, b)| (&a[..], *b)));
+                    }
+                    _ => drop(live.acquire(
+                        env,
+                        (Owner(owner), &mut want),
+                        &mut step,
+                        covered,
+                        &mut acquired,
+                    )),
+                }
+            }
+            acquired
+        });
+        let all =
+            acquired.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.deliveries)));
+        for (offset, deliveries) in all.clone() {
+            let record = self.model.get_mut(&offset).expect("it isn't finished");
+            assert!(record.lock.is_none() && record.due <= self.latest, "{offset}: {record:?}");
+            assert_eq!(deliveries, record.deliveries + 1);
+            assert!(u32::from(deliveries) < RULES.deliveries_max || all.clone().count() == 1);
+            (record.deliveries, record.lock) =
+                (deliveries, Some((owner, self.now.time.after_ms(RULES.lock_ms))));
+        }
+        all.count()
+    }
+
+    /// Ends the deliveries of these records in the model, as failures.
+    fn fail(&mut self, waits: bool, has_failed: impl Fn(i64, (u64, Time)) -> bool) {
+        let now = self.now.wallclock.0;
+        self.model.retain(|offset, record| {
+            if record.lock.take_if(|lock| has_failed(*offset, *lock)).is_none() {
+                return true;
+            }
+            record.due = if waits { now + (700 << (record.deliveries - 1)).min(2000) } else { 0 };
+            u32::from(record.deliveries) < RULES.deliveries_max
+        });
+    }
+
+    fn judge(&mut self, owner: u64, bits: u32) {
+        let is_released = |offset: i64| bits >> (offset % 32) & 1 == 1;
+        let is_own = |record: &Modelled| record.lock.is_some_and(|lock| lock.0 == owner);
+        let own = self.model.iter().filter(|(_, record)| is_own(record)).map(|(offset, _)| {
+            (
+                *offset..offset + 1,
+                if is_released(*offset) { Verdict::Release } else { Verdict::Accept },
+            )
+        });
+        let own: Vec<_> = own.collect();
+        self.with(|live, env, _| live.acknowledge(env, Owner(owner), 0, &own)).unwrap();
+        self.model.retain(|offset, record| !is_own(record) || is_released(*offset));
+        self.fail(true, |_, lock| lock.0 == owner);
+    }
+
+    fn act(&mut self, action: &Action) {
+        self.latest = self.latest.max(self.now.wallclock.0);
+        match *action {
+            Action::Produce(ref records) => self.produce(records),
+            Action::Fetch(owner, records, batches) => {
+                assert!(self.fetch(owner, records, batches) <= records)
+            }
+            Action::Judge(owner, bits) => self.judge(owner, bits),
+            Action::Disconnect(owner) => {
+                self.with(|live, env, _| live.release_all(env, Owner(owner)));
+                self.fail(false, |_, lock| lock.0 == owner);
+            }
+            Action::Wait(ms) => {
+                self.now.wallclock.0 += ms;
+                self.now.time = self.now.time.after_ms(ms.max(0) as u32);
+                self.with(|live, env, _| live.expire(env));
+                let now = self.now.time;
+                self.fail(true, |_, lock| lock.1 <= now);
+            }
+            Action::DeleteRecords(count) => {
+                self.log_start = self.end().min(self.log_start + count);
+                self.model = self.model.split_off(&self.log_start);
+            }
+            Action::NewLeader => {
+                self.with(|_, _, _| ());
+                let (mut bytes, mut loaded) = (Vec::new(), Store::default());
+                self.store.encode(&mut bytes);
+                loaded.load(&bytes).unwrap();
+                assert_eq!(loaded, self.store);
+                self.leader = Leader::recover(&self.store, Members::new((Time(0), 0)));
+                self.model.values_mut().for_each(|record| record.lock = None);
+            }
+        }
+    }
+
+    /// The store lists no finished record, and has the count of each one that was delivered.
+    fn check_store(&mut self) {
+        self.with(|_, _, _| ());
+        let spans = self.store.get(ID).unwrap().lanes.iter().flat_map(|lane| lane.spans.iter());
+        let mut listed = BTreeMap::new();
+        for (offsets, span) in spans {
+            let Span::Open { deliveries, .. } = span else { panic!("there are no letters") };
+            offsets.for_each(|offset| assert!(listed.insert(offset, deliveries).is_none()));
+        }
+        assert!(listed.keys().all(|offset| self.model.contains_key(offset)));
+        for (offset, record) in &self.model {
+            assert_eq!(listed.get(offset).copied().unwrap_or(0), record.deliveries, "{offset}");
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn trap_each_offset_has_one_state_and_none_is_forgotten_or_early(
+        lanes in 1..4_u8,
+        actions in prop::collection::vec(action(), 1..150),
+    ) {
+        let mut world = World::new(lanes);
+        for action in &actions {
+            world.act(action);
+            world.check_store();
+        }
+        world.act(&Action::NewLeader);
+        world.act(&Action::Wait(1_000_000));
+        world.act(&Action::Judge(0, 0));
+        while world.fetch(0, 5, 2) > 0 {
+            world.judge(0, 0);
+        }
+        prop_assert!(world.model.is_empty(), "{:?}", world.model);
+        let (queue, end) = (world.store.get(ID).unwrap(), world.end());
+        prop_assert_eq!((queue.start(), queue.lag(end), world.store.places()), (end, 0, (0, 0)));
+    }
+}
+
+#[test]
+fn records_keep_their_bytes_and_damaged_ones_are_refused() {
+    let open = Span::Open { deliveries: 2, due: 5 };
+    let mut bytes = Vec::new();
+    Record::Begin { id: ID, number: 3, lanes: 1, offset: 4 }.encode(&mut bytes);
+    Record::Change(ID, vec![(0, Edit::Span(4..6, Some(open))), (0, Edit::Next(6))])
+        .encode(&mut bytes);
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = "01 01000000 0100000000000000 0300000000000000 01 0400000000000000 \
+                    03 01000000 0100000000000000 02000000 \
+                    00 02 0400000000000000 0600000000000000 01 0200 01 0500000000000000 \
+                    00 01 0600000000000000";
+    assert_eq!(hex, expected.replace(' ', ""));
+    let begin_bytes = 30;
+    for end in (1..bytes.len()).filter(|end| *end != begin_bytes) {
+        assert!(Store::default().apply_all(&bytes[..end]).is_err(), "{end}");
+    }
+    assert!(Store::default().apply_all(&bytes[begin_bytes..]).is_err(), "it has never begun");
+}

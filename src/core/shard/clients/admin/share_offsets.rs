@@ -1,0 +1,121 @@
+//! The requests AlterShareGroupOffsets and DeleteShareGroupOffsets. Each is one command, which the
+//! group's coordinator proposes if the group has no members.
+
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, delete_share_group_offsets_response as deleted,
+};
+use uuid::Uuid;
+
+use crate::journal::page::Page;
+use crate::metadata::{Command, ShareChange, Topic};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, Refusal, Response, split};
+use crate::shard::clients::fetch::place;
+use crate::shard::clients::shares::check_empty;
+use hutong_protocol::kafka::error_code::ErrorCode;
+
+impl<P: Page> Admin<'_, P> {
+    /// Handles an AlterShareGroupOffsets request. It creates a group that doesn't exist.
+    pub(crate) fn alter_share_offsets(
+        &mut self,
+        ticket: Ticket,
+        request: &AlterShareGroupOffsetsRequest,
+    ) {
+        let (mut response, mut starts) = (AlterShareGroupOffsetsResponse::default(), Vec::new());
+        let checked = self.check_empty(&request.group_id);
+        for asked in request.topics.iter().filter(|_| checked.is_ok()) {
+            let topic = self.readable(&asked.topic_name);
+            let partitions = asked.partitions.iter().map(|it| {
+                let (number, offset) = (it.partition_index, it.start_offset);
+                let code = match topic {
+                    Err(code) => code,
+                    Ok(topic) if place(topic, number).is_none() => {
+                        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                    }
+                    Ok(_) if offset < 0 => ErrorCode::INVALID_REQUEST,
+                    Ok(topic) => {
+                        starts.push((topic.id, number, offset));
+                        ErrorCode::NONE
+                    }
+                };
+                let partition = AlterShareGroupOffsetsResponsePartition::default();
+                partition.with_partition_index(number).with_error_code(code.code())
+            });
+            response.responses.push(
+                AlterShareGroupOffsetsResponseTopic::default()
+                    .with_topic_name(asked.topic_name.clone())
+                    .with_topic_id(uuid_of(topic))
+                    .with_partitions(partitions.collect()),
+            );
+        }
+        let change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
+        let (command, code, message) =
+            split(checked.map(|_| command_of(&request.group_id, change)));
+        let response = response.with_error_code(code.code()).with_error_message(message);
+        self.run(
+            ticket,
+            self.config_deadline(),
+            Response::AlterShareOffsets(response),
+            vec![command],
+            false,
+        );
+    }
+
+    /// Handles a DeleteShareGroupOffsets request.
+    pub(crate) fn delete_share_offsets(
+        &mut self,
+        ticket: Ticket,
+        request: &DeleteShareGroupOffsetsRequest,
+    ) {
+        let (mut response, mut topics) = (DeleteShareGroupOffsetsResponse::default(), Vec::new());
+        let checked = self.check_empty(&request.group_id).and_then(|exists| match exists {
+            true => Ok(()),
+            false => Err((ErrorCode::GROUP_ID_NOT_FOUND, "There is no such share group.".into())),
+        });
+        for asked in request.topics.iter().filter(|_| checked.is_ok()) {
+            let topic = self.readable(&asked.topic_name);
+            topics.extend(topic.map(|topic| topic.id));
+            response.responses.push(
+                deleted::DeleteShareGroupOffsetsResponseTopic::default()
+                    .with_topic_name(asked.topic_name.clone())
+                    .with_topic_id(uuid_of(topic))
+                    .with_error_code(topic.err().unwrap_or_default().code()),
+            );
+        }
+        let change = (!topics.is_empty()).then_some(ShareChange::DeleteOffsets(topics));
+        let (command, code, message) =
+            split(checked.map(|()| command_of(&request.group_id, change)));
+        let response = response.with_error_code(code.code()).with_error_message(message);
+        self.run(
+            ticket,
+            self.config_deadline(),
+            Response::DeleteShareOffsets(response),
+            vec![command],
+            false,
+        );
+    }
+
+    /// Returns whether the group exists.
+    fn check_empty(&self, id: &str) -> Result<bool, Refusal> {
+        let checked =
+            check_empty(&self.control.catalog, self.groups, (self.rights(), self.now.time), id);
+        checked.map_err(|(code, why)| (code, why.to_owned()))
+    }
+
+    fn readable(&self, name: &str) -> Result<&Topic, ErrorCode> {
+        self.rights().topic(name)?;
+        self.control.catalog.topic(name.as_bytes()).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+}
+
+fn uuid_of(topic: Result<&Topic, ErrorCode>) -> Uuid {
+    topic.map_or(Uuid::nil(), |topic| Uuid::from_bytes(topic.id.0))
+}
+
+fn command_of(id: &str, change: Option<ShareChange>) -> Option<Command> {
+    change.map(|change| Command::ChangeShareGroup { id: id.to_owned(), change })
+}

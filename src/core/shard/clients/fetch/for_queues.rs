@@ -1,0 +1,106 @@
+//! Reads for queues. Each is a job with one partition, so it shares the caches, the disk reads and
+//! the repairs of fetches. It never waits for records, and answers no client.
+
+use std::ops::Range;
+
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::queues::QueueId;
+use crate::replicated::Caller;
+use crate::shard::clients::fetch::job::{Job, Purpose};
+use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
+use crate::shard::clients::fetch::reader::{Goal, Piece};
+use crate::shard::clients::fetch::{FetchContext, Fetches};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{self, BatchHeader};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// Who gets the result of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadFor {
+    /// A ShareFetch request.
+    Call(Caller),
+    /// The dead letters of a queue.
+    Letters(RaftGroupId, QueueId),
+    /// The age of a queue's oldest record.
+    Age(QueueId),
+}
+
+/// The batches that a queue needs.
+#[derive(Clone, Debug)]
+pub(crate) struct Read {
+    pub place: PartitionPlacement,
+    pub offsets: Range<i64>,
+    /// With a limit, the read may end early once it has a batch.
+    pub bytes_max: Option<usize>,
+    pub committed_only: bool,
+    /// If set, only the first batches with this timestamp or a later one are wanted.
+    pub since: Option<i64>,
+}
+
+/// The result of a read.
+#[derive(Debug)]
+pub(crate) struct Found<P> {
+    /// The offsets of which it has all batches, except aborted ones if those weren't wanted.
+    pub covered: Range<i64>,
+    pub pieces: Vec<Piece<P>>,
+}
+
+impl<P: Page> Found<P> {
+    /// The result for offsets that have no batches.
+    pub(crate) fn nothing(covered: Range<i64>) -> Found<P> {
+        Found { covered, pieces: Vec::new() }
+    }
+
+    pub(super) fn of(mut progress: Progress<P>) -> Result<Found<P>, ErrorCode> {
+        let part = progress.parts.pop().expect("it has one");
+        let from = part.from().0;
+        match part.reader {
+            _ if !part.error.is_none() => Err(part.error),
+            None => Ok(Found::nothing(from..from)),
+            Some(reader) => Ok(Found {
+                covered: from..reader.next_offset().0,
+                pieces: reader.sieve.map_or(reader.pieces, |sieve| sieve.pieces),
+            }),
+        }
+    }
+
+    /// Its batches, in their order.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = (&[u8], BatchHeader)> {
+        self.pieces.iter().map(Piece::bytes).flat_map(|bytes| {
+            record_batch::batches(bytes).map(|(place, header)| (&bytes[place], header))
+        })
+    }
+}
+
+impl<P: Page> Fetches<P> {
+    /// Begins a read. If it needs the disk, its result comes with a later `take_found`.
+    pub(crate) fn read_for_queue(
+        &mut self,
+        now: Time,
+        reader: ReadFor,
+        read: Read,
+        context: &mut FetchContext<'_, P>,
+    ) -> Option<Result<Found<P>, ErrorCode>> {
+        let Read { place, offsets, bytes_max, committed_only, since } = read;
+        let (offset, until) = (Offset(offsets.start), Some(Offset(offsets.end)));
+        let asked = Asked { key: place.key, offset, bytes_max: usize::MAX, committed_only, until };
+        let part = match since {
+            Some(timestamp) => FetchPartition::of_lookup(place, Goal::Timestamp(timestamp), offset),
+            None => FetchPartition::new(0, Some(place), ErrorCode::NONE, asked),
+        };
+        let part = FetchPartition { asked, ..part };
+        let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });
+        let job = Job::new(Purpose::Queue(reader), Progress::new(vec![part], budget));
+        let (id, before) = (self.jobs.insert(job), self.found.len());
+        self.run(id, now, context);
+        self.found.drain(before..).next().map(|(_, found)| found)
+    }
+
+    /// The results of the reads that had to wait.
+    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found<P>, ErrorCode>)> {
+        std::mem::take(&mut self.found)
+    }
+}

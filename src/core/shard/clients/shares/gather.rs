@@ -1,0 +1,290 @@
+//! A call goes through its partitions, and acquires records at each queue. Only what it may take is
+//! read, so its cost depends neither on the backlog nor on the bytes that it allows.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Sharing;
+use super::calls::{Call, Phase};
+use super::opened::Opener;
+use super::spot::{Named, Spot, Start};
+use super::taken::{Batch, Delivery};
+use crate::journal::page::Page;
+use crate::queues::{Kind, Step, Want};
+use crate::replicated::Caller;
+use crate::shard::clients::fetch::{Found, Read, ReadFor};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::kafka::slice::OpenBatch;
+use hutong_protocol::kafka::unpack::Unpacked;
+use hutong_protocol::limits::{
+    PRODUCE_DECOMPRESSED_BYTES_MAX, QUEUE_STRETCH_BYTES, TURN_DECOMPRESSED_BYTES,
+};
+
+/// How often a call that has records waits for the disk to get more.
+const DISK_WAITS_MAX: u32 = 8;
+
+/// What a step costs at least, in bytes that are looked at.
+const STEP_BYTES: u64 = 4096;
+
+/// What a call reads for.
+#[derive(Clone, Debug)]
+pub(super) enum Reading {
+    /// To find the first record with this timestamp or a later one, at which the queue begins.
+    Start(i64),
+    Step(Step),
+}
+
+impl<P: Page> Call<P> {
+    /// The index of the part that it is at.
+    fn at(&self) -> usize {
+        (self.first + self.visited) % self.parts.len()
+    }
+
+    fn has_room(&self) -> bool {
+        self.records_left > 0 && self.bytes_left > 0 && self.disk_waits < DISK_WAITS_MAX
+    }
+}
+
+impl<P: Page> Sharing<'_, P> {
+    /// Lets a call take what it can. Returns what it waits for, unless it has been everywhere.
+    pub(super) fn gather(&mut self, caller: Caller, call: &mut Call<P>) -> Option<Phase> {
+        if !self.connections.is_open(call.ticket.connection()) {
+            call.records_left = 0;
+        }
+        let mut spent = 0;
+        while call.visited < call.parts.len() && call.has_room() {
+            if spent >= TURN_DECOMPRESSED_BYTES {
+                let goes_on = !call.has_records && self.now.time < call.deadline;
+                return goes_on.then_some(Phase::Running);
+            }
+            let goes_on = match self.next_read(caller, call) {
+                None => None,
+                Some((reading, read)) => match self.opened_for(&reading, &read) {
+                    Some((step, batch)) => self.take_opened(call, step, batch),
+                    None => {
+                        let now = self.now.time;
+                        let (fetches, mut context) = self.fetching();
+                        match fetches.read_for_queue(now, ReadFor::Call(caller), read, &mut context)
+                        {
+                            Some(found) => self.take_found(call, reading, found),
+                            None => return Some(Phase::Reading(reading)),
+                        }
+                    }
+                },
+            };
+            match goes_on {
+                Some(bytes) => spent += STEP_BYTES + bytes,
+                None => (call.visited, call.want) = (call.visited + 1, None),
+            }
+        }
+        None
+    }
+
+    /// What a call should read next at the part that it is at.
+    fn next_read(&mut self, caller: Caller, call: &mut Call<P>) -> Option<(Reading, Read)> {
+        let (at, group) = (call.at(), call.group.clone());
+        let part = Some(&mut call.parts[at]).filter(|it| it.is_read && it.error.is_none())?;
+        if self.catalog.topic_by_id(&part.named.0).is_none() {
+            part.error = ErrorCode::UNKNOWN_TOPIC_ID;
+        }
+        let spot = Spot::find(self.catalog, &group, part.named)?;
+        let (place, committed_only) = (spot.place, spot.config.committed_only);
+        let read =
+            |offsets, bytes_max, since| Read { place, offsets, bytes_max, committed_only, since };
+        match self.start_of(&spot)? {
+            Start::Begun => {}
+            Start::Ahead => return None,
+            Start::At(offset) if self.begin(&spot, offset) => {}
+            Start::At(_) => {
+                part.error = ErrorCode::KAFKA_STORAGE_ERROR;
+                return None;
+            }
+            Start::Search { from, timestamp } => {
+                let read =
+                    Read { committed_only: false, ..read(from..i64::MAX, None, Some(timestamp)) };
+                return Some((Reading::Start(timestamp), read));
+            }
+        }
+        // Otherwise a client could see where `latest` began, and a new leader begin later.
+        if call.want.is_none() && self.leader(place.group)?.is_beginning(spot.id) {
+            self.confirm(caller, call, place.group);
+        }
+        if call.want.is_none() {
+            call.want = Some(Want::new(self.share_of(&spot, call.records_left), call.has_records));
+        }
+        let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
+        let bytes_max = match step.kind {
+            Kind::Wake => None,
+            Kind::Sift => Some(QUEUE_STRETCH_BYTES),
+            _ => Some(call.bytes_left),
+        };
+        let read = read(step.offsets.clone(), bytes_max, None);
+        Some((Reading::Step(step), read))
+    }
+
+    /// Where a queue begins. `None` unless its leader is here and can record more.
+    fn start_of(&self, spot: &Spot<'_>) -> Option<Start> {
+        let log = &self.groups.get(spot.place.group)?.log;
+        let has_room =
+            !log.refuses_records(0) && !log.leaders.queues.leader.as_ref()?.is_far_ahead();
+        spot.start(log, self.now).filter(|_| has_room)
+    }
+
+    /// How many records one fetch may take from a queue, so that the other consumers get some.
+    fn share_of(&mut self, spot: &Spot<'_>, wanted: usize) -> usize {
+        let line = self.state.lines.get_mut(spot.named(), spot.group);
+        let (sessions, waiting) = line.map_or((1, 0), |line| (line.sessions, line.waiting.len()));
+        let share = wanted.min((spot.config.locks_max as usize).div_ceil(sessions));
+        if waiting == 0 {
+            return share;
+        }
+        let ready = spot.with(self.groups, self.now, |live, env| live.census(env).ready);
+        share.min((ready.unwrap_or(0) as usize).div_ceil(waiting + 1).max(1))
+    }
+
+    /// A queue's next step. Without one, its line is stirred when a record is due.
+    fn step_of(&mut self, spot: &Spot<'_>, group: &Rc<str>, want: &Want) -> Option<Step> {
+        if spot.config.is_paused {
+            return None;
+        }
+        let (step, due) = spot.with(self.groups, self.now, |live, env| {
+            let step = live.step(env, want);
+            let due = if step.is_none() { live.next_due(env) } else { None };
+            (step, due)
+        })?;
+        if let Some(due) = due {
+            let wait = Duration::from_millis(due.abs_diff(self.now.wallclock.0));
+            self.state.lines.stir_at(spot.named(), group, self.now.time + wait);
+        }
+        step
+    }
+
+    /// Whether it is worth waking a call for a queue.
+    pub(super) fn has_offer(&mut self, named: Named, group: &Rc<str>) -> bool {
+        let Some(spot) = Spot::find(self.catalog, group, named) else { return false };
+        match self.start_of(&spot) {
+            None | Some(Start::Ahead) => false,
+            Some(Start::Begun) => self.step_of(&spot, group, &Want::new(1, false)).is_some(),
+            Some(Start::At(_) | Start::Search { .. }) => true,
+        }
+    }
+
+    /// The batch that a step begins in, if it was opened for an earlier one.
+    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Rc<OpenBatch>)> {
+        let Reading::Step(step @ Step { kind: Kind::Again | Kind::Fresh | Kind::New, .. }) =
+            reading
+        else {
+            return None;
+        };
+        let batch =
+            self.state.opened.find(read.place.key, read.committed_only, step.offsets.start)?;
+        Some((step.clone(), batch))
+    }
+
+    fn take_opened(&mut self, call: &mut Call<P>, step: Step, batch: Rc<OpenBatch>) -> Option<u64> {
+        let covered = step.offsets.start..batch.header.last_offset() + 1;
+        self.take_batches(call, step, covered, [Batch::Opened(batch)].into_iter())
+    }
+
+    /// Takes the result of a read. If the call should go on at this queue, returns how many bytes
+    /// were looked at.
+    pub(super) fn take_found(
+        &mut self,
+        call: &mut Call<P>,
+        reading: Reading,
+        found: Result<Found<P>, ErrorCode>,
+    ) -> Option<u64> {
+        let at = call.at();
+        let found = match found {
+            Ok(found) => found,
+            // The log start has moved during the read. The queue follows it at its next use.
+            Err(ErrorCode::OFFSET_OUT_OF_RANGE) => return None,
+            Err(code) => {
+                // With an error, the client would drop the records that it has acquired.
+                let part = &mut call.parts[at];
+                match part.taken.acquired.is_empty() {
+                    true => part.error = code,
+                    false => call.records_left = 0,
+                }
+                return None;
+            }
+        };
+        match reading {
+            Reading::Step(step) => {
+                let batches = found.pieces.iter().flat_map(Batch::all_of);
+                self.take_batches(call, step, found.covered.clone(), batches)
+            }
+            Reading::Start(timestamp) => {
+                let spot = Spot::find(self.catalog, &call.group, call.parts[at].named)?;
+                if matches!(self.start_of(&spot)?, Start::Search { .. }) {
+                    let first = first_since(found.batches(), found.covered.start, timestamp);
+                    if !self.begin(&spot, first.unwrap_or(found.covered.end)) {
+                        call.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
+                    }
+                }
+                Some(0)
+            }
+        }
+    }
+
+    /// Sifts or delivers batches, which are all that the `covered` offsets have.
+    fn take_batches<'b>(
+        &mut self,
+        call: &mut Call<P>,
+        step: Step,
+        mut covered: std::ops::Range<i64>,
+        batches: impl Iterator<Item = Batch<'b, P>> + Clone,
+    ) -> Option<u64>
+    where
+        P: 'b,
+    {
+        let (at, group) = (call.at(), call.group.clone());
+        let spot = Spot::find(self.catalog, &group, call.parts[at].named)?;
+        let mut opener = Opener::new(&mut self.state.opened, &spot, &self.config.memory);
+        let goes_on = spot.with(self.groups, self.now, |live, env| {
+            if !live.knows(&step) || covered.is_empty() || spot.config.is_paused {
+                return None;
+            }
+            let is_delayed = env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Sift);
+            let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
+            let is_young =
+                |it: &BatchHeader| is_delayed && it.max_timestamp > latest && !it.is_control();
+            let young =
+                is_delayed.then(|| batches.clone().map(|it| it.header()).find(is_young)).flatten();
+            covered.end = young.map_or(covered.end, |young| young.base_offset);
+            let batches = batches.take_while(|batch| !is_young(&batch.header()));
+            let goes_on = match step.kind {
+                Kind::Sift | Kind::Wake => {
+                    Some(live.sift(env, &step, covered, batches.filter_map(Batch::stored)))
+                }
+                _ => {
+                    let delivery =
+                        Delivery { live, env, step: step.clone(), call, at, opener: &mut opener };
+                    delivery.run(covered, batches).then_some(opener.bytes)
+                }
+            };
+            young.into_iter().for_each(|it| live.hold(&step, it.base_offset, it.max_timestamp));
+            goes_on
+        });
+        if !call.parts[at].taken.acquired.is_empty() {
+            self.state.sessions.get_mut(call.owner)?.held.insert(spot.id);
+        }
+        goes_on?
+    }
+}
+
+/// The offset of the first record from `from` on that isn't older than a timestamp.
+fn first_since<'a>(
+    mut batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
+    from: i64,
+    timestamp: i64,
+) -> Option<i64> {
+    batches.find_map(|(batch, header)| {
+        let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else {
+            return Some(header.base_offset.max(from));
+        };
+        let mut records = batch.records().map_while(Result::ok);
+        records.find(|it| it.offset >= from && it.timestamp >= timestamp).map(|it| it.offset)
+    })
+}

@@ -1,0 +1,242 @@
+//! Share groups. This module translates between Kafka's protocol and `queues`.
+//!
+//! A ShareFetch or ShareAcknowledge request is a *call*. Its acknowledgements are carried out at
+//! once. A ShareFetch then gathers records, or waits in line for some. The response is sent when
+//! that is over and the acknowledgements are committed.
+//!
+//! - `spot`: finds a queue with its settings, and says where it begins
+//! - `sessions`, `lines`: the share sessions, and the calls that wait at each queue
+//! - `requests`: checks the two requests, and carries out their acknowledgements
+//! - `calls`: a call from its start to its response
+//! - `gather`, `taken`, `opened`: read and acquire records, and make slices of large batches
+//! - `upkeep`, `letters`: expired locks, deleted subscriptions, and dead letters
+//! - `ages`: looks at the oldest record of each queue
+//! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
+//! - `offsets`: DescribeShareGroupOffsets
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::journal::page::Page;
+use crate::metadata::{Catalog, Command};
+use crate::queues::Leader;
+use crate::queues::members::Members;
+use crate::replicated::Caller;
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::quotas::Quotas;
+use crate::shard::clients::access::rights::Rights;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::fetch::{FetchContext, Fetches, ReadFor};
+use crate::shard::clients::random::Random;
+use crate::shard::cluster::Cluster;
+use crate::shard::peers::Peers;
+use crate::shard::repair::Repairs;
+use crate::shard::replication::groups::RaftGroups;
+use ages::Ages;
+use calls::Call;
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::time::{Now, Time};
+use lines::Lines;
+use offsets::Questions;
+use opened::Opened;
+use sessions::ShareSessions;
+use upkeep::Upkeep;
+
+mod ages;
+mod calls;
+mod gather;
+mod letters;
+mod lines;
+mod members;
+mod offsets;
+mod opened;
+mod requests;
+mod sessions;
+mod spot;
+mod taken;
+mod upkeep;
+
+pub(crate) use members::{check_empty, is_share_group};
+pub(crate) use spot::Spot;
+
+/// A shard's state between the requests of share groups.
+#[derive(Debug)]
+pub(crate) struct Shares<P> {
+    /// Whether the shard has had to do with share groups. Until then, a turn does nothing for them.
+    pub is_used: bool,
+    /// Changes of the catalog that nobody waits for.
+    pub proposals: Vec<Command>,
+    sessions: ShareSessions,
+    lines: Lines,
+    calls: BTreeMap<Caller, Box<Call<P>>>,
+    next_caller: u64,
+    /// When each call stops waiting.
+    timers: BTreeSet<(Time, Caller)>,
+    /// The calls that have left the rest of a turn to others.
+    runnable: Vec<Caller>,
+    opened: Opened,
+    /// The Raft groups that had a leader here at the last look.
+    led: Vec<RaftGroupId>,
+    /// The partitions with new records, and the connections that have closed.
+    grown: Vec<PartitionKey>,
+    closed: Vec<ConnectionId>,
+    /// The share groups that wait for a subscription, each with when it may be proposed again.
+    subscribing: BTreeMap<String, Time>,
+    questions: Questions,
+    upkeep: Upkeep,
+    ages: Ages,
+}
+
+/// The parts of the shard that the handlers need.
+pub(crate) struct Sharing<'a, P> {
+    pub now: Now,
+    pub config: &'a ShardConfig,
+    pub catalog: &'a Catalog,
+    pub cluster: &'a Cluster,
+    pub groups: &'a mut RaftGroups<P>,
+    pub connections: &'a mut Connections<P>,
+    pub sessions: &'a Sessions,
+    pub quotas: &'a mut Quotas,
+    pub fetches: &'a mut Fetches<P>,
+    pub repairs: &'a mut Repairs,
+    pub peers: &'a mut Peers<P>,
+    pub random: &'a mut Random,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub state: &'a mut Shares<P>,
+}
+
+impl<P: Page> Shares<P> {
+    pub(crate) fn new() -> Shares<P> {
+        Shares {
+            is_used: false,
+            proposals: Vec::new(),
+            sessions: ShareSessions::default(),
+            lines: Lines::default(),
+            calls: BTreeMap::new(),
+            next_caller: 0,
+            timers: BTreeSet::new(),
+            runnable: Vec::new(),
+            opened: Opened::default(),
+            led: Vec::new(),
+            grown: Vec::new(),
+            closed: Vec::new(),
+            subscribing: BTreeMap::new(),
+            questions: Questions::default(),
+            upkeep: Upkeep::default(),
+            ages: Ages::default(),
+        }
+    }
+
+    /// Notes that a partition has new records, or a new log start.
+    #[inline]
+    pub(crate) fn on_committed(&mut self, key: PartitionKey) {
+        if !self.calls.is_empty() {
+            self.grown.push(key);
+        }
+    }
+
+    /// Notes that a connection has closed. That ends the sessions that it has opened.
+    pub(crate) fn on_connection_closed(&mut self, connection: ConnectionId) {
+        if self.sessions.of_connection(connection).is_some() {
+            self.closed.push(connection);
+        }
+    }
+
+    /// When there is next something to do without a request.
+    #[inline(never)]
+    pub(crate) fn next_deadline(&self, groups: &RaftGroups<P>) -> Time {
+        let of_leaders = groups.iter().filter_map(|group| {
+            let leader = group.log.leaders.queues.leader.as_deref()?;
+            let append =
+                if group.log.refuses_decisions() { Time::NEVER } else { leader.append_at() };
+            let locks = leader.next_expiry().map_or(Time::NEVER, |(at, _)| at);
+            Some(append.min(locks).min(leader.members.next_expiry()))
+        });
+        let calls = self.timers.first().map(|(at, _)| *at);
+        let own = [calls, self.lines.next_deadline(), self.questions.next_deadline()];
+        of_leaders.chain(own.into_iter().flatten()).fold(self.upkeep.next_sweep, Time::min)
+    }
+}
+
+/// Passes those decisions of the leaders to the journals that are due by a time. Returns whether
+/// there were any.
+#[inline(never)]
+pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>, by: Time) -> bool {
+    let mut any = false;
+    for log in groups.iter_mut().map(|group| &mut group.log) {
+        let is_due = log.leaders.queues.leader.as_ref().is_some_and(|it| it.append_at() <= by);
+        any |= is_due && !log.refuses_decisions() && log.take_decisions::<Leader>();
+    }
+    any
+}
+
+impl<'a, P: Page> Sharing<'a, P> {
+    /// Creates leaders for the Raft groups that this shard leads now, and drops the others.
+    pub(crate) fn follow_leadership(&mut self) {
+        self.state.is_used = true;
+        let since = (self.now.time, self.catalog.version);
+        let mut gone: Vec<_> =
+            self.state.led.extract_if(.., |it| self.groups.get(*it).is_none()).collect();
+        self.state.led.clear();
+        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+            if log.lead(|log, _| Leader::recover(&log.stores.queues, Members::new(since))) {
+                gone.push(log.id);
+            }
+            self.state.led.extend(log.leaders.queues.leader.as_ref().map(|_| log.id));
+        }
+        gone.into_iter().for_each(|raft_group| self.on_leader_gone(raft_group));
+    }
+
+    /// Does what is due. Returns whether there is more for the next turn.
+    pub(crate) fn advance(&mut self) -> bool {
+        for connection in std::mem::take(&mut self.state.closed) {
+            while let Some(owner) = self.state.sessions.of_connection(connection) {
+                self.close_session(owner);
+            }
+        }
+        for (reader, found) in self.fetches.take_found() {
+            match reader {
+                ReadFor::Call(caller) => self.on_found(caller, found),
+                ReadFor::Age(id) => self.on_oldest_found(id, found),
+                ReadFor::Letters(raft_group, id) => self.on_dying_found(raft_group, id, found),
+            }
+        }
+        std::mem::take(&mut self.state.runnable).into_iter().for_each(|caller| self.run(caller));
+        let has_more = self.keep_up() | self.look_at_oldest();
+        for key in self.state.grown.drain(..) {
+            if let Some((topic, number)) = self.catalog.partition(key) {
+                self.state.lines.stir_all((topic.id, number));
+            }
+        }
+        self.state.lines.stir_due(self.now.time);
+        self.serve_lines();
+        self.expire_calls();
+        self.exchange();
+        has_more || !self.state.runnable.is_empty() || self.state.lines.is_stirred()
+    }
+
+    fn leader(&mut self, raft_group: RaftGroupId) -> Option<&mut Leader> {
+        self.groups.get_mut(raft_group)?.log.leaders.queues.leader.as_deref_mut()
+    }
+
+    /// The rights of the request that is being handled.
+    fn rights(&self) -> Rights<'a> {
+        self.sessions.rights(self.catalog)
+    }
+
+    fn fetching(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
+        let context = FetchContext {
+            memory: &self.config.memory,
+            catalog: self.catalog,
+            cluster: self.cluster,
+            groups: self.groups,
+            connections: self.connections,
+            sessions: self.sessions,
+            quotas: self.quotas,
+            repairs: self.repairs,
+            outputs: self.outputs,
+        };
+        (self.fetches, context)
+    }
+}

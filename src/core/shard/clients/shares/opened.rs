@@ -1,0 +1,78 @@
+//! Large batches from which consumers take a few records at a time. Each is read and decompressed
+//! only once.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use super::spot::Spot;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::kafka::slice::OpenBatch;
+use hutong_protocol::limits::{MemorySizes, QUEUE_OPENED_BYTES_MAX};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// The partition, whether the batch is known not to be aborted, its last offset, and the number of
+/// its records. Compaction changes the last two.
+type Key = (PartitionKey, bool, i64, i32);
+
+/// What it takes to remember a batch, besides its records.
+const ENTRY_BYTES: usize = 128;
+
+/// The opened batches of a shard. The oldest goes first.
+#[derive(Debug, Default)]
+pub(super) struct Opened {
+    /// `None` for a batch that is too large, or can't be read.
+    batches: BTreeMap<Key, Option<Rc<OpenBatch>>>,
+    order: VecDeque<(Key, usize)>,
+    bytes: usize,
+}
+
+impl Opened {
+    /// The batch that has an offset.
+    pub fn find(&self, key: PartitionKey, committed: bool, offset: i64) -> Option<Rc<OpenBatch>> {
+        let (_, batch) = self
+            .batches
+            .range((key, committed, offset, 0)..=(key, committed, i64::MAX, 0))
+            .next()?;
+        batch.clone().filter(|batch| batch.header.base_offset <= offset)
+    }
+}
+
+/// Opens the batches of one queue.
+pub(super) struct Opener<'a> {
+    opened: &'a mut Opened,
+    partition: PartitionKey,
+    committed: bool,
+    bytes_max: usize,
+    /// How much it has decompressed or copied.
+    pub bytes: u64,
+}
+
+impl<'a> Opener<'a> {
+    pub fn new(opened: &'a mut Opened, spot: &Spot<'_>, memory: &MemorySizes) -> Opener<'a> {
+        let (partition, committed) = (spot.place.key, spot.config.committed_only);
+        let bytes_max = QUEUE_OPENED_BYTES_MAX.min(memory.fetch_response);
+        Opener { opened, partition, committed, bytes_max, bytes: 0 }
+    }
+
+    /// `None` if the batch can only be sent as it is.
+    pub fn open(&mut self, batch: &[u8], header: &BatchHeader) -> Option<Rc<OpenBatch>> {
+        let key = (self.partition, self.committed, header.last_offset(), header.record_count);
+        let all = &mut *self.opened;
+        if let Some(known) = all.batches.get(&key) {
+            return known.clone();
+        }
+        let open = OpenBatch::new(batch, self.bytes_max).map(Rc::new);
+        let bytes = ENTRY_BYTES + open.as_ref().map_or(0, |it| it.memory());
+        self.bytes += if open.is_some() { bytes } else { self.bytes_max } as u64;
+        while all.bytes + bytes > self.bytes_max
+            && let Some((oldest, bytes)) = all.order.pop_front()
+        {
+            all.batches.remove(&oldest);
+            all.bytes -= bytes;
+        }
+        all.batches.insert(key, open.clone());
+        all.order.push_back((key, bytes));
+        all.bytes += bytes;
+        open
+    }
+}

@@ -1,0 +1,86 @@
+//! Share sessions. A session is one member's on one shard, and has the partitions that it reads
+//! there. It has no timeout, but ends with the connection that has opened it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::spot::Named;
+use crate::queues::{Owner, QueueId};
+use crate::replicated::Caller;
+use hutong_protocol::model::ids::ConnectionId;
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub group: Rc<str>,
+    member: Rc<str>,
+    connection: ConnectionId,
+    /// The epoch of its next request.
+    pub epoch: i32,
+    pub partitions: BTreeSet<Named>,
+    /// The queues in which it may have locks, even if it has forgotten their partitions.
+    pub held: BTreeSet<QueueId>,
+    /// Its last ShareFetch request.
+    pub fetch: Option<Caller>,
+}
+
+/// The sessions of a shard.
+#[derive(Debug, Default)]
+pub(super) struct ShareSessions {
+    all: BTreeMap<Owner, Session>,
+    /// By group and member.
+    by_name: BTreeMap<Rc<str>, BTreeMap<Rc<str>, Owner>>,
+    by_connection: BTreeSet<(ConnectionId, Owner)>,
+    opened: u64,
+}
+
+impl ShareSessions {
+    pub fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub fn find(&self, group: &str, member: &str) -> Option<Owner> {
+        self.by_name.get(group)?.get(member).copied()
+    }
+
+    pub fn get_mut(&mut self, owner: Owner) -> Option<&mut Session> {
+        self.all.get_mut(&owner)
+    }
+
+    /// One of the sessions that a connection has opened.
+    pub fn of_connection(&self, connection: ConnectionId) -> Option<Owner> {
+        let own = (connection, Owner(0))..=(connection, Owner(u64::MAX));
+        self.by_connection.range(own).next().map(|(_, owner)| *owner)
+    }
+
+    /// Opens a member's session. If it has one, that moves to this connection and keeps its locks.
+    pub fn open(&mut self, group: &str, member: &str, connection: ConnectionId) -> Owner {
+        let owner = self.find(group, member).unwrap_or(Owner(self.opened));
+        self.opened += 1;
+        let session = self.all.entry(owner).or_insert_with(|| {
+            let (group, member) = (Rc::<str>::from(group), Rc::<str>::from(member));
+            self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
+            let (partitions, held) = Default::default();
+            Session { group, member, connection, epoch: 0, partitions, held, fetch: None }
+        });
+        self.by_connection.remove(&(session.connection, owner));
+        self.by_connection.insert((connection, owner));
+        (session.connection, session.epoch) = (connection, 0);
+        owner
+    }
+
+    pub fn remove(&mut self, owner: Owner) -> Option<Session> {
+        let session = self.all.remove(&owner)?;
+        self.by_connection.remove(&(session.connection, owner));
+        let members = self.by_name.get_mut(&session.group)?;
+        members.remove(&session.member);
+        if members.is_empty() {
+            self.by_name.remove(&session.group);
+        }
+        Some(session)
+    }
+
+    /// Forgets the queues that don't exist any more.
+    pub fn retain_held(&mut self, exists: impl Fn(QueueId) -> bool) {
+        self.all.values_mut().for_each(|session| session.held.retain(|id| exists(*id)));
+    }
+}

@@ -1,0 +1,172 @@
+//! A queue as the catalog has it: its share group, its partition and their settings.
+
+use crate::journal::page::Page;
+use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscription, Topic};
+use crate::partition::Partition;
+use crate::queues::{Env, Letters, Live, QueueId, Rules};
+use crate::shard::clients::fetch::list_offsets::search_from;
+use crate::shard::clients::fetch::{place, readable_end};
+use crate::shard::log::Log;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::share_offsets::QueueState;
+use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::time::Now;
+
+/// A partition as requests name it.
+pub(super) type Named = (TopicId, i32);
+
+/// The place of a queue, which may not have begun yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spot<'a> {
+    pub group: &'a str,
+    pub topic: &'a Topic,
+    pub partition: i32,
+    pub place: PartitionPlacement,
+    pub id: QueueId,
+    pub config: &'a ShareConfig,
+    subscription: &'a Subscription,
+    /// The version of the catalog.
+    version: u64,
+}
+
+/// Whether a queue has begun as the catalog wants it to, and where it must otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    Begun,
+    /// It has begun after a change that this node's catalog doesn't have yet.
+    Ahead,
+    At(i64),
+    /// At the first record from this offset on that isn't older than the timestamp.
+    Search {
+        from: i64,
+        timestamp: i64,
+    },
+}
+
+impl<'a> Spot<'a> {
+    /// `None` unless the partition exists and the group has subscribed to its topic.
+    pub(super) fn find(catalog: &'a Catalog, group: &'a str, named: Named) -> Option<Spot<'a>> {
+        let (topic, partition) = (catalog.topic_by_id(&named.0)?, named.1);
+        let subscription = catalog.share_groups().subscription(group, topic.id)?;
+        let place = place(topic, partition)?;
+        let id = QueueId { partition: place.key, subscription: subscription.key };
+        let (config, version) = (catalog.group_configs().of_share(group), catalog.version);
+        Some(Spot { group, topic, partition, place, id, config, subscription, version })
+    }
+
+    /// `None` if the subscription has ended, or the catalog doesn't have it yet.
+    pub(crate) fn of_queue(catalog: &'a Catalog, id: QueueId) -> Option<Spot<'a>> {
+        let (topic, partition) = catalog.partition(id.partition)?;
+        let group = catalog.share_groups().owner(topic.id, id.subscription)?;
+        Spot::find(catalog, group, (topic.id, partition))
+    }
+
+    pub(super) fn named(&self) -> Named {
+        (self.topic.id, self.partition)
+    }
+
+    /// The altered start offset, behind its number.
+    pub(super) fn altered(&self) -> Option<(u64, i64)> {
+        self.subscription.starts.get(&self.partition).copied()
+    }
+
+    /// The number with which the queue must have begun.
+    pub(super) fn number(&self) -> u64 {
+        self.altered().map_or(self.subscription.key, |(number, _)| number)
+    }
+
+    /// The topic for its dead letters. Letters about letters would never end.
+    pub(super) fn letter_topic(&self) -> Option<&'a str> {
+        self.config.letter_topic.as_deref().filter(|name| **name != *self.topic.name)
+    }
+
+    /// `None` unless this shard leads the partition.
+    pub(super) fn start<P: Page>(&self, log: &Log<P>, now: Now) -> Option<Start> {
+        let number = log.leaders.queues.leader.as_ref()?.number(&log.stores.queues, self.id);
+        let partition = log.partitions.by_key(self.place.key)?;
+        let (first, end) = (partition.log_start().0, self.end(partition));
+        Some(match (number, self.altered(), self.config.reset) {
+            (Some(number), ..) if number > self.version => Start::Ahead,
+            (Some(number), ..) if number >= self.number() => Start::Begun,
+            (_, Some((_, offset)), _) => Start::At(within(partition, offset)),
+            _ if self.partition >= self.subscription.partitions => Start::At(first),
+            (.., Reset::Earliest) => Start::At(first),
+            (.., Reset::Latest) => Start::At(end),
+            (.., Reset::Ago(ms)) => {
+                let timestamp = now.wallclock.0.saturating_sub(ms).max(0);
+                match search_from(partition, &log.settled.manifest, timestamp) {
+                    Some(from) => Start::Search { from: from.0.max(first), timestamp },
+                    None => Start::At(end),
+                }
+            }
+        })
+    }
+
+    /// The offset behind the last record that the group may read.
+    fn end(&self, partition: &Partition) -> i64 {
+        readable_end(partition, self.config.committed_only).0.max(partition.log_start().0)
+    }
+
+    /// The queue's surroundings in a log.
+    fn env<P: Page>(&self, log: &Log<P>, now: Now) -> Env<'a> {
+        let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
+        let rules = Rules {
+            lock_ms: config.lock_ms,
+            deliveries_max: config.deliveries_max,
+            locks_max: config.locks_max,
+            may_renew: config.may_renew,
+            backoff_ms: config.backoff_ms,
+            backoff_max_ms: config.backoff_max_ms,
+            delay_ms: self.topic.config.delay_ms.max(config.delay_ms.into()),
+            has_due_times: self.topic.config.delay_max_ms > 0,
+            has_letters: self.letter_topic().is_some(),
+            filter: config.filter.as_ref(),
+        };
+        let (log_start, end) = partition.map_or((0, 0), |it| (it.log_start().0, self.end(it)));
+        Env { now, rules, log_start, end, places: log.stores.queues.places() }
+    }
+
+    /// How far the queue has come, if this shard leads it. Its start and its lag are committed.
+    pub(crate) fn state<P: Page>(&self, log: &Log<P>, now: Now) -> Option<QueueState> {
+        let (stored, partition) =
+            (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
+        let (live, env) = (log.leaders.queues.leader.as_ref()?.live(self.id), self.env(log, now));
+        let census = live.map_or_else(|| Live::of(stored).census(&env), |live| live.census(&env));
+        let (start, end) = (within(partition, stored.start()), partition.records_end().0);
+        // Deleted records only leave the store with the leader's next change.
+        let lag = stored.lag(end).min((end - start).max(0) + census.dying);
+        let age_ms = live.and_then(|live| live.oldest).filter(|_| lag > 0).map_or(0, |oldest| {
+            let at = if oldest.offset == start { now.wallclock.0 } else { oldest.seen_at };
+            at.saturating_sub(oldest.timestamp).max(0)
+        });
+        Some(QueueState { start, lag, ready: census.ready.min(lag), age_ms, ..census })
+    }
+
+    /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.
+    pub(super) fn with<P: Page, T>(
+        &self,
+        groups: &mut RaftGroups<P>,
+        now: Now,
+        work: impl FnOnce(&mut Live, &Env<'_>) -> T,
+    ) -> Option<T> {
+        self.with_letters(groups, now, |live, env| (work(live, env), None))
+    }
+
+    /// The same for work that makes dead letters.
+    pub(super) fn with_letters<P: Page, T>(
+        &self,
+        groups: &mut RaftGroups<P>,
+        now: Now,
+        work: impl FnOnce(&mut Live, &Env<'_>) -> (T, Option<Letters>),
+    ) -> Option<T> {
+        let log = &mut groups.get_mut(self.place.group)?.log;
+        let env = self.env(log, now);
+        let leader = log.leaders.queues.leader.as_mut()?;
+        leader.with(&log.stores.queues, self.id, &env, |live| work(live, &env))
+    }
+}
+
+/// The offset nearest to this one at which a queue can begin.
+pub(super) fn within(partition: &Partition, offset: i64) -> i64 {
+    offset.min(partition.high_watermark().0).max(partition.log_start().0)
+}

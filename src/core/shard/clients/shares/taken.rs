@@ -1,0 +1,260 @@
+//! The records that a call has acquired in one partition, and the batches that carry them.
+//!
+//! A batch goes out as it is stored if it is small, or if half of its records are acquired.
+//! Otherwise the client gets a slice with just those records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::calls::Call;
+use super::opened::Opener;
+use crate::journal::page::Page;
+use crate::queues::{Env, Live, Step};
+use crate::shard::clients::fetch::{Piece, Response};
+use hutong_protocol::kafka::record_batch::{self, BatchHeader};
+use hutong_protocol::kafka::share::Acquired;
+use hutong_protocol::kafka::slice::OpenBatch;
+
+/// Batches up to this size are never sliced.
+const SMALL_BATCH_BYTES: usize = 4096;
+
+/// A batch from which records may be acquired.
+#[derive(Debug)]
+pub(super) enum Batch<'a, P> {
+    /// Its place in a piece.
+    Stored(&'a Piece<P>, Range<usize>, BatchHeader),
+    Opened(Rc<OpenBatch>),
+}
+
+impl<P> Clone for Batch<'_, P> {
+    fn clone(&self) -> Self {
+        match self {
+            Batch::Stored(piece, place, header) => Batch::Stored(piece, place.clone(), *header),
+            Batch::Opened(batch) => Batch::Opened(batch.clone()),
+        }
+    }
+}
+
+impl<'a, P: Page> Batch<'a, P> {
+    pub fn all_of(piece: &'a Piece<P>) -> impl Iterator<Item = Batch<'a, P>> + Clone {
+        record_batch::batches(piece.bytes()).map(|(at, header)| Batch::Stored(piece, at, header))
+    }
+
+    pub fn header(&self) -> BatchHeader {
+        match self {
+            Batch::Stored(.., header) => *header,
+            Batch::Opened(batch) => batch.header,
+        }
+    }
+
+    pub fn stored(self) -> Option<(&'a [u8], BatchHeader)> {
+        match self {
+            Batch::Stored(piece, place, header) => Some((&piece.bytes()[place], header)),
+            Batch::Opened(_) => None,
+        }
+    }
+}
+
+/// How a batch is sent.
+#[derive(Debug)]
+enum Carrier<P> {
+    Whole(Piece<P>),
+    /// The slice is made when all its records are known.
+    Opened(Rc<OpenBatch>),
+    Slice(Vec<u8>),
+}
+
+#[derive(Debug)]
+pub(super) struct Taken<P> {
+    pub acquired: Vec<Acquired>,
+    /// By their base offsets, each with the number of records in the stored batch.
+    carriers: BTreeMap<i64, (Carrier<P>, i32)>,
+    /// Whether it has acquired all records of some batch.
+    has_whole: bool,
+    /// The size of the batches, once it is sealed.
+    bytes: usize,
+}
+
+impl<P: Page> Taken<P> {
+    pub fn new() -> Taken<P> {
+        Taken { acquired: Vec::new(), carriers: BTreeMap::new(), has_whole: false, bytes: 0 }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Puts the records in order, and makes the slices.
+    pub fn seal(&mut self) {
+        self.acquired.sort_unstable_by_key(|it| (it.offsets.start, it.deliveries));
+        // A lock may have run out while the call waited, and the call have got the record again.
+        self.acquired.dedup_by(|later, it| {
+            later.offsets.start = later.offsets.start.max(it.offsets.end);
+            let joins = later.offsets.start == it.offsets.end && later.deliveries == it.deliveries;
+            if joins {
+                it.offsets.end = it.offsets.end.max(later.offsets.end);
+            }
+            joins || later.offsets.is_empty()
+        });
+        for (base, (carrier, _)) in &mut self.carriers {
+            if let Carrier::Opened(batch) = carrier {
+                let own =
+                    &self.acquired[self.acquired.partition_point(|it| it.offsets.end <= *base)..];
+                let own =
+                    own.iter().take_while(|it| it.offsets.start <= batch.header.last_offset());
+                let mut slice = Vec::new();
+                batch.slice(own.map(|it| it.offsets.clone()), &mut slice);
+                *carrier = Carrier::Slice(slice);
+            }
+            self.bytes += match carrier {
+                Carrier::Whole(piece) => piece.end - piece.start,
+                Carrier::Slice(slice) => slice.len(),
+                Carrier::Opened(_) => 0,
+            };
+        }
+    }
+
+    /// Adds the batches to a response. It must be sealed.
+    pub fn write(&self, response: &mut Response<P>) {
+        for (carrier, _) in self.carriers.values() {
+            match carrier {
+                Carrier::Whole(piece) => response.piece(piece),
+                Carrier::Slice(slice) => response.bytes(slice),
+                Carrier::Opened(_) => {}
+            }
+        }
+    }
+}
+
+/// One step of a call that acquires records.
+pub(super) struct Delivery<'a, 'b, P> {
+    pub live: &'a mut Live,
+    pub env: &'a Env<'a>,
+    pub step: Step,
+    pub call: &'a mut Call<P>,
+    /// The index of the part.
+    pub at: usize,
+    pub opener: &'a mut Opener<'b>,
+}
+
+impl<P: Page> Delivery<'_, '_, P> {
+    /// Acquires what is available in these batches. The `covered` offsets that have no record are
+    /// finished. Returns whether the call may find more at this queue.
+    pub fn run<'c>(
+        mut self,
+        covered: Range<i64>,
+        batches: impl Iterator<Item = Batch<'c, P>>,
+    ) -> bool
+    where
+        P: 'c,
+    {
+        let (mut reached, wanted) = (covered.start, self.step.records);
+        for batch in batches.filter(|batch| !batch.header().is_control()) {
+            let header = batch.header();
+            self.live.skip(&self.step, reached..header.base_offset);
+            reached = reached.max(header.base_offset);
+            if !self.take(batch, reached..header.last_offset() + 1) {
+                // If the retries have used up their part, new records may still come.
+                return self.step.records == 0 && wanted > 0;
+            }
+            reached = header.last_offset() + 1;
+        }
+        self.live.skip(&self.step, reached..covered.end);
+        true
+    }
+
+    /// Returns whether it has left nothing of these offsets of a batch.
+    fn take(&mut self, batch: Batch<'_, P>, offsets: Range<i64>) -> bool {
+        let (header, available) =
+            (batch.header(), self.live.available(&self.step, offsets.clone()));
+        if available == 0 {
+            return true;
+        }
+        let (call, taken) = (&*self.call, &self.call.parts[self.at].taken);
+        let fitting = match &batch {
+            Batch::Opened(open) => call.bytes_left / open.record_bytes(),
+            Batch::Stored(..) if header.batch_bytes <= call.bytes_left => usize::MAX,
+            // The first batch may have any size.
+            Batch::Stored(..) if !call.has_records => usize::MAX,
+            Batch::Stored(..) => 0,
+        };
+        let room = self.step.records.min(fitting.max(usize::from(!call.has_records)));
+        // The call may have the batch as it was before or after a compaction, with other records.
+        let has_other = taken.carriers.get(&header.base_offset);
+        let has_other = has_other.is_some_and(|(_, count)| *count != header.record_count);
+        if room == 0 || has_other || (available > room && taken.has_whole) {
+            return false;
+        }
+        let open = match batch.clone() {
+            Batch::Opened(open) => Some(open),
+            stored if header.has_gaps() => {
+                stored.stored().and_then(|(it, _)| self.opener.open(it, &header))
+            }
+            Batch::Stored(..) => None,
+        };
+        let (count, is_all) = self.acquire(open.filter(|_| header.has_gaps()), offsets, room);
+        if count > 0 {
+            self.carry(batch, count);
+        }
+        is_all
+    }
+
+    /// Acquires up to `room` records. A batch that has gaps comes opened, if that is possible.
+    /// Returns how many it has acquired, and whether it has left none.
+    fn acquire(
+        &mut self,
+        gaps: Option<Rc<OpenBatch>>,
+        offsets: Range<i64>,
+        room: usize,
+    ) -> (usize, bool) {
+        let call = &mut *self.call;
+        let want = call.want.as_mut().expect("the step was made for it");
+        let acquired = &mut call.parts[self.at].taken.acquired;
+        let mut step = Step { records: room, ..self.step.clone() };
+        let mut reached = offsets.start;
+        let mut take = |run: Range<i64>| {
+            self.live.skip(&step, std::mem::replace(&mut reached, run.end)..run.start);
+            self.live.acquire(self.env, (call.owner, want), &mut step, run, acquired)
+        };
+        let is_all = match gaps {
+            Some(open) => open.runs_from(offsets.start).all(take),
+            None => take(offsets),
+        };
+        let count = room - step.records;
+        self.step.records -= count;
+        call.records_left = if want.is_alone { 0 } else { call.records_left - count };
+        call.has_records |= count > 0;
+        (count, is_all)
+    }
+
+    /// Chooses how a batch is sent, of which so many records were just acquired.
+    fn carry(&mut self, batch: Batch<'_, P>, count: usize) {
+        let (header, taken) = (batch.header(), &mut self.call.parts[self.at].taken);
+        taken.has_whole |= count == header.record_count as usize;
+        if matches!(taken.carriers.get(&header.base_offset), Some((Carrier::Whole(_), _))) {
+            return;
+        }
+        let carrier = match batch {
+            Batch::Opened(open) => Carrier::Opened(open),
+            Batch::Stored(piece, place, _) => {
+                let is_few =
+                    place.len() > SMALL_BATCH_BYTES && 2 * count < header.record_count as usize;
+                let open = is_few.then(|| self.opener.open(&piece.bytes()[place.clone()], &header));
+                // A slice isn't compressed, so it may be the larger one.
+                match open.flatten().filter(|open| count * open.record_bytes() < place.len()) {
+                    Some(open) => Carrier::Opened(open),
+                    None => {
+                        let (start, end) = (piece.start + place.start, piece.start + place.end);
+                        Carrier::Whole(Piece { page: piece.page.clone(), start, end })
+                    }
+                }
+            }
+        };
+        self.call.bytes_left = self.call.bytes_left.saturating_sub(match &carrier {
+            Carrier::Opened(open) => count * open.record_bytes(),
+            _ => header.batch_bytes,
+        });
+        taken.carriers.insert(header.base_offset, (carrier, header.record_count));
+    }
+}

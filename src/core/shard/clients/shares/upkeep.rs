@@ -1,0 +1,146 @@
+//! The work on queues that no request asks for: locks that run out, and queues that nobody needs
+//! any more.
+
+use std::collections::BTreeSet;
+
+use super::Sharing;
+use super::opened::Opened;
+use super::spot::Spot;
+use crate::journal::page::Page;
+use crate::queues::QueueId;
+use crate::shard::boundary::output::{LogLevel, Output};
+use hutong_protocol::limits::QUEUES_MAX;
+use hutong_protocol::model::ids::{RaftGroupId, TopicId};
+use hutong_protocol::model::time::Time;
+
+/// How often all queues are compared with the catalog and their partitions.
+const SWEEP_MS: u32 = 10_000;
+
+/// The shortest time between two log lines about queues that are stuck.
+const COMPLAINT_MS: u32 = 60_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    pub next_sweep: Time,
+    /// The catalog's version at the last look.
+    version: u64,
+    /// The Raft groups that wait for the disk, to read dying records.
+    pub reading: BTreeSet<RaftGroupId>,
+    /// The queue whose letters were written last.
+    pub last_written: Option<QueueId>,
+    /// The partitions for dead letters that were proposed since the last sweep.
+    pub proposed: BTreeSet<(TopicId, RaftGroupId)>,
+    next_complaint: Time,
+}
+
+impl<P: Page> Sharing<'_, P> {
+    /// Does what is due. Returns whether there is more for the next turn.
+    pub(super) fn keep_up(&mut self) -> bool {
+        let upkeep = &mut self.state.upkeep;
+        let has_changed =
+            std::mem::replace(&mut upkeep.version, self.catalog.version) != upkeep.version;
+        let sweeps = upkeep.next_sweep <= self.now.time;
+        if sweeps {
+            upkeep.next_sweep = self.now.time.after_ms(SWEEP_MS);
+            upkeep.proposed.clear();
+            // Compaction may have removed some of their records.
+            self.state.opened = Opened::default();
+            self.state.subscribing.retain(|_, again| *again > self.now.time);
+            self.state.sessions.retain_held(|id| Spot::of_queue(self.catalog, id).is_some());
+        }
+        // A round that takes longer than a sweep is finished first.
+        let (mut has_more, adds_ages) = (false, self.state.ages.round.is_empty());
+        for at in 0..self.state.led.len() {
+            let (raft_group, now) = (self.state.led[at], self.now.time);
+            let Some(leader) = self.leader(raft_group) else { continue };
+            leader.members.expire(now);
+            if sweeps || has_changed {
+                leader.unblock();
+            }
+            if sweeps {
+                self.sweep(raft_group, adds_ages);
+            }
+            self.expire_locks(raft_group);
+            has_more |= self.write_letters(raft_group);
+        }
+        if has_changed {
+            // A subscription may have begun, a pause have ended, or a topic be gone.
+            self.callers().into_iter().for_each(|caller| self.run(caller));
+        }
+        has_more
+    }
+
+    /// Begins a queue at an offset. Returns false if its Raft group has too many.
+    pub(super) fn begin(&mut self, spot: &Spot<'_>, offset: i64) -> bool {
+        let log = &mut self.groups.get_mut(spot.place.group).expect("it has a start").log;
+        let leader = log.leaders.queues.leader.as_mut().expect("it has a start");
+        let beginning = (spot.number(), spot.topic.config.priorities, offset);
+        if leader.begin(&log.stores.queues, spot.id, beginning) {
+            // Its consumers should know the partition long before the first letter.
+            self.letter_partition(spot).ok();
+            return true;
+        }
+        self.complain(spot, &format!(
+            "gets no records, because Raft group {} has {QUEUES_MAX} queues: delete share groups \
+             that aren't used", spot.place.group
+        ));
+        false
+    }
+
+    fn expire_locks(&mut self, raft_group: RaftGroupId) {
+        let now = self.now;
+        while let Some(leader) = self.leader(raft_group)
+            && let Some((_, id)) = leader.next_expiry().filter(|(at, _)| *at <= now.time)
+        {
+            match Spot::of_queue(self.catalog, id) {
+                Some(spot) => {
+                    spot.with(self.groups, now, |live, env| live.expire(env));
+                    self.state.lines.stir(spot.named(), spot.group);
+                }
+                // It has had locks, so the catalog has had its subscription.
+                None => self.leader(raft_group).expect("it was just seen").delete(id),
+            }
+        }
+    }
+
+    /// Deletes the queues whose subscriptions have ended, and cuts the others at their log starts.
+    fn sweep(&mut self, raft_group: RaftGroupId, adds_ages: bool) {
+        let log = &self.groups.get(raft_group).expect("it has a leader").log;
+        if log.refuses_records(0) {
+            return;
+        }
+        let starts = log.stores.queues.iter().map(|(id, queue)| {
+            let partition = log.partitions.by_key(id.partition);
+            (id, partition.is_some_and(|it| queue.start() < it.log_start().0))
+        });
+        for (id, is_cut) in starts.collect::<Vec<_>>() {
+            let Some(spot) = Spot::of_queue(self.catalog, id) else {
+                // This node's catalog may be behind the journal.
+                let is_known = self.catalog.was_deleted(id.partition)
+                    || self.catalog.partition(id.partition).is_some();
+                if is_known && id.subscription <= self.catalog.version {
+                    self.leader(raft_group).expect("it has a leader").delete(id);
+                }
+                continue;
+            };
+            if is_cut {
+                spot.with(self.groups, self.now, |_, _| ());
+            }
+            self.letter_partition(&spot).ok();
+            self.state.ages.round.extend(adds_ages.then_some(id));
+        }
+    }
+
+    /// Logs why a queue is stuck.
+    pub(super) fn complain(&mut self, spot: &Spot<'_>, what: &str) {
+        if self.state.upkeep.next_complaint <= self.now.time {
+            self.state.upkeep.next_complaint = self.now.time.after_ms(COMPLAINT_MS);
+            let Spot { group, topic, partition, .. } = spot;
+            let line = format!(
+                "share group {group:?} at partition {partition} of topic {} {what}",
+                topic.name
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+    }
+}

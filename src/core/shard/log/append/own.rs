@@ -1,0 +1,69 @@
+//! The broker's own batches in a new entry: the markers of transactions, and dead letters. They
+//! stand in front of the producers' batches of their partition.
+
+use super::{NONE, RunInProgress, Workspace, transactions};
+use crate::journal::format::{Run, RunKind};
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::partitions::Partitions;
+use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::time::Now;
+
+/// Gives the batches of these items their offsets and runs.
+pub(super) fn place_all(
+    control: &[ControlItem],
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+    term: Term,
+    now: Now,
+) {
+    for item in control {
+        let ControlItem::State(decided) = item else { continue };
+        for ending in &decided.endings {
+            transactions::place_markers(ending, partitions, workspace, term, now);
+        }
+        for letters in &decided.letters {
+            place(letters.partition, &letters.batch, partitions, workspace, term);
+        }
+    }
+    workspace.own.sort_by_key(|(run, _)| *run);
+}
+
+/// Adds a batch to a partition's run, and returns its offset. `None` if the partition was deleted.
+pub(super) fn place(
+    key: PartitionKey,
+    batch: &[u8],
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+    term: Term,
+) -> Option<Offset> {
+    let slot = partitions.slot(key)?;
+    let header = BatchHeader::read(batch).expect("the broker has built it");
+    let run = &mut workspace.run_of_slot[slot.0 as usize];
+    if *run == NONE {
+        *run = workspace.runs.len() as u32;
+        let base_offset = partitions.get(slot).expect("it has a slot").log_end();
+        let line = Run {
+            kind: RunKind::Records,
+            partition: key,
+            bytes: 0,
+            batches: 0,
+            base_offset,
+            last_offset: Offset(base_offset.0 - 1),
+            max_timestamp: header.max_timestamp,
+        };
+        workspace.runs.push(RunInProgress { partition: slot, first: NONE, last: NONE, line });
+    }
+    let line = &mut workspace.runs[*run as usize].line;
+    let offset = Offset(line.last_offset.0 + 1);
+    line.bytes += batch.len() as u32;
+    line.batches += 1;
+    line.last_offset.0 += i64::from(header.record_count);
+    line.max_timestamp = line.max_timestamp.max(header.max_timestamp);
+    let at = workspace.own_bytes.len();
+    workspace.own_bytes.extend_from_slice(batch);
+    set_base_offset_and_epoch(&mut workspace.own_bytes[at..], offset.0, term.0 as i32);
+    workspace.own.push((*run, at..workspace.own_bytes.len()));
+    Some(offset)
+}

@@ -1,0 +1,60 @@
+//! The headers of records that mean something to a queue. Their values are text, so that every
+//! client and tool can write them. Of several headers with one name, the last one counts.
+
+use super::record_batch::BatchError;
+use super::unpack::{Record, UnpackError, Unpacked};
+
+/// When share groups may get the record, in milliseconds since 1970.
+pub const DELIVER_AT: &str = "hutong.deliver.at";
+/// Share groups get records with a higher number first.
+pub const PRIORITY: &str = "hutong.priority";
+
+/// The start of the names of the headers that a dead letter gets (KIP-1191).
+pub const LETTER_PREFIX: &str = "__dlq.errors.";
+
+/// The number in a header. `Some(None)` if the header is there but has no such number.
+fn number(record: &Record<'_>, name: &str) -> Option<Option<i64>> {
+    let (_, value) = record.headers.filter(|(key, _)| *key == name.as_bytes()).last()?;
+    let digits = value.filter(|digits| digits.iter().all(u8::is_ascii_digit));
+    Some(digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()))
+}
+
+/// When a record is due. Without a time that can be read, that was in 1970.
+pub fn due_of(record: &Record<'_>) -> i64 {
+    number(record, DELIVER_AT).flatten().unwrap_or(0)
+}
+
+/// A record's priority. Without one that can be read, it is the lowest.
+pub fn priority_of(record: &Record<'_>) -> usize {
+    number(record, PRIORITY).flatten().map_or(0, |number| number as usize)
+}
+
+/// Refuses a batch with a header that a queue would misread. Times of delivery are only checked if
+/// `delay_max_ms` is above 0. What is decompressed counts `bytes_left` down.
+#[inline(never)]
+pub fn check(
+    batch: &[u8],
+    now_ms: i64,
+    delay_max_ms: i64,
+    has_priorities: bool,
+    bytes_left: &mut u64,
+) -> Result<(), BatchError> {
+    let bytes_max = *bytes_left;
+    let unpacked = match Unpacked::new(batch, bytes_left) {
+        Ok(unpacked) => unpacked,
+        Err(UnpackError::TooLarge) => return Err(BatchError::TooLargeInside { bytes_max }),
+        // The check of the records says what is wrong with them.
+        Err(UnpackError::Damaged) => return Ok(()),
+    };
+    let latest = now_ms.saturating_add(delay_max_ms);
+    for (record, index) in unpacked.records().map_while(Result::ok).zip(0..) {
+        let is_wrong = |due: Option<i64>| due.is_none_or(|due| due > latest);
+        if delay_max_ms > 0 && number(&record, DELIVER_AT).is_some_and(is_wrong) {
+            return Err(BatchError::BadDueTime { index, delay_max_ms });
+        }
+        if has_priorities && number(&record, PRIORITY) == Some(None) {
+            return Err(BatchError::BadPriority(index));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! The response to DescribeShareGroupOffsets. It is written by hand, because the crate doesn't know
+//! the version with the lag.
+//!
+//! Each partition with a queue also has a tagged field that says what the lag consists of. Kafka's
+//! clients skip it.
+
+use super::error_code::ErrorCode;
+use super::header::RequestHeader;
+use super::share::{LAG_FROM, put_told};
+use super::varint::put_unsigned;
+use super::wire::{begin_frame, end_frame, put_count, put_string};
+use crate::model::codec::{DecodeError, Reader};
+use crate::model::ids::TopicId;
+
+/// The tag of the field with a [`QueueState`]. It is far above those that Kafka uses.
+pub const QUEUE_STATE_TAG: i32 = 10_000;
+
+/// How far a share group has come in one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueState {
+    /// All records before this offset are finished.
+    pub start: i64,
+    /// How many records aren't finished. With priorities or a filter it may be too high.
+    pub lag: i64,
+    /// How many of them a consumer could get now.
+    pub ready: i64,
+    /// How many consumers have now.
+    pub locked: i64,
+    /// How many wait for a delay or a backoff.
+    pub waiting: i64,
+    /// How many wait for their dead letters.
+    pub dying: i64,
+    /// How many have ended badly since the partition got its leader.
+    pub dead: i64,
+    /// The age of the oldest record that isn't finished, as it was measured a few seconds ago.
+    pub age_ms: i64,
+}
+
+impl QueueState {
+    /// The size of its bytes.
+    const BYTES: u32 = 64;
+
+    /// Adds the counts of another partition. The age is that of the older one.
+    pub fn add(&mut self, other: &QueueState) {
+        self.lag += other.lag;
+        self.ready += other.ready;
+        self.locked += other.locked;
+        self.waiting += other.waiting;
+        self.dying += other.dying;
+        self.dead += other.dead;
+        self.age_ms = self.age_ms.max(other.age_ms);
+    }
+
+    /// Appends its fields in their order, little-endian.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms } = *self;
+        let all = [start, lag, ready, locked, waiting, dying, dead, age_ms];
+        out.extend(all.map(i64::to_le_bytes).as_flattened());
+    }
+
+    /// Reads what `encode` wrote.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
+        Ok(QueueState {
+            start: reader.i64()?,
+            lag: reader.i64()?,
+            ready: reader.i64()?,
+            locked: reader.i64()?,
+            waiting: reader.i64()?,
+            dying: reader.i64()?,
+            dead: reader.i64()?,
+            age_ms: reader.i64()?,
+        })
+    }
+}
+
+/// A share group in the response.
+#[derive(Clone, Debug)]
+pub struct GroupOffsets {
+    /// Its id.
+    pub id: String,
+    /// `NONE` on success.
+    pub error: ErrorCode,
+    /// The topics that were asked for.
+    pub topics: Vec<TopicOffsets>,
+}
+
+/// A topic of a share group in the response.
+#[derive(Clone, Debug)]
+pub struct TopicOffsets {
+    /// Its name.
+    pub name: String,
+    /// Its id, or zeros if it doesn't exist.
+    pub id: TopicId,
+    /// The number of each partition, with its queue if it has one.
+    pub partitions: Vec<(i32, Result<Option<QueueState>, ErrorCode>)>,
+}
+
+/// The frame that answers the request with this header.
+pub fn offsets_response(
+    header: &RequestHeader,
+    throttle_ms: i32,
+    groups: &[GroupOffsets],
+) -> Vec<u8> {
+    let mut frame = Vec::new();
+    let out = &mut frame;
+    begin_frame(out, header.correlation_id, true);
+    out.extend(throttle_ms.to_be_bytes());
+    put_count(out, true, groups.len());
+    for group in groups {
+        put_string(out, true, group.id.as_bytes());
+        put_count(out, true, group.topics.len());
+        for topic in &group.topics {
+            put_string(out, true, topic.name.as_bytes());
+            out.extend(topic.id.0);
+            put_count(out, true, topic.partitions.len());
+            for (number, found) in &topic.partitions {
+                out.extend(number.to_be_bytes());
+                put_partition(out, header.api_version, *found);
+            }
+            out.push(0);
+        }
+        put_told(out, (group.error, None));
+        out.push(0);
+    }
+    out.push(0);
+    end_frame(out, 0, 0);
+    frame
+}
+
+fn put_partition(out: &mut Vec<u8>, version: i16, found: Result<Option<QueueState>, ErrorCode>) {
+    const NO_LEADER_EPOCH: i32 = -1;
+    let state = found.ok().flatten();
+    out.extend(state.map_or(-1, |state| state.start).to_be_bytes());
+    out.extend(NO_LEADER_EPOCH.to_be_bytes());
+    if version >= LAG_FROM {
+        out.extend(state.map_or(-1, |state| state.lag).to_be_bytes());
+    }
+    put_told(out, (found.err().unwrap_or_default(), None));
+    out.push(u8::from(state.is_some()));
+    if let Some(state) = state {
+        put_unsigned(out, QUEUE_STATE_TAG as u32);
+        put_unsigned(out, QueueState::BYTES);
+        state.encode(out);
+    }
+}
