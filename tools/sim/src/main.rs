@@ -11,7 +11,7 @@ use hutong_sim::{Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
-                  [--large-journals] [--transactions]
+                  [--large-journals] [--transactions] [--queues]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -23,6 +23,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
                 leave out small journals, compacted topics and damage to dense files
   --transactions
                 run transactions, and little other load
+  --queues      let share groups consume all topics, with little other load
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -112,6 +113,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.transactions {
         println!("{}", total.transactions);
     }
+    if first.queues {
+        println!("{}", total.queues);
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -165,7 +169,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles) = (false, false, true);
-    let mut transactions = false;
+    let (mut transactions, mut queues) = (false, false);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -173,6 +177,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--trace" => trace = true,
             "--large-journals" => settles = false,
             "--transactions" => transactions = true,
+            "--queues" => queues = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -200,7 +205,8 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if !(1..=JOBS_MAX).contains(&jobs) {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
-    let first = Options { settles, transactions, print: trace, ..Options::new(from, nodes) };
+    let first =
+        Options { settles, transactions, queues, print: trace, ..Options::new(from, nodes) };
     Ok(Arguments { first, to, jobs, keep_going })
 }
 

@@ -226,6 +226,38 @@ mod transactions {
     }
 }
 
+/// Bugs of queues.
+mod queues {
+    use super::*;
+
+    fn breaks(lie: Lie, rule: &str) {
+        let options = Options { lie, queues: true, ..Options::new(0, 1) };
+        is_caught_with(options, |why| why.contains(rule));
+    }
+
+    #[test]
+    fn an_accept_that_is_confirmed_and_not_written() {
+        breaks(Lie::ForgetsAccept, "comes again after");
+    }
+
+    #[test]
+    fn a_letter_without_its_cause_and_a_cause_without_its_letter() {
+        breaks(Lie::WritesLetterAlone, "is one too many");
+        breaks(Lie::WritesNoLetter, "shares: ");
+    }
+
+    #[test]
+    fn a_delayed_record_that_is_passed_over_or_comes_early() {
+        breaks(Lie::SkipsDelayed, "shares: ");
+        breaks(Lie::DeliversEarly, "it is early");
+    }
+
+    #[test]
+    fn a_lost_wake_up() {
+        breaks(Lie::LosesWakeUp, "waits in vain");
+    }
+}
+
 /// Bugs of a journal.
 mod alone {
     use super::*;

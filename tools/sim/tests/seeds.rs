@@ -179,3 +179,12 @@ fn a_seed_runs_the_same_each_time() {
         assert_eq!(first, second, "seed {seed}");
     }
 }
+
+#[test]
+fn seeds_with_queues_pass_and_do_everything_to_their_records() {
+    for (nodes, transactions) in [(1, false), (3, false), (3, true)] {
+        let options = Options { queues: true, transactions, ..Options::new(0, nodes) };
+        let counts = all_pass_with((1..4).chain(fresh(1)), options).queues;
+        assert!(counts.named().all(|(count, _)| count > 0), "{counts}");
+    }
+}

@@ -10,6 +10,7 @@ use hutong_core::transactions::{Envelope, Message};
 use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -100,6 +101,18 @@ pub enum Lie {
     MarksTooEarly,
     /// A repeated EndTxn reaches the coordinator with an epoch that it doesn't know.
     ForgetsPreviousEpoch,
+    /// An accept is confirmed, and the record stays in its queue.
+    ForgetsAccept,
+    /// A record gets a dead letter although it was accepted.
+    WritesLetterAlone,
+    /// A rejected record leaves its queue without a dead letter.
+    WritesNoLetter,
+    /// A queue passes over a delayed record, as with a floor that is too high.
+    SkipsDelayed,
+    /// A queue takes no notice of when records are due.
+    DeliversEarly,
+    /// Once the faults have stopped, a fetch that must wait is never woken.
+    LosesWakeUp,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -233,4 +246,14 @@ pub fn confirm_unwritten(lie: Lie, to: RaftGroupId, messages: &[u8]) -> Option<S
 /// The last stable offset that a consumer is told.
 pub fn stable_offset(lie: Lie, stable: i64, high_watermark: i64) -> i64 {
     stable + i64::from(lie == Lie::StableTooHigh && stable < high_watermark)
+}
+
+/// The verdict with which a consumer's acknowledgement reaches the node.
+pub fn verdict(lie: Lie, verdict: Verdict) -> Verdict {
+    match (lie, verdict) {
+        (Lie::ForgetsAccept, Verdict::Accept) => Verdict::Release,
+        (Lie::WritesLetterAlone, Verdict::Accept) => Verdict::Reject,
+        (Lie::WritesNoLetter, Verdict::Reject) => Verdict::Accept,
+        _ => verdict,
+    }
 }

@@ -35,6 +35,8 @@ pub struct Options {
     pub settles: bool,
     /// Whether the load consists of transactions, and little else.
     pub transactions: bool,
+    /// Whether share groups consume all topics.
+    pub queues: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -42,14 +44,16 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions: false, print: false }
+        let (transactions, queues, print) = (false, false, false);
+        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions, queues, print }
     }
 
     /// Says that the run has failed, and how to replay it.
     pub fn failure(&self, why: &str) -> String {
         let Options { seed, nodes, .. } = self;
         let journals = if self.settles { "" } else { " --large-journals" };
-        let load = if self.transactions { " --transactions" } else { "" };
+        let loads = [(self.transactions, " --transactions"), (self.queues, " --queues")];
+        let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
         format!(
             "seed {seed} failed: {why}\n\
              replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{journals}{load}"
@@ -145,6 +149,7 @@ pub struct Plan {
     pub settling: Settling,
     /// Set in a run with transactions.
     pub transactions: Option<Load>,
+    pub share_groups: usize,
 }
 
 /// The circumstances of settling and compaction.
@@ -256,6 +261,7 @@ impl Plan {
             secured: false,
             settling: Settling::OFF,
             transactions: None,
+            share_groups: 0,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);
@@ -336,6 +342,23 @@ impl Plan {
         }
         if self.wipe_at < RARE {
             self.wipe_at %= self.faults_for;
+        }
+    }
+
+    /// Adds share groups, and takes most other load away.
+    pub fn queues(&mut self, random: &mut Random) {
+        self.share_groups = random.between(1, 2) as usize;
+        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
+        (self.producers, self.consumers, self.fat) = (1, 1, false);
+        (self.think, self.topics) = (self.think.max(200 * MS), self.topics.min(2));
+        self.settling.topics = 1;
+        // An entry may have a full batch of dead letters besides its other records.
+        self.segment_bytes = self.segment_bytes.max(SEGMENT_BYTES_TINY);
+        self.checkpoint_bytes = random.pick(&[128 << 10, 1 << 20]);
+        self.faults_for = self.faults_for.min(40 * SECOND);
+        if !self.is_cluster() {
+            // A queue can't get past records that nobody can repair.
+            (self.rot_every, self.settling.damage_every) = (RARE, RARE);
         }
     }
 

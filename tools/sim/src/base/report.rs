@@ -13,6 +13,7 @@ pub struct Report {
     pub counts: Counts,
     pub dense: DenseCounts,
     pub transactions: TransactionCounts,
+    pub queues: QueueCounts,
 }
 
 impl Report {
@@ -24,6 +25,7 @@ impl Report {
         self.counts.add(other.counts);
         self.dense.add(other.dense);
         self.transactions.add(other.transactions);
+        self.queues.add(other.queues);
     }
 }
 
@@ -167,5 +169,17 @@ counts! {
         /// Backups that were restored, and the records in them that the run has aborted.
         restores: "backups restored",
         restored_aborts: "aborted records in them",
+    }
+}
+
+counts! {
+    /// What has happened in share groups.
+    QueueCounts {
+        delivered: "deliveries",
+        repeated: "of them retries",
+        /// Deliveries of records that name their own time.
+        delayed: "delayed",
+        accepted: "accepted",
+        letters: "dead letters",
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::kafka::shares::{Letter, letters};
 use crate::kafka::{Record, Role, wire};
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -18,6 +19,9 @@ pub struct Ledger {
     pub deleted: Vec<(PartitionKey, Range<i64>)>,
     /// Markers and the first records of transactional batches that weren't checked yet.
     pub transactional: Vec<(RaftGroupId, PartitionKey, Record)>,
+    /// Dead letters that weren't checked yet. They are only looked for if there are share groups.
+    pub letters: Vec<Letter>,
+    pub has_letters: bool,
 }
 
 /// All that was ever committed in a partition.
@@ -125,24 +129,29 @@ struct Written {
     previous_crc: u32,
     records: Vec<(PartitionKey, Vec<Record>)>,
     log_starts: Vec<(PartitionKey, i64)>,
+    letters: Vec<Letter>,
 }
 
 impl Written {
-    fn of(entry: &Entry<'_>) -> Written {
-        let (mut records, mut log_starts) = (Vec::new(), Vec::new());
+    fn of(entry: &Entry<'_>, has_letters: bool) -> Written {
+        let (mut records, mut log_starts, mut dead) = (Vec::new(), Vec::new(), Vec::new());
         for (run, data) in entry.runs() {
             match run.kind {
                 RunKind::Records => {
                     // Only a disk that lies leaves unreadable batches, and other checks find it.
-                    let found = wire::stored(entry.data(data)).unwrap_or_default();
+                    let bytes = entry.data(data);
+                    let found = wire::stored(bytes).unwrap_or_default();
                     records.push((run.partition, found));
+                    if has_letters {
+                        dead.extend(letters(bytes));
+                    }
                 }
                 RunKind::LogStart => log_starts.push((run.partition, run.base_offset.0)),
                 _ => {}
             }
         }
         let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
-        Written { position, previous_crc, records, log_starts }
+        Written { position, previous_crc, records, log_starts, letters: dead }
     }
 }
 
@@ -152,7 +161,8 @@ impl Ledger {
         let journal = self.journals.entry(group).or_default();
         let index = head.header.index.0;
         if index > journal.applied {
-            let read = || Written::of(&Entry::of_page(bytes, head.header.position));
+            let read =
+                || Written::of(&Entry::of_page(bytes, head.header.position), self.has_letters);
             journal.written.entry((index, head.crc)).or_insert_with(read);
         }
     }
@@ -172,6 +182,7 @@ impl Ledger {
         }
         journal.applied = index;
         for entry in chain.into_iter().rev() {
+            self.letters.extend(entry.letters);
             for (partition, records) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
                 for record in records {

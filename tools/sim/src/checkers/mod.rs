@@ -7,7 +7,7 @@
 //! rights and quotas. `compaction` and `manifests` compare dense files with the committed records,
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
-//! rules of transactions.
+//! rules of transactions, and `shares` those of share groups.
 
 pub mod access;
 pub mod compaction;
@@ -29,6 +29,7 @@ pub mod queues;
 pub mod repairs;
 pub mod responses;
 pub mod retention;
+pub mod shares;
 pub mod transactions;
 pub mod visibility;
 
@@ -53,6 +54,7 @@ pub struct Checks {
     pub progress: progress::ProgressCheck,
     pub consensus: consensus::Consensus,
     pub majority: majority::Majority,
+    pub shares: shares::Shares,
     pub transactions: transactions::Transactions,
 }
 
@@ -81,6 +83,7 @@ impl Checks {
         self.progress.turned(place.node, shard)?;
         queues::turned(shard)?;
         let elected = self.consensus.turned(place.node, shard, now)?;
+        self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
         self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
             let (id, consensus) = (group.log.id.0, &self.consensus);

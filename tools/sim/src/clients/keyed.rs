@@ -6,9 +6,10 @@
 use crate::base::{MS, PartitionId, Random, SECOND};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{Fetch, Produce, TOPIC, alter, create_topic};
+use crate::kafka::shares::headers;
 use crate::kafka::{Batch, Keyed, RecordId, Reply, SentBatch, Topic, What};
 use crate::world::{Phase, World};
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// How long a writer waits for its topic before it creates another one.
@@ -102,14 +103,15 @@ impl Writer {
             self.large_bytes -= large;
             let mut value = self.sequence.to_be_bytes().to_vec();
             value.resize((8 + large + random.below(50)) as usize, self.sequence as u8);
-            pairs.push((key.to_be_bytes(), random.chance(75).then_some(value)));
+            let has_headers = has_keys && world.plan.share_groups > 0;
+            let headers = if has_headers { headers(key, timestamp, random) } else { Vec::new() };
+            pairs.push((key.to_be_bytes(), random.chance(75).then_some(value), headers));
         }
-        let records = pairs.iter().map(|(key, value)| NewRecord {
-            key: has_keys.then_some(key.as_slice()),
-            value: value.as_deref(),
-            timestamp_delta_ms: random.below(3) as i64,
+        let records = pairs.iter().map(|(key, value, headers)| {
+            let (key, value) = (has_keys.then_some(key.as_slice()), value.as_deref());
+            (NewRecord { key, value, timestamp_delta_ms: random.below(3) as i64 }, &headers[..])
         });
-        let records = build_timed_batch(&records.collect::<Vec<_>>(), timestamp, Producer::NONE);
+        let records = build_full_batch(records, timestamp, Producer::NONE, 0).expect("no codec");
         if !has_keys {
             world.checks.compaction.keyless.insert((partition, first));
         }

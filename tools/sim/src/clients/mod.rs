@@ -3,7 +3,8 @@
 //!
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
-//! `consumer`, `member`, `keyed`, `transactions`, `vandal`, `auditor` and `offset_auditor`.
+//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `vandal`, `auditor` and
+//! `offset_auditor`.
 
 mod admin;
 mod auditor;
@@ -15,6 +16,7 @@ mod offset_auditor;
 pub mod operator;
 mod producer;
 mod requests;
+mod shares;
 pub mod transactions;
 mod vandal;
 mod warden;
@@ -32,9 +34,11 @@ use crate::clients::member::Member;
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
 use crate::clients::producer::Producer;
+use crate::clients::shares::{Subscriber, Worker};
 use crate::clients::transactions::{Job, Transactor};
 use crate::clients::vandal::Vandal;
 use crate::clients::warden::Warden;
+use crate::kafka::shares::ShareGroup;
 use crate::machine::access::{FIRST_PASSWORD, FIRST_USER};
 use crate::world::World;
 use hutong_core::shard::input::Input;
@@ -122,6 +126,19 @@ impl Clients {
         }
         self.add(Consumer::new(true, &mut world.random), world);
         self.add(Reader::committed(), world);
+    }
+
+    /// Adds the clients of share groups.
+    pub fn begin_queues(&mut self, world: &mut World) {
+        for number in 0..world.plan.share_groups {
+            let group = ShareGroup::new(number, &mut world.random);
+            world.checks.shares.groups.push(group);
+            world.checks.consensus.ledger.has_letters = true;
+            self.add(Subscriber::new(group), world);
+            for _ in 0..world.random.between(2, 5) {
+                self.add(Worker::new(group), world);
+            }
+        }
     }
 
     /// The faults have stopped. Each transactional id must be able to commit again.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::base::{PartitionId, Place};
 use crate::kafka::fetch_session::FetchSession;
 use crate::kafka::groups::{Claim, Speaker};
+use crate::kafka::shares::{Delivery, ShareAsk};
 use crate::kafka::transactions::{Answer, Question};
 use crate::kafka::wire::{FetchedPart, SentBatch};
 use hutong_core::shard::peers::visit::Change;
@@ -52,6 +53,9 @@ pub enum What {
     ChangePolicy,
     /// A step of a login, or a request about users, ACLs or quotas.
     Access,
+    /// A step on the way to a share group's subscription.
+    Subscribe,
+    Share(Box<ShareAsk>),
     /// Adds or removes nodes or groups.
     Change(Change),
     /// Raises the cluster to the newest level.
@@ -150,6 +154,8 @@ pub enum Reply {
     Beaten { code: ErrorCode, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
     /// The error code of a heartbeat, a commit, an OffsetFetch or a LeaveGroup.
     Told { code: ErrorCode },
+    /// The records that a consumer of a share group has got, unless it must connect again.
+    Shared(Option<Vec<Delivery>>),
     /// Any answer to a transactional producer.
     Transaction(Answer),
     /// A response that the client decodes and checks by itself.

@@ -1,12 +1,13 @@
 //! Kafka's protocol, as the clients see it.
 //!
 //! `wire` encodes frames and records. `topics` has the topics that clients know. `connection` has
-//! the requests that are under way, and their replies. `fetch_session`, `groups` and `transactions`
-//! have the data of those parts of the protocol.
+//! the requests that are under way, and their replies. `fetch_session`, `groups`, `shares` and
+//! `transactions` have the data of those parts of the protocol.
 
 mod connection;
 mod fetch_session;
 mod groups;
+pub mod shares;
 mod topics;
 mod transactions;
 pub mod wire;

@@ -56,6 +56,7 @@ impl Run {
         clients.begin_settling(&mut world);
         world.events.push(plan.settling.damage_every, Event::Fault(Fault::Damage));
         clients.begin_transactions(&mut world);
+        clients.begin_queues(&mut world);
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
         Run { world, network, clients, losses, backup }
     }

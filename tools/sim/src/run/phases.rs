@@ -103,14 +103,15 @@ impl Run {
         self.world.checker().transactions_at_rest()
     }
 
-    /// Begins the audits once the last transactions and the work on dense files are done.
+    /// Begins the audits once transactions, queues and the work on dense files are done.
     fn tidy(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         world.checker().check_all_manifests();
         let manifests = world.checker().manifests_unfinished().filter(|_| !world.plan.is_brief());
         let probe = self.clients.all::<Transactor>().find(|transactor| !transactor.is_done());
         let probe = probe.map(|transactor| format!("no commit by {transactor:?}"));
-        match probe.or_else(|| world.checker().transactions_at_rest().err()).or(manifests) {
+        let why = probe.or_else(|| world.checker().transactions_at_rest().err()).or(manifests);
+        match why.or_else(|| world.checker().queues_unfinished()) {
             None => self.audit(1),
             Some(why) if world.now > world.healed_at + liveness::DENSE_PATIENCE => {
                 return Err(format!("liveness: {why}; {}", liveness::state(&world.hosts)));

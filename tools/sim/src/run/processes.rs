@@ -172,9 +172,10 @@ impl Run {
 
     /// Once data directories are marked, their nodes refuse one that runs the older release. The
     /// operator then does what the log says, and starts that node with the newest one. An operator
-    /// who wants transactions doesn't wait for that.
+    /// who wants transactions or queues doesn't wait for that.
     pub fn upgrade_refused(&mut self) -> Result<(), String> {
-        if !self.world.is_any_marked() && self.world.plan.transactions.is_none() {
+        let plan = &self.world.plan;
+        if !self.world.is_any_marked() && plan.transactions.is_none() && plan.share_groups == 0 {
             return Ok(());
         }
         for node in 0..self.world.hosts.len() {

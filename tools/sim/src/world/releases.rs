@@ -32,10 +32,10 @@ pub struct Releases {
 impl Releases {
     /// The releases and levels for a seed. The first release has no security, and doesn't settle.
     pub fn new(seed: u64, plan: &Plan) -> Releases {
-        // Transactions can only begin after the rise.
-        let (needs_second, within) = match plan.transactions {
-            Some(_) => (plan.secured, 3 * SECOND),
-            None => (plan.secured || plan.settling.dwells, 60 * SECOND),
+        // Transactions and queues can only begin after the rise.
+        let (needs_second, within) = match plan.transactions.is_some() || plan.share_groups > 0 {
+            true => (plan.secured, 3 * SECOND),
+            false => (plan.secured || plan.settling.dwells, 60 * SECOND),
         };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let formed = match random.below(100) {

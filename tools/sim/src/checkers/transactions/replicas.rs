@@ -1,5 +1,6 @@
-//! Checks what the nodes keep about transactions. After the same entry, all replicas have the same
-//! bytes, whether they come from leading, following, a snapshot, or a checkpoint and a replay.
+//! Checks what the nodes keep about transactions and queues. After the same entry, all replicas
+//! have the same bytes, whether they come from leading, following, a snapshot, or a checkpoint and
+//! a replay.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use crate::checkers::ledger::History;
 use crate::machine::replicas;
 use hutong_core::journal::format::checksum;
 use hutong_core::partition::Partition;
+use hutong_core::replicated::Store;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// The states that replicas have had.
@@ -24,6 +26,7 @@ pub struct Replicas {
 enum Part {
     Transactions,
     ConsumerGroups,
+    Queues,
     Partition(PartitionKey),
 }
 
@@ -52,6 +55,7 @@ impl Checker<'_> {
             let mut parts = vec![
                 (Part::Transactions, sum(|out| group.log.stores.transactions.encode(out))),
                 (Part::ConsumerGroups, sum(|out| group.log.stores.consumer_groups.encode(out))),
+                (Part::Queues, sum(|out| group.log.stores.queues.encode(out))),
             ];
             for it in group.log.partitions.iter() {
                 let Some((topic, history)) = self.history(it.key) else { continue };

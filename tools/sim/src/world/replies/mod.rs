@@ -1,8 +1,9 @@
 //! Decodes the node's responses, checks them, and makes the replies for the clients.
 //!
-//! `groups` and `transactions` read the responses of these parts of the protocol.
+//! `groups`, `shares` and `transactions` read the responses of these parts of the protocol.
 
 mod groups;
+mod shares;
 mod transactions;
 
 use bytes::Bytes;
@@ -48,7 +49,8 @@ impl World {
         let Some(process) = &host.node else { return true };
         let arrived = asked.arrived_at.unwrap_or(self.now);
         let shard = &process.shards[usize::from(connection.place.shard)];
-        let reads = matches!(asked.what, What::Fetch { .. } | What::ListOffsets { .. });
+        let reads =
+            matches!(asked.what, What::Fetch { .. } | What::ListOffsets { .. } | What::Share(_));
         process.stopping
             || !shard.ready
             || shard.ready_at >= arrived
@@ -106,7 +108,8 @@ impl World {
             }
             What::Configure | What::ChangePolicy => self.altered(asked, &response(version, frame)?),
             What::Change(change) => self.changed(change, frame),
-            What::Access => Ok(Reply::Frame(frame.clone())),
+            What::Access | What::Subscribe => Ok(Reply::Frame(frame.clone())),
+            What::Share(ask) => self.read_share_reply(asked, ask, frame),
             What::Transaction(question) => {
                 self.read_transaction_reply(asked, question, frame, is_awaited)
             }

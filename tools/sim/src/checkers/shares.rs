@@ -1,0 +1,276 @@
+//! Checks share groups, by what their consumers are told and by the committed records.
+//!
+//! A record is only delivered if it is committed, wanted and due. No leader gives it to two
+//! consumers at a time, and its count never falls below a confirmed one. It doesn't come again
+//! after a confirmed end. It has one dead letter if it has ended badly, and otherwise none. After
+//! the faults, each record comes to an end, and no fetch waits beside one that is ready.
+//!
+//! A leader that was replaced may deliver until it learns of that. So some rules only hold from the
+//! term on in which something was confirmed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::base::{MS, PartitionId, SECOND, name};
+use crate::checkers::Checker;
+use crate::kafka::shares::{DELAY_MAX_MS, Delivery, Letter, ShareAsk, ShareGroup};
+use crate::kafka::{Asked, Record, Role};
+use hutong_protocol::kafka::share::Verdict;
+
+/// How long after the faults all delays, locks and backoffs from their time are over.
+const ALL_DUE: u64 = DELAY_MAX_MS * MS + 10 * SECOND;
+
+/// All that is known about share groups.
+#[derive(Debug, Default)]
+pub struct Shares {
+    pub groups: Vec<ShareGroup>,
+    /// The partitions that each group has subscribed to.
+    pub queues: BTreeSet<(usize, PartitionId)>,
+    /// The topics in which records may have times of delivery.
+    pub with_due_times: BTreeSet<[u8; 16]>,
+    /// The last term in which each node has led each Raft group.
+    pub terms: BTreeMap<(usize, u32), u64>,
+    /// The latest time that any node's wall clock has shown.
+    pub latest_clock: i64,
+    fates: BTreeMap<(usize, PartitionId), BTreeMap<i64, Fate>>,
+}
+
+/// What has happened to a record in a group.
+#[derive(Debug, Default)]
+struct Fate {
+    /// The term and the count of each delivery.
+    deliveries: Vec<(u64, i16)>,
+    delivered_at: u64,
+    lock: Option<Lock>,
+    /// Whether any consumer has sent such a verdict.
+    may_be_accepted: bool,
+    may_be_rejected: bool,
+    /// The last verdict that a leader has confirmed.
+    confirmed: Option<Confirmed>,
+    has_letter: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Lock {
+    connection: u64,
+    term: u64,
+    count: i16,
+    /// It holds at least until then.
+    until: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Confirmed {
+    verdict: Verdict,
+    count: i16,
+    term: u64,
+    at: u64,
+}
+
+impl Shares {
+    fn fate(&mut self, group: usize, partition: PartitionId, offset: i64) -> &mut Fate {
+        self.fates.entry((group, partition)).or_default().entry(offset).or_default()
+    }
+
+    /// Whether a queue has delivered any record.
+    pub fn has_delivered(&self, group: usize, partition: PartitionId) -> bool {
+        self.fates.contains_key(&(group, partition))
+    }
+
+    /// A consumer sends its verdicts.
+    pub fn sent(&mut self, ask: &ShareAsk) {
+        for (delivery, verdict) in &ask.verdicts {
+            let fate = self.fate(ask.group.number, ask.partition, delivery.offset);
+            fate.may_be_accepted |= *verdict == Verdict::Accept;
+            fate.may_be_rejected |= *verdict == Verdict::Reject;
+            fate.lock.take_if(|lock| lock.connection == ask.connection);
+        }
+    }
+}
+
+impl Checker<'_> {
+    fn term(&self, node: usize, (topic, number): PartitionId) -> u64 {
+        let group = self.checks.consensus.placement.groups[&topic][number as usize];
+        self.checks.shares.terms.get(&(node, group)).copied().unwrap_or(0)
+    }
+
+    /// A leader has confirmed a request's verdicts.
+    pub fn confirmed(&mut self, asked: &Asked, ask: &ShareAsk) -> Result<(), String> {
+        let (term, at) = (self.term(asked.place.node, ask.partition), self.now);
+        // As in Kafka, a late verdict is confirmed and ignored if the queue's start has passed it.
+        let timely = ask.verdicts.iter().filter(|(delivery, _)| at < delivery.until);
+        for &(Delivery { offset, count, .. }, verdict) in timely {
+            let is_kept = self.is_kept(ask.partition, offset);
+            let fate = self.checks.shares.fate(ask.group.number, ask.partition, offset);
+            let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
+            // The answer to a release may come late, with the records of its fetch.
+            let is_second = has_ended || fate.has_letter && verdict == Verdict::Accept;
+            if is_kept && is_second && verdict != Verdict::Release {
+                return Err(format!("shares: {ask:?} ends {offset} a second time: {fate:?}"));
+            }
+            let is_newer = fate.confirmed.is_none_or(|it| (it.term, it.count) < (term, count));
+            if !has_ended && (is_newer || verdict != Verdict::Release) {
+                fate.confirmed = Some(Confirmed { verdict, count, term, at });
+            }
+            self.report.queues.accepted += u64::from(verdict == Verdict::Accept);
+        }
+        Ok(())
+    }
+
+    /// Whether a record hasn't been deleted. A verdict on a deleted one is confirmed, and ignored.
+    fn is_kept(&self, partition: PartitionId, offset: i64) -> bool {
+        let key = self.checks.consensus.placement.keys[&partition];
+        self.history(key).is_some_and(|(_, history)| offset >= history.log_start)
+    }
+
+    /// A consumer gets a record. `is_open` tells whether a connection is still open.
+    pub fn delivered(
+        &mut self,
+        (asked, ask): (&Asked, &ShareAsk),
+        (record, due): (&Record, Option<i64>),
+        Delivery { count, until, .. }: Delivery,
+        is_open: impl Fn(u64) -> bool,
+    ) -> Result<(), String> {
+        let (group, partition, offset) = (ask.group, ask.partition, record.offset);
+        let wrong = |why: &str| {
+            let (group, partition) = (group.name(), name(&partition));
+            Err(format!("shares: {group} gets {offset} of {partition} as delivery {count}: {why}"))
+        };
+        let key = self.checks.consensus.placement.keys[&partition];
+        let Some((_, history)) = self.history(key) else { return Ok(()) };
+        let known = history.records.get(offset as usize);
+        if known.map(|it| (it.key, it.value)) != Some((record.key, record.value)) {
+            return wrong(&format!("it was committed as {known:?}"));
+        }
+        if !wants(&group, record) || group.committed && !history.is_visible(record) {
+            return wrong("it isn't wanted");
+        }
+        let (term, now) = (self.term(asked.place.node, partition), self.now);
+        let shares = &mut self.checks.shares;
+        let due = due.filter(|_| shares.with_due_times.contains(&partition.0));
+        let delayed = (group.delay_ms > 0).then_some(record.timestamp + group.delay_ms);
+        if due.max(delayed) > Some(shares.latest_clock) {
+            return wrong("it is early");
+        }
+        let fate = shares.fate(group.number, partition, offset);
+        // A change of leaders ends no record, so a new leader delivers at least once.
+        let is_over = count > group.limit && fate.deliveries.iter().any(|it| it.0 == term);
+        if count < 1 || is_over || fate.deliveries.contains(&(term, count)) {
+            return wrong(&format!("the count is wrong: {fate:?}"));
+        }
+        if let Some(it) = fate.confirmed.filter(|it| it.term <= term && it.at < asked.sent_at)
+            && (it.verdict != Verdict::Release || count <= it.count)
+        {
+            return wrong(&format!("it comes again after {it:?}"));
+        }
+        let is_held = |it: &Lock| it.term == term && it.count < count && now < it.until;
+        if let Some(lock) = fate.lock.filter(|it| is_held(it) && is_open(it.connection)) {
+            return wrong(&format!("it has two locks: {lock:?}"));
+        }
+        fate.lock = Some(Lock { connection: ask.connection, term, count, until });
+        fate.deliveries.push((term, count));
+        fate.delivered_at = now;
+        self.report.queues.delivered += 1;
+        self.report.queues.repeated += u64::from(count > 1);
+        self.report.queues.delayed += u64::from(due.is_some());
+        Ok(())
+    }
+
+    /// Checks the dead letters that were committed since the last call.
+    pub fn check_letters(&mut self) -> Result<(), String> {
+        for letter in std::mem::take(&mut self.checks.consensus.ledger.letters) {
+            let found = self.check_letter(&letter);
+            found.map_err(|why| format!("shares: {letter:?} {why}"))?;
+            self.report.queues.letters += 1;
+        }
+        Ok(())
+    }
+
+    fn check_letter(&mut self, letter: &Letter) -> Result<(), String> {
+        let group = self.checks.shares.groups.iter().find(|it| it.name() == letter.group);
+        let topic = self.topics.by_name.get(&letter.topic).and_then(|topic| topic.id);
+        let (&group, topic) = group.zip(topic).ok_or("comes from nowhere")?;
+        let partition = (topic, letter.partition);
+        let key = self.checks.consensus.placement.keys[&partition];
+        let Some((topic, history)) = self.history(key) else { return Ok(()) };
+        let record = history.records.get(letter.offset as usize).ok_or("has no record")?;
+        let may_be_gone =
+            letter.offset < history.log_start || topic.keyed.is_some_and(|it| it.may_compact);
+        if letter.value != record.value && !(may_be_gone && letter.value.is_none()) {
+            return Err("has the wrong value".into());
+        }
+        let fate = self.checks.shares.fate(group.number, partition, letter.offset);
+        let is_accepted = fate.confirmed.is_some_and(|it| it.verdict == Verdict::Accept);
+        let has_cause = match letter.is_rejected {
+            true => fate.may_be_rejected,
+            false => letter.count >= group.limit,
+        };
+        if std::mem::replace(&mut fate.has_letter, true)
+            || !has_cause
+            || is_accepted && !may_be_gone
+        {
+            return Err(format!("is one too many: {fate:?}"));
+        }
+        Ok(())
+    }
+
+    /// The offsets of a queue that haven't come to an end, each with the time of its last delivery.
+    pub fn owed(
+        &self,
+        (group, partition): (usize, PartitionId),
+    ) -> impl Iterator<Item = (i64, u64)> {
+        let shares = &self.checks.shares;
+        let (fates, group) = (shares.fates.get(&(group, partition)), shares.groups[group]);
+        let key = self.checks.consensus.placement.keys.get(&partition);
+        key.and_then(|key| self.history(*key)).into_iter().flat_map(move |(topic, history)| {
+            let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
+            let kept = history.records.iter().skip(history.log_start as usize);
+            kept.filter_map(move |record| {
+                let fate = fates.and_then(|fates| fates.get(&record.offset));
+                let stays =
+                    !may_compact || record.value.is_some() && history.is_last_of_key(record);
+                let is_owed = stays && wants(&group, record) && history.is_visible(record);
+                let is_rejected =
+                    |it: &Fate| it.confirmed.is_some_and(|it| it.verdict == Verdict::Reject);
+                let has_ended =
+                    fate.is_some_and(|it| it.has_letter || it.may_be_accepted && !is_rejected(it));
+                (is_owed && !has_ended)
+                    .then(|| (record.offset, fate.map_or(0, |it| it.delivered_at)))
+            })
+        })
+    }
+
+    /// A fetch has waited in vain, and the faults have stopped at `healed_at`.
+    pub fn waited_in_vain(
+        &self,
+        asked: &Asked,
+        ask: &ShareAsk,
+        healed_at: u64,
+    ) -> Result<(), String> {
+        let all_due = healed_at + ALL_DUE + self.checks.compaction.clock_steps_ms as u64 * MS;
+        let mut unfinished = self.owed((ask.group.number, ask.partition));
+        match unfinished.find(|(_, delivered_at)| *delivered_at < asked.sent_at) {
+            Some((offset, _)) if asked.sent_at > all_due && self.plan.transactions.is_none() => {
+                Err(format!("shares: {ask:?} waits in vain beside {offset}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Says which record is still owed to a group, if any is.
+    pub fn queues_unfinished(&self) -> Option<String> {
+        self.checks.shares.queues.iter().find_map(|&(group, partition)| {
+            let (offset, _) = self.owed((group, partition)).next()?;
+            let fate =
+                self.checks.shares.fates.get(&(group, partition)).and_then(|it| it.get(&offset));
+            let (group, partition) = (self.checks.shares.groups[group], name(&partition));
+            Some(format!("shares: {offset} of {partition} is forgotten by {group:?}: {fate:?}"))
+        })
+    }
+}
+
+/// Whether a record is for consumers, and passes a group's filter.
+fn wants(group: &ShareGroup, record: &Record) -> bool {
+    // Only the writers of keys set headers, and they use no transactions.
+    let is_even = record.role == Role::Plain && record.key.is_some_and(|key| key.is_multiple_of(2));
+    !matches!(record.role, Role::Marker { .. }) && (is_even || !group.filters)
+}

@@ -1,0 +1,305 @@
+//! The clients of share groups. A subscriber sets a group up, and subscribes it to each topic. A
+//! worker consumes one partition at a time, and ends its records in all ways.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::*;
+use uuid::Uuid;
+
+use crate::base::{Lie, MS, PartitionId, Place, SECOND, lie};
+use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::{GROUP, TOPIC, alter, find_coordinator};
+use crate::kafka::shares::{Delivery, LETTERS, LONG_POLL, ShareAsk, ShareGroup};
+use crate::kafka::{Reply, What, response, text};
+use crate::world::{Phase, World};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::share::Verdict;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The only version of the requests that the independent codec knows.
+const VERSION: i16 = 1;
+
+/// What a subscriber does next. It repeats each step until that has succeeded.
+#[derive(Clone, Debug)]
+enum Stage {
+    CreateLetters,
+    ConfigureGroup,
+    ChooseTopic,
+    ConfigureTopic(String),
+    Subscribe(String, Option<Place>),
+}
+
+/// Sets up one group.
+#[derive(Debug)]
+pub struct Subscriber {
+    group: ShareGroup,
+    stage: Stage,
+    subscribed: BTreeSet<String>,
+}
+
+impl Subscriber {
+    pub fn new(group: ShareGroup) -> Subscriber {
+        Subscriber { group, stage: Stage::CreateLetters, subscribed: BTreeSet::new() }
+    }
+
+    fn ask(&mut self, world: &mut World, link: &mut Link) -> Option<()> {
+        if let Stage::ChooseTopic = self.stage {
+            let mut topics =
+                world.topics.by_name.values().filter(|it| it.id.is_some() && !it.doomed);
+            let topic = topics.find(|it| !self.subscribed.contains(&it.name))?;
+            // A longest delay would add to the retention, which another check knows.
+            self.stage = match topic.keyed.is_some() && !topic.retained {
+                true => Stage::ConfigureTopic(topic.name.clone()),
+                false => Stage::Subscribe(topic.name.clone(), None),
+            };
+        }
+        let id = match self.stage {
+            Stage::Subscribe(_, Some(place)) => link.follow(world, place),
+            _ => link.roam(world, 30),
+        };
+        // Below this level, a shard drops the setting that allows dead letters.
+        let level =
+            link.place(world).and_then(|it| Some(world.running(it)?.shard.catalog().level()));
+        let id = id.filter(|_| level >= Some(FeatureLevel::QUEUES));
+        match (&mut self.stage, id) {
+            (Stage::Subscribe(_, coordinator), None) => *coordinator = None,
+            (_, None) | (Stage::ChooseTopic, _) => {}
+            (Stage::CreateLetters, Some(id)) => {
+                world.ask(id, 7, What::Subscribe, None, &letter_topic())
+            }
+            (Stage::ConfigureGroup, Some(id)) => {
+                let settings = self.group.settings();
+                let settings = settings.each_ref().map(|(name, value)| (*name, value.as_str()));
+                world.ask(
+                    id,
+                    1,
+                    What::Subscribe,
+                    None,
+                    &alter(GROUP, &self.group.name(), &settings),
+                );
+            }
+            (Stage::ConfigureTopic(name), Some(id)) => {
+                let longest = if world.lie == Lie::DeliversEarly { "0" } else { "3600000" };
+                let settings = [("hutong.delay.max.ms", longest), ("hutong.priorities", "3")];
+                world.ask(id, 1, What::Subscribe, None, &alter(TOPIC, name, &settings));
+            }
+            (Stage::Subscribe(_, None), Some(id)) => {
+                find_coordinator(world, id, &self.group.name())
+            }
+            (Stage::Subscribe(name, Some(_)), Some(id)) => {
+                let request = ShareGroupHeartbeatRequest::default()
+                    .with_group_id(text(&self.group.name()).into())
+                    .with_member_id(text("subscriber"))
+                    .with_subscribed_topic_names(Some(vec![text(name).into()]));
+                world.ask(id, VERSION, What::Subscribe, None, &request);
+            }
+        }
+        Some(())
+    }
+
+    /// The stage that follows a response, if that tells of a success.
+    fn after(&mut self, world: &mut World, frame: &bytes::Bytes) -> Option<Stage> {
+        let is_altered = || {
+            let answer = response::<IncrementalAlterConfigsResponse>(1, frame);
+            answer.expect("a response").responses[0].error_code == 0
+        };
+        match &self.stage {
+            Stage::CreateLetters => {
+                let answer: CreateTopicsResponse = response(7, frame).expect("a response");
+                let done = [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS];
+                done.contains(&ErrorCode(answer.topics[0].error_code))
+                    .then_some(Stage::ConfigureGroup)
+            }
+            Stage::ConfigureGroup => is_altered().then_some(Stage::ChooseTopic),
+            Stage::ChooseTopic => None,
+            Stage::ConfigureTopic(name) => is_altered().then(|| {
+                world.checks.shares.with_due_times.extend(world.topics.named(name).id);
+                Stage::Subscribe(name.clone(), None)
+            }),
+            Stage::Subscribe(name, _) => {
+                let answer: ShareGroupHeartbeatResponse =
+                    response(VERSION, frame).expect("a response");
+                let topic = world.topics.named(name);
+                if answer.assignment.is_none_or(|it| it.topic_partitions.is_empty())
+                    && !topic.doomed
+                {
+                    return (answer.error_code != 0).then(|| Stage::Subscribe(name.clone(), None));
+                }
+                let queues = topic.partition_ids().map(|partition| (self.group.number, partition));
+                world.checks.shares.queues.extend(queues);
+                self.subscribed.insert(name.clone());
+                Some(Stage::ChooseTopic)
+            }
+        }
+    }
+}
+
+fn letter_topic() -> CreateTopicsRequest {
+    let settings = [("errors.deadletterqueue.group.enable", "true"), ("retention.ms", "-1")];
+    let configs = settings.map(|(name, value)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let topic = CreatableTopic::default().with_name(text(LETTERS).into()).with_num_partitions(1);
+    let topic = topic.with_replication_factor(-1).with_configs(configs.into());
+    CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(3000)
+}
+
+impl Behaviour for Subscriber {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        if !link.is_waiting(world) {
+            self.ask(world, link);
+        }
+        Ok(world.is_loaded().then(|| world.random.around(100 * MS)))
+    }
+
+    fn told(&mut self, world: &mut World, reply: Reply) {
+        match (reply, &mut self.stage) {
+            (Reply::Coordinator(place), Stage::Subscribe(_, coordinator)) => *coordinator = place,
+            (Reply::Frame(frame), _) => {
+                self.stage = self.after(world, &frame).unwrap_or_else(|| self.stage.clone());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A consumer. Each of its connections has one session, for one partition.
+#[derive(Debug)]
+pub struct Worker {
+    group: ShareGroup,
+    /// Its partition, connection and next epoch.
+    session: Option<(PartitionId, u64, i32)>,
+    held: Vec<Delivery>,
+}
+
+impl Worker {
+    pub fn new(group: ShareGroup) -> Worker {
+        Worker { group, session: None, held: Vec::new() }
+    }
+
+    /// Connects to the leader of some partition. After the faults, it is one with work left.
+    fn begin(&mut self, world: &mut World, link: &mut Link) -> Option<(PartitionId, u64, i32)> {
+        link.hang_up(world);
+        self.held.clear();
+        let is_loaded = world.is_loaded();
+        let checker = world.checker();
+        let own = checker.checks.shares.queues.iter().filter(|it| it.0 == self.group.number);
+        let live = own.filter(|(_, partition)| checker.topics.is_live(&partition.0));
+        let open = live.filter(|queue| is_loaded || checker.owed(**queue).next().is_some());
+        let partitions = Vec::from_iter(open.map(|(_, partition)| *partition));
+        let partition = (!partitions.is_empty()).then(|| world.random.pick(&partitions))?;
+        Some((partition, link.follow_leader(world, &partition)?, 0))
+    }
+
+    /// Decides about its records. It keeps some for later, which may be too late.
+    fn judge(&mut self, world: &mut World) -> Vec<(Delivery, Verdict)> {
+        let failing = world.random.pick(&[0, 10, 50, 100]);
+        let (is_loaded, random) = (world.is_loaded(), &mut world.random);
+        let kept = if is_loaded { random.pick(&[0, 0, 20]) } else { 0 };
+        let mut done = Vec::from_iter(self.held.extract_if(.., |_| !random.chance(kept)));
+        done.sort_by_key(|it| it.offset);
+        let mut verdict = || match random.chance(failing) {
+            true => random.pick(&[Verdict::Release, Verdict::Release, Verdict::Reject]),
+            false => Verdict::Accept,
+        };
+        done.into_iter().map(|delivery| (delivery, verdict())).collect()
+    }
+}
+
+impl Behaviour for Worker {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        if matches!(world.phase, Phase::Auditing { .. }) {
+            link.hang_up(world);
+            return Ok(None);
+        }
+        let is_loaded = world.is_loaded();
+        let think = if is_loaded && world.random.chance(1) { 3 * SECOND } else { 30 * MS };
+        let again = Ok(Some(world.random.around(think)));
+        if link.is_waiting(world) {
+            return again;
+        }
+        let moves = match self.session {
+            _ if is_loaded => world.random.chance(4),
+            Some((partition, ..)) if self.held.is_empty() => {
+                world.checker().owed((self.group.number, partition)).next().is_none()
+            }
+            _ => false,
+        };
+        let session = self.session.filter(|(_, id, _)| link.connection == Some(*id) && !moves);
+        self.session = session.or_else(|| self.begin(world, link));
+        let verdicts = self.judge(world);
+        let Some((partition, connection, epoch)) = &mut self.session else {
+            return Ok(Some(world.random.around(300 * MS)));
+        };
+        let only_acknowledges = !verdicts.is_empty() && (!is_loaded || world.random.chance(30));
+        let records = if only_acknowledges { 0 } else { world.random.pick(&[1, 3, 20, 500]) };
+        let wait = if is_loaded { world.random.pick(&[0, 50 * MS, 500 * MS]) } else { LONG_POLL };
+        let (group, partition, connection) = (self.group, *partition, *connection);
+        send(world, *epoch, ShareAsk { group, partition, connection, verdicts, records, wait });
+        *epoch += 1;
+        again
+    }
+
+    fn told(&mut self, _: &mut World, reply: Reply) {
+        match reply {
+            Reply::Shared(Some(got)) => {
+                // A verdict counts for the latest delivery.
+                self.held.retain(|old| got.iter().all(|new| new.offset != old.offset));
+                self.held.extend(got);
+            }
+            _ => self.session = None,
+        }
+    }
+}
+
+fn send(world: &mut World, epoch: i32, mut ask: ShareAsk) {
+    let is_skipped = |it: &Delivery| world.lie == Lie::SkipsDelayed && it.is_delayed;
+    let told = Vec::from_iter(ask.verdicts.iter().map(|(it, verdict)| {
+        let verdict =
+            if is_skipped(it) { Verdict::Accept } else { lie::verdict(world.lie, *verdict) };
+        (it.offset, vec![verdict as i8])
+    }));
+    ask.verdicts.retain(|(it, _)| !is_skipped(it));
+    world.checks.shares.sent(&ask);
+    let (id, (topic, number)) = (ask.connection, ask.partition);
+    let (group, member) =
+        (Some(text(&ask.group.name()).into()), Some(text(&format!("worker-{id}"))));
+    if ask.records == 0 {
+        use share_acknowledge_request::*;
+        let batches = told.into_iter().map(|(offset, types)| {
+            let batch = AcknowledgementBatch::default().with_first_offset(offset);
+            batch.with_last_offset(offset).with_acknowledge_types(types)
+        });
+        let partition = AcknowledgePartition::default().with_partition_index(number);
+        let topic = AcknowledgeTopic::default().with_topic_id(Uuid::from_bytes(topic));
+        let topic =
+            topic.with_partitions(vec![partition.with_acknowledgement_batches(batches.collect())]);
+        let request =
+            ShareAcknowledgeRequest::default().with_group_id(group).with_member_id(member);
+        let request = request.with_share_session_epoch(epoch).with_topics(vec![topic]);
+        world.ask(id, VERSION, What::Share(ask.into()), None, &request);
+    } else {
+        use share_fetch_request::*;
+        let batches = told.into_iter().map(|(offset, types)| {
+            let batch = AcknowledgementBatch::default().with_first_offset(offset);
+            batch.with_last_offset(offset).with_acknowledge_types(types)
+        });
+        let partition = FetchPartition::default().with_partition_index(number);
+        let topic = FetchTopic::default().with_topic_id(Uuid::from_bytes(topic));
+        let topic =
+            topic.with_partitions(vec![partition.with_acknowledgement_batches(batches.collect())]);
+        let request = ShareFetchRequest::default()
+            .with_group_id(group)
+            .with_member_id(member)
+            .with_share_session_epoch(epoch)
+            .with_max_wait_ms((ask.wait / MS) as i32)
+            .with_max_bytes(world.random.pick(&[1, 5000, 50 << 20]))
+            .with_max_records(ask.records as i32)
+            .with_topics(vec![topic]);
+        // Verdicts and the beginning of a queue wait for a majority, however long that takes.
+        let has_begun = world.checks.shares.has_delivered(ask.group.number, ask.partition);
+        let timeout = (ask.verdicts.is_empty() && has_begun).then_some(ask.wait);
+        world.ask(id, VERSION, What::Share(ask.into()), timeout, &request);
+    }
+}

@@ -1,0 +1,154 @@
+//! What clients and checks know about share groups: their settings, requests and dead letters.
+
+use std::collections::BTreeMap;
+
+use crate::base::{PartitionId, Random, SECOND};
+use hutong_core::journal::format::checksum;
+use hutong_protocol::kafka::record_batch::{NewHeader, batches};
+use hutong_protocol::kafka::share::Verdict;
+use hutong_protocol::kafka::unpack::{Record, Unpacked};
+
+/// The topic for the dead letters of all groups.
+pub const LETTERS: &str = "dlq.all";
+/// The longest backoff.
+pub const BACKOFF_MAX_MS: u64 = 2000;
+/// The longest time for which a header delays a record.
+pub const DELAY_MAX_MS: u64 = 15_000;
+/// How long a fetch waits once the faults have stopped. That outlasts a lock and a backoff.
+pub const LONG_POLL: u64 = 8 * SECOND;
+const DUE: &str = "hutong.deliver.at";
+
+/// The settings of a share group. The checks compare with the same ones.
+#[derive(Clone, Copy, Debug)]
+pub struct ShareGroup {
+    pub number: usize,
+    pub lock_ms: u64,
+    pub limit: i16,
+    pub locks: u32,
+    pub backoff_ms: u64,
+    pub delay_ms: i64,
+    pub committed: bool,
+    /// Whether it only wants the records with even keys.
+    pub filters: bool,
+}
+
+impl ShareGroup {
+    /// Random settings.
+    pub fn new(number: usize, random: &mut Random) -> ShareGroup {
+        ShareGroup {
+            number,
+            lock_ms: random.pick(&[1000, 3000]),
+            limit: random.pick(&[1, 2, 3, 5]),
+            locks: random.pick(&[100, 2000]),
+            backoff_ms: random.pick(&[0, 0, 10, 700]),
+            delay_ms: random.pick(&[0, 0, 0, 1500]),
+            committed: random.chance(50),
+            filters: random.chance(15),
+        }
+    }
+
+    pub fn name(&self) -> String {
+        format!("workers-{}", self.number)
+    }
+
+    /// The settings as a client sets them.
+    pub fn settings(&self) -> [(&'static str, String); 11] {
+        let isolation = if self.committed { "read_committed" } else { "read_uncommitted" };
+        [
+            ("share.auto.offset.reset", "earliest".into()),
+            ("share.record.lock.duration.ms", self.lock_ms.to_string()),
+            ("share.delivery.count.limit", self.limit.to_string()),
+            ("share.partition.max.record.locks", self.locks.to_string()),
+            ("share.isolation.level", isolation.into()),
+            ("errors.deadletterqueue.topic.name", LETTERS.into()),
+            ("errors.deadletterqueue.copy.record.enable", "true".into()),
+            ("hutong.backoff.ms", self.backoff_ms.to_string()),
+            ("hutong.backoff.max.ms", BACKOFF_MAX_MS.to_string()),
+            ("hutong.delay.ms", self.delay_ms.to_string()),
+            ("hutong.filter", if self.filters { "kind=even" } else { "" }.into()),
+        ]
+    }
+}
+
+/// A ShareFetch or a ShareAcknowledge, for one partition.
+#[derive(Clone, Debug)]
+pub struct ShareAsk {
+    pub group: ShareGroup,
+    pub partition: PartitionId,
+    pub connection: u64,
+    pub verdicts: Vec<(Delivery, Verdict)>,
+    /// How many records it wants. An acknowledgement wants none.
+    pub records: usize,
+    pub wait: u64,
+}
+
+/// A record that a consumer has got.
+#[derive(Clone, Copy, Debug)]
+pub struct Delivery {
+    pub offset: i64,
+    pub count: i16,
+    /// Whether it names its own time of delivery.
+    pub is_delayed: bool,
+    /// Its lock holds at least until then.
+    pub until: u64,
+}
+
+/// A dead letter in a journal.
+#[derive(Clone, Debug)]
+pub struct Letter {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub count: i16,
+    pub is_rejected: bool,
+    /// The checksum of its value.
+    pub value: Option<u32>,
+}
+
+/// Random headers for a record with this key, at this time.
+pub fn headers(key: u32, now_ms: i64, random: &mut Random) -> Vec<NewHeader> {
+    let due = now_ms + random.below(DELAY_MAX_MS) as i64;
+    let all = [
+        key.is_multiple_of(2).then(|| ("kind", "even".to_string())),
+        random.chance(30).then(|| (DUE, due.to_string())),
+        random.chance(30).then(|| ("hutong.priority", random.below(4).to_string())),
+    ];
+    all.into_iter().flatten().map(|(name, value)| (name.into(), Some(value.into()))).collect()
+}
+
+/// What `read` finds in the records of sound batches.
+fn find<T>(bytes: &[u8], read: impl Fn(&Record<'_>) -> Option<T>) -> Vec<T> {
+    let mut found = Vec::new();
+    for (place, _) in batches(bytes) {
+        if let Ok(batch) = Unpacked::new(&bytes[place], &mut { u64::MAX }) {
+            found.extend(batch.records().flatten().filter_map(|record| read(&record)));
+        }
+    }
+    found
+}
+
+fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a str> {
+    let mut headers = record.headers;
+    str::from_utf8(headers.find(|(key, _)| *key == name.as_bytes())?.1?).ok()
+}
+
+/// When the records with a time of delivery are due, by their offsets.
+pub fn due_times(bytes: &[u8]) -> BTreeMap<i64, i64> {
+    BTreeMap::from_iter(find(bytes, |it| Some((it.offset, header(it, DUE)?.parse().ok()?))))
+}
+
+/// The dead letters among these batches.
+pub fn letters(bytes: &[u8]) -> Vec<Letter> {
+    find(bytes, |it| {
+        Some(Letter {
+            group: header(it, "__dlq.errors.group")?.into(),
+            topic: header(it, "__dlq.errors.topic")?.into(),
+            partition: header(it, "__dlq.errors.partition")?.parse().ok()?,
+            offset: header(it, "__dlq.errors.offset")?.parse().ok()?,
+            count: header(it, "__dlq.errors.delivery.count")?.parse().ok()?,
+            is_rejected: header(it, "__dlq.errors.message")?.contains("rejected"),
+            value: it.value.map(checksum),
+        })
+    })
+}

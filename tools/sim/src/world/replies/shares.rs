@@ -1,0 +1,104 @@
+//! Reads the responses to the consumers of share groups.
+
+use bytes::Bytes;
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
+
+use crate::base::{Lie, MS};
+use crate::checkers::Checker;
+use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, due_times};
+use crate::kafka::{Asked, Reply, response, wire};
+use crate::world::World;
+use hutong_protocol::kafka::error_code::ErrorCode;
+
+/// Errors after which a consumer begins anew. A node's catalog may lack the topic or the level.
+const FAULTS: &[ErrorCode] = &[
+    ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    ErrorCode::UNKNOWN_TOPIC_ID,
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode::UNSUPPORTED_VERSION,
+    ErrorCode::KAFKA_STORAGE_ERROR,
+    ErrorCode::REQUEST_TIMED_OUT,
+];
+
+impl World {
+    /// Reads and checks the response to a ShareFetch or a ShareAcknowledge.
+    pub(super) fn read_share_reply(
+        &mut self,
+        asked: &Asked,
+        ask: &ShareAsk,
+        frame: &Bytes,
+    ) -> Result<Reply, String> {
+        let (whole, part) = if ask.records == 0 {
+            let answer: ShareAcknowledgeResponse = response(asked.version, frame)?;
+            let part = answer.responses.first().and_then(|topic| topic.partitions.first());
+            let part =
+                part.map(|it| PartitionData::default().with_acknowledge_error_code(it.error_code));
+            (answer.error_code, part)
+        } else {
+            let mut answer: ShareFetchResponse = response(asked.version, frame)?;
+            (answer.error_code, answer.responses.pop().and_then(|mut it| it.partitions.pop()))
+        };
+        let is_listed = part.is_some();
+        let part = part.unwrap_or_default();
+        let [whole, acks, fetch] =
+            [whole, part.acknowledge_error_code, part.error_code].map(ErrorCode);
+        asked.allow(whole, &[FAULTS])?;
+        asked.allow(fetch, &[FAULTS])?;
+        // The lock may have run out, or the record may come from an earlier term.
+        asked.allow(
+            acks,
+            &[FAULTS, &[ErrorCode::INVALID_RECORD_STATE, ErrorCode::INVALID_REQUEST]],
+        )?;
+        if whole.is_none() && acks.is_none() && !ask.verdicts.is_empty() {
+            if !is_listed {
+                return Err(format!("shares: {ask:?} gets no answer to its verdicts"));
+            }
+            self.checker().confirmed(asked, ask)?;
+        }
+        if [whole, acks, fetch].iter().any(|code| FAULTS.contains(code)) {
+            self.topics.stale = true;
+            return Ok(Reply::Shared(None));
+        }
+        let is_asleep = self.lie == Lie::LosesWakeUp && !self.is_loaded();
+        let got = if is_asleep { Vec::new() } else { self.acquired(asked, ask, &part)? };
+        let has_waited = is_asleep || self.now + 100 * MS > asked.sent_at + ask.wait;
+        if got.is_empty() && has_waited && ask.wait >= LONG_POLL {
+            let healed_at = self.healed_at;
+            self.checker().waited_in_vain(asked, ask, healed_at)?;
+        }
+        Ok(Reply::Shared(Some(got)))
+    }
+
+    fn acquired(
+        &mut self,
+        asked: &Asked,
+        ask: &ShareAsk,
+        part: &PartitionData,
+    ) -> Result<Vec<Delivery>, String> {
+        let bytes = part.records.as_deref().unwrap_or_default();
+        let (records, dues) = (wire::stored(bytes)?, due_times(bytes));
+        let World { checks, hosts, topics, plan, report, trace, connections, lie, now, .. } = self;
+        let mut checker =
+            Checker { checks, hosts, topics, plan, report, trace, lie: *lie, now: *now };
+        // A node's clock may run a little fast.
+        let until = asked.sent_at + ask.group.lock_ms * MS / 100 * 99;
+        let mut got = Vec::new();
+        for range in &part.acquired_records {
+            for offset in range.first_offset..=range.last_offset {
+                let record = records.iter().find(|record| record.offset == offset);
+                let record =
+                    record.ok_or_else(|| format!("shares: {offset} comes without its record"))?;
+                let (due, count) = (dues.get(&offset).copied(), range.delivery_count);
+                let is_open = |id| connections.contains_key(&id);
+                let delivery = Delivery { offset, count, is_delayed: due.is_some(), until };
+                checker.delivered((asked, ask), (record, due), delivery, is_open)?;
+                got.push(delivery);
+            }
+        }
+        if got.len() > ask.records {
+            return Err(format!("shares: {ask:?} gets {} records", got.len()));
+        }
+        Ok(got)
+    }
+}
