@@ -17,7 +17,7 @@ needs() {
     kcat) command -v kcat >/dev/null || echo apt-get ;;
     confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
     java) echo java javac mvn ;;
-    failover-java | java-3 | kafka-transactions | connect | streams | mirror-maker) echo python3 java javac mvn ;;
+    failover-java | java-3 | kafka-transactions | kafka-share-groups | spring | connect | streams | mirror-maker) echo python3 java javac mvn ;;
     kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
     confluent-kafka-1.8) echo python3 micromamba ;;
     franz-go) echo go ;;
@@ -108,11 +108,20 @@ prepare_mirror_maker() {
     prepare_connect
 }
 
-prepare_streams() {
-    installed streams "$here/programs/streams/"* && return
-    fetch_jars "$here/programs/streams/pom.xml"
-    javac -cp "$installed/libs/*" -d "$installed/classes" "$here/programs/streams/"*.java
+# prepare_program NAME: compiles the Java program in programs/NAME.
+prepare_program() {
+    installed "$1" "$here/programs/$1/"* && return
+    fetch_jars "$here/programs/$1/pom.xml"
+    javac -cp "$installed/libs/*" -d "$installed/classes" "$here/programs/$1/"*.java
     touch "$installed/complete"
+}
+
+prepare_streams() {
+    prepare_program streams
+}
+
+prepare_spring() {
+    prepare_program spring
 }
 
 # prepare_pipe NAME: installs a client, and sets the array $pipe to the command of its pipe.

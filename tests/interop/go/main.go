@@ -45,6 +45,10 @@ func main() {
 		runPuppet(os.Args[2])
 		return
 	}
+	if os.Args[1] == "worker" {
+		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4]))
+		os.Exit(1)
+	}
 	if os.Args[1] == "produce" || os.Args[1] == "consume" {
 		if err := pipe(os.Args[1:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)

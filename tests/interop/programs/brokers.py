@@ -1,4 +1,4 @@
-"""The brokers of a scenario with transactions: finds coordinators, and kills their nodes."""
+"""The brokers of a scenario with kills: finds coordinators, and kills their nodes."""
 
 import re
 import socket
