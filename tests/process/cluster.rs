@@ -147,16 +147,22 @@ fn chaos() {
 #[ignore = "it takes minutes: tests/transactions_under_faults runs it"]
 fn whatever_happens_to_the_nodes_each_transaction_is_there_whole_or_not_at_all() {
     // It needs a thread of its own, like the test above.
-    std::thread::spawn(transactions_in_chaos).join().unwrap();
-}
-
-fn transactions_in_chaos() {
-    let mut dice = Dice::new();
-    let (mut nodes, mut network) = start_nodes();
-    assert!(network.is_some(), "the network can't be cut: run this as root, with ip installed");
     // Some faults outlast these times, so brokers abort transactions and clients give commits up.
     let flags = "--transactions --producers 8 --consumers 2 --batch-records 2 \
                  --transaction-timeout 3s --delivery-timeout 4s";
+    std::thread::spawn(|| in_long_chaos(flags)).join().unwrap();
+}
+
+#[test]
+#[ignore = "it takes minutes: tests/transactions_under_faults --queue runs it"]
+fn whatever_happens_to_the_nodes_each_job_is_accepted_or_has_one_letter() {
+    std::thread::spawn(|| in_long_chaos("--queue --idempotent")).join().unwrap();
+}
+
+fn in_long_chaos(flags: &str) {
+    let mut dice = Dice::new();
+    let (mut nodes, mut network) = start_nodes();
+    assert!(network.is_some(), "the network can't be cut: run this as root, with ip installed");
     let running = start_load(&bootstrap_of(&nodes), &format!("{LOAD} {flags}"));
     wait_for_records(&running, 1000);
     let until = end_of_chaos();
@@ -180,7 +186,8 @@ fn transactions_in_chaos() {
     }
     println!("{done:?}");
     let report = finish(running);
-    assert!(report.is_clean(), "{report}");
+    println!("{report}");
+    assert!(report.is_clean(), "{:?}", report.failures);
     assert_eq!(report.read, report.acknowledged + report.unknown_but_there);
     wait_for_equal_journals(&nodes);
 }

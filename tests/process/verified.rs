@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 use crate::broker::Broker;
 use crate::disk::copy;
 use crate::progress::{PERSISTENT, finish, finish_whole, start_load, wait_for_records};
+use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
 use hutong_load::verify::{Anomaly, Running};
 
@@ -71,5 +72,39 @@ fn a_broker_that_comes_back_with_an_older_journal_has_lost_what_came_since() {
     assert!(seen > 0, "consumers had read what is lost: {report}");
     for anomaly in [Anomaly::Duplicated, Anomaly::Reordered, Anomaly::Corrupt] {
         assert_eq!(report.records(anomaly), 0, "{report}");
+    }
+}
+
+#[test]
+fn a_queue_goes_through_kills_and_one_that_forgets_acknowledgements_is_found_out() {
+    for forgets in [false, true] {
+        let mut broker = Broker::small(2, &["--metrics", "127.0.0.1:0"]);
+        let older = broker.data_dir().with_extension("older");
+        let flags = format!("--partitions 2 --rate 3000 --queue {PERSISTENT}");
+        let running = start_load(&broker.address(), &flags);
+        wait_for_records(&running, RECORDS);
+        broker.kill();
+        copy(&broker.data_dir(), &older);
+        broker.restart();
+        wait_for_records(&running, RECORDS);
+        wait_until("the group has gone on", PATIENCE, || {
+            let letters =
+                Scrape::of(&broker).sum("hutong_queue_records_total", &[("fate", "dead")]);
+            letters > 20.0
+        });
+        broker.kill();
+        if forgets {
+            fs::remove_dir_all(broker.data_dir()).unwrap();
+            fs::rename(&older, broker.data_dir()).unwrap();
+        }
+        broker.restart();
+        let acknowledged = running.progress.acknowledged();
+        wait_until("records are acknowledged again", PATIENCE, || {
+            running.progress.acknowledged() >= acknowledged + RECORDS
+        });
+        let report = finish(running);
+        let came_again = report.failures.iter().any(|it| it.contains("came again"));
+        assert!(came_again == forgets && report.is_clean() != forgets, "{:?}", report.failures);
+        assert!(report.queue.is_some_and(|it| it.letters > 0 && it.deliveries > it.accepted));
     }
 }

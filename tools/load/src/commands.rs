@@ -9,6 +9,8 @@ use crate::handshakes::HandshakesArgs;
 use crate::jetstream::JetstreamArgs;
 use crate::mixed::MixedArgs;
 use crate::produce::ProduceArgs;
+use crate::queue::QueueArgs;
+use crate::queue::deliveries::DeliveriesArgs;
 use crate::sink::SinkArgs;
 use crate::transactions::TransactionsArgs;
 use crate::verify::args::VerifyArgs;
@@ -35,6 +37,8 @@ pub enum Command {
     Jetstream(Box<JetstreamArgs>),
     Mixed(Box<MixedArgs>),
     Transactions(Box<TransactionsArgs>),
+    Queue(Box<QueueArgs>),
+    Deliveries(Box<DeliveriesArgs>),
     Commits(Box<CommitsArgs>),
     Heartbeats(Box<HeartbeatsArgs>),
     Handshakes(Box<HandshakesArgs>),

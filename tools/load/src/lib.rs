@@ -21,6 +21,7 @@ mod pace;
 mod payload;
 mod process;
 mod produce;
+mod queue;
 mod report;
 mod routes;
 mod run;
@@ -37,6 +38,7 @@ use std::process::ExitCode;
 use hutong_client::command_line::bootstrap;
 
 use commands::{Cli, Command};
+use queue::deliveries::deliveries;
 use report::Summary;
 
 /// The exit code for wrong usage, as clap has it.
@@ -60,6 +62,8 @@ pub fn main() -> ExitCode {
         Command::Transactions(args) => {
             transactions::transactions(args).map(|summary| show(&summary, args.report.output.json))
         }
+        Command::Queue(args) => queue::queue(args).map(|()| ExitCode::SUCCESS),
+        Command::Deliveries(args) => deliveries(args).map(|()| ExitCode::SUCCESS),
         Command::Commits(args) => groups::commits(args).map(|()| ExitCode::SUCCESS),
         Command::Heartbeats(args) => groups::heartbeats(args).map(|()| ExitCode::SUCCESS),
         Command::Handshakes(args) => handshakes::handshakes(args).map(|()| ExitCode::SUCCESS),

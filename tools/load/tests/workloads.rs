@@ -96,3 +96,26 @@ fn a_backlog_is_built_and_drained() {
     let (sent, read) = (&result["produced"]["records"], &result["consumed"]["records"]);
     assert_eq!(read.as_u64().unwrap(), backlog + 2 * sent.as_u64().unwrap());
 }
+
+#[test]
+fn a_queue_is_worked_through_and_its_deliveries_are_timed() {
+    let scratch = Scratch::default();
+    let Some(broker) = Server::broker(Path::new(&scratch.file("data"))) else { return };
+    let run = |line: &str| {
+        let words = line.split(' ').chain(["--bootstrap", &broker.address]);
+        json(&load(&words.collect::<Vec<_>>()))
+    };
+    let produced = run("produce --warmup 0s --duration 500ms --rate 200 --batch-records 10 --json");
+    let all = produced["produced"]["records"].as_u64().unwrap();
+    // Records that are accepted before the first look aren't measured.
+    let worked = run("queue --fetch-records 1 --retry-one-in 10 --duration 2m --json");
+    assert!((1..all).contains(&worked["records"].as_u64().unwrap()), "{worked} of {all}");
+    for line in ["deliveries --duration 200ms", "deliveries --duration 200ms --ordinary"] {
+        let timed = run(line);
+        assert!(timed["p50_ns"].as_u64().is_some_and(|ns| ns > 0), "{timed}");
+    }
+    // This topic takes no notice of delays.
+    let words =
+        ["deliveries", "--duration", "200ms", "--delay", "1h", "--bootstrap", &broker.address];
+    assert!(complaints(&load(&words))[0].ends_with("early"));
+}

@@ -59,6 +59,10 @@ pub struct VerifyArgs {
     #[arg(requires = "transactions")]
     pub transaction_timeout: Duration,
 
+    /// A share group also works on the records, with retries and dead letters
+    #[arg(long, conflicts_with_all = ["transactions", "check"])]
+    pub queue: bool,
+
     /// all, or 0 to 5: docs/use/topics.md tells of 2 to 5
     #[arg(long, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,

@@ -3,6 +3,7 @@
 //!
 //! Each producer and consumer has its own thread. It records what it was told and what it saw
 //! (`evidence`). At the end, one more reader reads everything, and the `checker` compares.
+//! `queue` adds the consumers of a share group.
 
 pub(crate) mod args;
 mod checker;
@@ -10,6 +11,7 @@ mod evidence;
 mod isolation;
 mod outbox;
 mod producer;
+mod queue;
 mod reader;
 mod record;
 mod report;
@@ -34,6 +36,7 @@ pub use checker::{Anomaly, Example, Found};
 use hutong_client::command_line::bootstrap;
 use hutong_client::login::Login;
 use hutong_hist::units::count;
+pub use queue::Queue;
 pub use report::{Report, Transactions};
 
 /// How often the progress line is updated.
@@ -115,7 +118,11 @@ impl Running {
         let thread = thread::Builder::new()
             .name("verify".into())
             .spawn(move || {
-                session::run(&args, login, &of_run, &stop_run).inspect_err(|error| {
+                let topic = args.bootstrap.topic(&args.topic, login.clone());
+                let verify = || session::run(&args, login, &of_run, &stop_run);
+                let report =
+                    if args.queue { queue::beside(&args, &topic, verify) } else { verify() };
+                report.inspect_err(|error| {
                     of_run.failure.get_or_init(|| format!("{error:#}"));
                 })
             })

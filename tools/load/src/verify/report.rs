@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::checker::{Anomaly, Findings, Found};
 use super::evidence::{Outcome, Told, Transaction, View};
+use super::queue::Queue;
 use super::state::State;
 use hutong_hist::units::count;
 
@@ -23,6 +24,9 @@ pub struct Report {
     /// `None` if the producers used no transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Transactions>,
+    /// Only in a run with a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Queue>,
     /// How many records were sent.
     pub sent: u64,
     pub acknowledged: u64,
@@ -88,6 +92,7 @@ impl Report {
             consumers: 0,
             idempotent: state.idempotent,
             transactions: Transactions::count(&state.transactions),
+            queue: None,
             sent: sum(|told| told.given_out),
             acknowledged: sum(|told| told.acked.records() + told.acked_somewhere.len()),
             unknown: sum(|told| told.unknown.len()),
@@ -184,6 +189,11 @@ impl Report {
         }
         let live = format!("and {} meanwhile, by consumers", count(self.read_live));
         line("read", self.read, live)?;
+        if let Some(Queue { deliveries, accepted, letters }) = self.queue {
+            let ends =
+                format!("{} records accepted, {} dead letters", count(accepted), count(letters));
+            line("deliveries", deliveries, ends)?;
+        }
         if self.foreign > 0 {
             line("of others", self.foreign, "not looked at".into())?;
         }

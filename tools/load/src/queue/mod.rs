@@ -1,0 +1,161 @@
+//! The `hutong-load queue` command: consumers of a share group work through a backlog.
+//!
+//! `worker` is one such consumer, and `deliveries` the command that measures its latency.
+
+pub mod deliveries;
+pub mod worker;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use serde_json::json;
+
+use crate::args::{Bootstrap, at_least_one, time};
+use crate::offsets::End;
+use crate::process::cpu_of;
+use crate::topic::{Topic, patiently};
+use hutong_client::cluster::text;
+use hutong_client::connection::check;
+use hutong_client::login::LoginArgs;
+use hutong_hist::units::count;
+use hutong_protocol::kafka::share::Verdict;
+use worker::{Round, Work};
+
+/// Kafka's resource types.
+pub const TOPIC: i8 = 2;
+pub const GROUP: i8 = 32;
+/// How long the first record may take. Kafka first creates a topic for the state of share groups.
+const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Args, Debug)]
+#[command(about = "Let a new share group work through the records of a topic")]
+pub struct QueueArgs {
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+
+    /// The topic, which must have records
+    #[arg(long, value_name = "NAME", default_value = "load")]
+    topic: String,
+
+    /// Consumers, each with a thread. Each waits until its acknowledgements are confirmed
+    #[arg(long, value_name = "N", default_value = "4", value_parser = at_least_one)]
+    consumers: usize,
+
+    /// Records of a fetch
+    #[arg(long, value_name = "N", default_value = "500")]
+    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
+    fetch_records: i32,
+
+    /// Release one in so many records at its first delivery
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    retry_one_in: Option<usize>,
+
+    /// How long to measure from the first record on, unless the records end before
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
+    duration: Duration,
+
+    /// Also show the records for each second of this process's CPU time
+    #[arg(long, value_name = "PID")]
+    broker_pid: Option<u32>,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: LoginArgs,
+}
+
+/// Sets settings of a topic or a group.
+pub fn configure(of: &Topic, kind: i8, name: &str, settings: &[(&str, &str)]) -> Result<()> {
+    let configs = settings.iter().map(|(name, value)| {
+        AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let resource = AlterConfigsResource::default().with_resource_type(kind);
+    let resource = resource.with_resource_name(text(name)).with_configs(configs.collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let answer = patiently(|| {
+        let mut cluster = of.reach()?;
+        cluster.ask_controller(&request, |it| it.responses.iter().map(|it| it.error_code).collect())
+    })?;
+    let checked =
+        answer.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()));
+    checked.with_context(|| format!("can't change the settings of {name}"))
+}
+
+/// Returns the id of a new share group that reads all records.
+fn new_group(topic: &Topic) -> Result<String> {
+    let group = format!("load-{:016x}", fastrand::u64(..));
+    configure(topic, GROUP, &group, &[("share.auto.offset.reset", "earliest")]).map(|()| group)
+}
+
+/// A number that depends on an offset without a pattern.
+pub fn scattered(offset: i64) -> u64 {
+    fastrand::Rng::with_seed(offset as u64).u64(..)
+}
+
+/// Runs the command, and prints its result.
+pub fn queue(args: &QueueArgs) -> Result<()> {
+    let topic = &args.bootstrap.topic(&args.topic, args.login.login()?);
+    let (partitions, cluster) = (topic.prepare(None)?.partitions(), &mut topic.reach()?);
+    let [first, end] = [End::Start, End::End].map(|end| topic.offsets(cluster, partitions, end));
+    let records = (end?.iter().sum::<i64>() - first?.iter().sum::<i64>()) as u64;
+    ensure!(records > 0, "topic {} has no records: run 'hutong-load produce' first", args.topic);
+    let group = &new_group(topic)?;
+
+    let (accepted, stop) = (&AtomicU64::new(0), &AtomicBool::new(false));
+    let fails =
+        |offset| args.retry_one_in.is_some_and(|n| scattered(offset).is_multiple_of(n as u64));
+    let judge = &|offset, delivery| match delivery == 1 && fails(offset) {
+        true => Verdict::Release,
+        false => Verdict::Accept,
+    };
+    let tell = &|round: Round| {
+        let ended =
+            round.verdicts.iter().filter(|it| round.is_confirmed && it.1 == Verdict::Accept);
+        accepted.fetch_add(ended.count() as u64, Relaxed);
+    };
+    let work = &Work { topic, group, fetch_records: args.fetch_records, judge, tell, stop };
+    thread::scope(|scope| {
+        let workers = Vec::from_iter((0..args.consumers).map(|n| scope.spawn(move || work.run(n))));
+        let look = |count: u64, timeout| {
+            let deadline = Instant::now() + timeout;
+            while accepted.load(Relaxed) < count
+                && Instant::now() < deadline
+                && !workers[0].is_finished()
+            {
+                thread::sleep(Duration::from_millis(2));
+            }
+            let cpu = args.broker_pid.map(cpu_of).transpose()?;
+            anyhow::Ok((accepted.load(Relaxed), Instant::now(), cpu))
+        };
+        let (begun, ended) = (look(1, FIRST_RECORD_TIMEOUT), look(records, args.duration));
+        stop.store(true, Relaxed);
+        workers.into_iter().try_for_each(|worker| worker.join().expect("it doesn't panic"))?;
+        let (begun, ended) = (begun?, ended?);
+        let (done, took) = (ended.0 - begun.0, ended.1 - begun.1);
+        ensure!(done > 0, "too few records were accepted to measure anything");
+        show(args, done, took, begun.2.zip(ended.2).map(|(before, after)| after - before));
+        Ok(())
+    })
+}
+
+fn show(args: &QueueArgs, records: u64, took: Duration, cpu: Option<Duration>) {
+    let (seconds, cpu) = (took.as_secs_f64(), cpu.map(|cpu| cpu.as_secs_f64()));
+    if args.json {
+        return println!(
+            "{:#}",
+            json!({ "records": records, "seconds": seconds, "broker_cpu_seconds": cpu })
+        );
+    }
+    let rate = |seconds| count((records as f64 / seconds) as u64);
+    println!("{} records accepted in {took:.1?}: {} a second", count(records), rate(seconds));
+    cpu.into_iter().for_each(|cpu| println!("{} for each second of the broker's CPU", rate(cpu)));
+}

@@ -1,0 +1,93 @@
+//! A consumer of a share group, with a thread and a connection of its own.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use crate::topic::{RETRY_PAUSE, Topic};
+use hutong_client::cluster::Cluster;
+use hutong_client::queue::member::Member;
+use hutong_client::queue::session::Session;
+use hutong_client::records::leaders::Leaders;
+use hutong_client::records::retry::is_final;
+use hutong_protocol::kafka::share::Verdict;
+
+const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_WAIT: Duration = Duration::from_millis(100);
+/// After so many fetches a worker goes on to its next partition, so that none is left waiting.
+const FETCHES_PER_VISIT: usize = 1000;
+
+/// The records of one fetch, and what became of them.
+#[derive(Debug)]
+pub struct Round {
+    pub partition: i32,
+    pub verdicts: Vec<(i64, Verdict)>,
+    pub asked_at: Instant,
+    pub is_confirmed: bool,
+}
+
+/// What all workers of a run have in common.
+pub struct Work<'a> {
+    pub topic: &'a Topic,
+    pub group: &'a str,
+    pub fetch_records: i32,
+    /// The verdict on an offset, by the number of its delivery.
+    pub judge: &'a (dyn Fn(i64, i16) -> Verdict + Sync),
+    pub tell: &'a (dyn Fn(Round) + Sync),
+    pub stop: &'a AtomicBool,
+}
+
+impl Work<'_> {
+    /// Works until it is stopped, whatever happens to the brokers.
+    ///
+    /// # Errors
+    /// A refusal that won't pass.
+    pub fn run(&self, number: usize) -> Result<()> {
+        let (mut member, mut cluster) = (Member::new(self.group, &self.topic.name)?, None);
+        for turn in (number..).take_while(|_| !self.stop.load(Ordering::Relaxed)) {
+            let reached = cluster.take().map_or_else(|| self.topic.reach(), Ok);
+            match reached.and_then(|mut it| self.visit(&mut it, &mut member, turn).map(|()| it)) {
+                Ok(it) => cluster = Some(it),
+                Err(error) if is_final(&error) => return Err(error),
+                Err(_) => std::thread::sleep(RETRY_PAUSE),
+            }
+        }
+        cluster.iter_mut().zip([member]).for_each(|(cluster, member)| member.leave(cluster));
+        Ok(())
+    }
+
+    /// Consumes one partition for a while.
+    fn visit(&self, cluster: &mut Cluster, member: &mut Member<'_>, turn: usize) -> Result<()> {
+        member.keep_up(cluster)?;
+        let (id, own) = member.assigned.clone();
+        let partition = *own.get(turn % own.len().max(1)).context("no partition is assigned")?;
+        let leader = Leaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
+        let mut session = Session::new(cluster.dialer(leader)?.open()?, member);
+        for fetches in 0.. {
+            let (asked_at, size) = (Instant::now(), (self.fetch_records, FETCH_BYTES));
+            let acquired = session.fetch((id, vec![partition]), size, FETCH_WAIT)?;
+            for own in &acquired {
+                let mut verdicts = Vec::new();
+                let all = own.judge(&mut { u64::MAX }, |record, delivery| {
+                    let verdict = (self.judge)(record.offset, delivery);
+                    verdicts.push((record.offset, verdict));
+                    Ok(verdict)
+                })?;
+                let answer = session.acknowledge(&all);
+                (self.tell)(Round { partition, verdicts, asked_at, is_confirmed: answer.is_ok() });
+                // A lock that has run out is no reason to give up.
+                if answer.is_err() {
+                    return Ok(());
+                }
+            }
+            member.keep_up(cluster)?;
+            let moves = acquired.is_empty() || fetches >= FETCHES_PER_VISIT;
+            if self.stop.load(Ordering::Relaxed) || (moves && member.assigned.1 != [partition]) {
+                break;
+            }
+        }
+        session.close();
+        Ok(())
+    }
+}

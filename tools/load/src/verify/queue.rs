@@ -1,0 +1,218 @@
+//! `verify --queue`: a share group works on the records of the run, and fails at some of them.
+//!
+//! A record's offset decides its verdicts. So in the end each record must have been accepted, or
+//! have exactly one dead letter.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+
+use super::Report;
+use super::args::VerifyArgs;
+use crate::args::NewTopicArgs;
+use crate::offsets::End;
+use crate::queue::worker::{Round, Work};
+use crate::queue::{GROUP, TOPIC, configure, scattered};
+use crate::topic::{RETRY_PAUSE, Topic, patiently};
+use hutong_client::cluster::topic as topic_name;
+use hutong_client::connection::check;
+use hutong_client::queue::describe::{alter_starts, queues};
+use hutong_client::records::leaders::Leaders;
+use hutong_client::records::{FetchOptions, Record, fetch};
+use hutong_protocol::kafka::queue_headers::LETTER_PREFIX;
+use hutong_protocol::kafka::share::Verdict;
+
+const WORKERS: usize = 6;
+/// If a fetch and its acknowledgement took less than this, one leader has answered both.
+const ONE_LEADER: Duration = Duration::from_millis(500);
+
+/// What the share group has done.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Queue {
+    pub deliveries: u64,
+    pub accepted: u64,
+    pub letters: u64,
+}
+
+/// What has happened to a record.
+#[derive(Clone, Copy, Debug, Default)]
+struct Fate {
+    /// Whether a worker has sent an accept.
+    is_accepted: bool,
+    /// How often a leader has confirmed its end for certain.
+    ends: u8,
+    letters: u8,
+}
+
+/// The fates of each partition's records, from its first offset in this run on.
+#[derive(Debug, Default)]
+struct Fates {
+    starts: Vec<i64>,
+    partitions: BTreeMap<i32, Vec<Fate>>,
+    deliveries: u64,
+}
+
+impl Fates {
+    fn of(&mut self, partition: i32, offset: i64) -> Option<&mut Fate> {
+        let index = usize::try_from(offset - self.starts.get(partition as usize)?).ok()?;
+        let fates = self.partitions.entry(partition).or_default();
+        fates.resize(fates.len().max(index + 1), Fate::default());
+        fates.get_mut(index)
+    }
+
+    fn note(&mut self, round: Round) {
+        let is_certain = round.is_confirmed && round.asked_at.elapsed() < ONE_LEADER;
+        self.deliveries += round.verdicts.len() as u64;
+        for (offset, verdict) in round.verdicts {
+            let Some(fate) = self.of(round.partition, offset) else { continue };
+            fate.is_accepted |= verdict == Verdict::Accept;
+            fate.ends =
+                fate.ends.saturating_add((is_certain && verdict != Verdict::Release).into());
+        }
+    }
+
+    /// Adds the counts to a report, and a failure for each rule that a record breaks.
+    fn judge(mut self, ends: &[i64], report: &mut Report) {
+        let mut queue = Queue { deliveries: self.deliveries, ..Queue::default() };
+        let mut broken = BTreeMap::new();
+        for (partition, (start, end)) in (0..).zip(self.starts.clone().into_iter().zip(ends)) {
+            for offset in start..*end {
+                let fate = *self.of(partition, offset).expect("it lies behind the start");
+                queue.accepted += u64::from(fate.is_accepted);
+                queue.letters += u64::from(fate.letters);
+                if let Some(rule) = broken_rule(fate) {
+                    broken.entry(rule).or_insert((0, partition, offset)).0 += 1;
+                }
+            }
+        }
+        report.failures.extend(broken.into_iter().map(|(rule, (count, partition, offset))| {
+            format!("{count} records {rule}, such as offset {offset} of partition {partition}")
+        }));
+        report.queue = Some(queue);
+    }
+}
+
+fn broken_rule(fate: Fate) -> Option<&'static str> {
+    match fate {
+        Fate { is_accepted: false, letters: 0, .. } => {
+            Some("were neither accepted nor got a letter")
+        }
+        Fate { letters: 2.., .. } => Some("have several letters"),
+        Fate { ends: 2.., .. } => Some("came again after their confirmed end"),
+        Fate { is_accepted: true, ends: 1, letters: 1 } => Some("have a letter though accepted"),
+        _ => None,
+    }
+}
+
+fn verdict(offset: i64, delivery: i16) -> Verdict {
+    match scattered(offset) % 500 {
+        0 => Verdict::Release,
+        1..5 => Verdict::Reject,
+        5..25 if delivery == 1 => Verdict::Release,
+        _ => Verdict::Accept,
+    }
+}
+
+/// Lets a new share group work while `verify` runs, and adds its findings to the report.
+pub fn beside(
+    args: &VerifyArgs,
+    topic: &Topic,
+    verify: impl FnOnce() -> Result<Report>,
+) -> Result<Report> {
+    let group = &format!("verify-{:016x}", fastrand::u64(..));
+    let letters = &Topic { name: format!("dlq.{group}"), ..topic.clone() };
+    let starts = set_up(args, topic, group, letters)?;
+    let partitions = starts.len();
+    let (fates, stop) = (Mutex::new(Fates { starts, ..Fates::default() }), &AtomicBool::new(false));
+    let tell = &|round| fates.lock().expect("nothing panics").note(round);
+    let work = &Work { topic, group, fetch_records: 50, judge: &verdict, tell, stop };
+    let (report, drained) = thread::scope(|scope| {
+        let workers = Vec::from_iter((0..WORKERS).map(|n| scope.spawn(move || work.run(n))));
+        let report = verify();
+        let drained = report.is_ok().then(|| drain(topic, group, partitions, args.settle));
+        stop.store(true, Relaxed);
+        workers.into_iter().try_for_each(|worker| worker.join().expect("it doesn't panic"))?;
+        anyhow::Ok((report?, drained))
+    })?;
+    let (mut report, mut fates) = (report, fates.into_inner().expect("nothing panics"));
+    match drained.expect("there is a report") {
+        Ok(ends) => {
+            for (partition, offset) in patiently(|| read_letters(letters))? {
+                fates
+                    .of(partition, offset)
+                    .into_iter()
+                    .for_each(|it| it.letters = it.letters.saturating_add(1));
+            }
+            fates.judge(&ends, &mut report);
+        }
+        Err(error) => report.failures.push(format!("{error:#}")),
+    }
+    Ok(report)
+}
+
+/// Returns the offsets at which the group begins.
+fn set_up(args: &VerifyArgs, topic: &Topic, group: &str, letters: &Topic) -> Result<Vec<i64>> {
+    let partitions = topic.prepare(Some(args.created))?.partitions();
+    letters.prepare(Some(NewTopicArgs { partitions: None, ..args.created }))?;
+    configure(topic, TOPIC, &letters.name, &[("errors.deadletterqueue.group.enable", "true")])?;
+    let settings = [
+        ("errors.deadletterqueue.topic.name", &*letters.name),
+        ("share.record.lock.duration.ms", "15000"),
+    ];
+    configure(topic, GROUP, group, &settings)?;
+    patiently(|| {
+        let cluster = &mut topic.reach()?;
+        let starts = topic.offsets(cluster, partitions, End::End)?;
+        let named = (0..).zip(&starts).map(|(number, it)| ((topic_name(&topic.name), number), *it));
+        alter_starts(cluster, group, &named.collect()).map(|()| starts)
+    })
+}
+
+/// Waits until the group has passed the ends of all partitions, and returns these.
+fn drain(topic: &Topic, group: &str, partitions: usize, patience: Duration) -> Result<Vec<i64>> {
+    let ends = patiently(|| topic.offsets(&mut topic.reach()?, partitions, End::End))?;
+    let (mut least, mut since) = (i64::MAX, Instant::now());
+    while least > 0 {
+        let all = patiently(|| queues(&mut topic.reach()?, group))?;
+        let left = ends.iter().sum::<i64>() - all.values().filter_map(|it| it.start).sum::<i64>();
+        if left < least {
+            (least, since) = (left, Instant::now());
+        }
+        ensure!(since.elapsed() < patience, "the queue is stuck {left} records before its end");
+        thread::sleep(RETRY_PAUSE);
+    }
+    Ok(ends)
+}
+
+/// The partition and the offset that each letter names.
+fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
+    let (cluster, mut found) = (&mut letters.reach()?, Vec::new());
+    let leaders = Leaders::ask(cluster, &letters.name, false)?;
+    let options = FetchOptions { wait: Duration::ZERO, bytes: 1 << 20, committed_only: false };
+    for partition in 0..leaders.count() {
+        let (mut next, mut end) = (0, i64::MAX);
+        while next < end {
+            let leader = cluster.broker(leaders.of(partition)?)?;
+            let fetched = fetch(leader, &letters.name, &[(partition, next)], options)?.pop();
+            let fetched = fetched.context("the answer names no partition")?;
+            check(fetched.code.0, None)?;
+            end = fetched.end;
+            next = fetched.read(&mut { u64::MAX }, |letter| {
+                found.extend(number(letter, "partition").zip(number(letter, "offset")));
+                ControlFlow::Continue(())
+            })?;
+        }
+    }
+    Ok(found)
+}
+
+fn number<T: std::str::FromStr>(letter: &Record<'_>, name: &str) -> Option<T> {
+    let (name, mut headers) = (format!("{LETTER_PREFIX}{name}"), letter.headers);
+    str::from_utf8(headers.find(|(key, _)| *key == name.as_bytes())?.1?).ok()?.parse().ok()
+}
