@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use clap::Parser;
@@ -122,11 +122,7 @@ impl Args {
     /// # Errors
     /// A sentence: none was named, and there is no home directory.
     pub fn kept_in(&self) -> anyhow::Result<PathBuf> {
-        match (&self.kafka_dir, std::env::var_os("HOME")) {
-            (Some(folder), _) => Ok(folder.clone()),
-            (None, Some(home)) => Ok(PathBuf::from(home).join(".cache/hutong-compare")),
-            (None, None) => bail!("there is no HOME: say where to keep Kafka with --kafka-dir"),
-        }
+        kept_in(self.kafka_dir.as_deref())
     }
 }
 
@@ -144,6 +140,15 @@ pub fn seconds(text: &str) -> Result<f64, String> {
         Ok(seconds) if (0.1..=3600.0).contains(&seconds) => Ok(seconds),
         Ok(_) => Err("it must lie between 0.1 and 3600".into()),
         Err(_) => Err(format!("'{text}' is not a number of seconds")),
+    }
+}
+
+/// Where other systems are kept between runs, if `--kafka-dir` says this.
+pub fn kept_in(folder: Option<&Path>) -> anyhow::Result<PathBuf> {
+    match (folder, std::env::var_os("HOME")) {
+        (Some(folder), _) => Ok(folder.into()),
+        (None, Some(home)) => Ok(PathBuf::from(home).join(".cache/hutong-compare")),
+        (None, None) => bail!("there is no HOME: say where to keep Kafka with --kafka-dir"),
     }
 }
 

@@ -42,27 +42,8 @@ impl Kafka {
     /// A sentence on what is missing.
     pub fn install(folder: &Path) -> anyhow::Result<Kafka> {
         let java = java_version()?;
-        let folder = folder.join(format!("kafka-{}", version()));
-        let (libs, complete) = (folder.join("libs"), folder.join("complete"));
-        if fs::read_to_string(&complete).is_ok_and(|pom| pom == POM) {
-            return Ok(Kafka { libs, java });
-        }
-        eprintln!("getting Kafka {} with mvn", version());
-        // What a broken attempt left behind must not be built upon.
-        let _ = fs::remove_dir_all(&folder);
-        let wrong = || format!("can't write to {}", folder.display());
-        fs::create_dir_all(&folder).with_context(wrong)?;
-        fs::write(folder.join("pom.xml"), POM).with_context(wrong)?;
-        output_of(
-            Command::new("mvn")
-                .args(["--quiet", "--batch-mode", "-Dstyle.color=never", "-f"])
-                .arg(folder.join("pom.xml"))
-                .arg("dependency:copy-dependencies")
-                .arg(format!("-DoutputDirectory={}", libs.display())),
-        )
-        .context("can't get Kafka")?;
-        fs::write(complete, POM).with_context(wrong)?;
-        Ok(Kafka { libs, java })
+        let libs = get_jars(&folder.join(format!("kafka-{}", version())), POM);
+        Ok(Kafka { libs: libs.context("can't get Kafka")?, java })
     }
 
     /// Formats a data directory in `folder`, and says how to start the node on it.
@@ -86,6 +67,29 @@ impl Kafka {
     pub fn jars(&self) -> PathBuf {
         self.libs.join("*")
     }
+}
+
+/// Gets the jars that a pom.xml names into a folder, unless they are there. Returns where they are.
+pub fn get_jars(folder: &Path, pom: &str) -> anyhow::Result<PathBuf> {
+    let (libs, complete) = (folder.join("libs"), folder.join("complete"));
+    if fs::read_to_string(&complete).is_ok_and(|known| known == pom) {
+        return Ok(libs);
+    }
+    eprintln!("getting {} with mvn", folder.display());
+    // What a broken attempt left behind must not be built upon.
+    let _ = fs::remove_dir_all(folder);
+    let wrong = || format!("can't write to {}", folder.display());
+    fs::create_dir_all(folder).with_context(wrong)?;
+    fs::write(folder.join("pom.xml"), pom).with_context(wrong)?;
+    output_of(
+        Command::new("mvn")
+            .args(["--quiet", "--batch-mode", "-Dstyle.color=never", "-f"])
+            .arg(folder.join("pom.xml"))
+            .arg("dependency:copy-dependencies")
+            .arg(format!("-DoutputDirectory={}", libs.display())),
+    )?;
+    fs::write(complete, pom).with_context(wrong)?;
+    Ok(libs)
 }
 
 /// The version that the committed pom.xml names.
@@ -127,7 +131,9 @@ impl Node<'_> {
              min.insync.replicas={majority}\n\
              offsets.topic.replication.factor={nodes}\n\
              transaction.state.log.replication.factor={nodes}\n\
-             transaction.state.log.min.isr={majority}\n",
+             transaction.state.log.min.isr={majority}\n\
+             share.coordinator.state.topic.replication.factor={nodes}\n\
+             share.coordinator.state.topic.min.isr={majority}\n",
             data.display()
         );
         if nodes > 1 {

@@ -8,7 +8,7 @@
 //! and `plot` show them. A load that fails for a system is written down with its reason. Processes,
 //! disks and data end with the run, also after an error or Ctrl-C.
 //!
-//! `bench` is the program `hutong-bench`, which measures Hutong alone with the same parts.
+//! `bench` is the program `hutong-bench`, which makes other measurements with the same parts.
 
 mod args;
 pub mod bench;

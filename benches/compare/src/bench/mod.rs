@@ -1,11 +1,14 @@
-//! `hutong-bench`: measurements of Hutong alone, one for each subcommand.
+//! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `costs`, `cluster`, `tls` and `settling`.
+//! benches are in `rates`, `costs`, `cluster`, `tls`, `settling` and `queues`. The last one also
+//! starts Kafka and `rabbitmq`.
 
 mod cluster;
 mod costs;
 mod disks;
+mod queues;
+mod rabbitmq;
 mod rates;
 mod rig;
 mod settling;
@@ -46,6 +49,7 @@ enum Bench {
     CatchUp(cluster::CatchUp),
     Tls(tls::Tls),
     Settling(settling::Settling),
+    Queues(queues::Queues),
 }
 
 /// Runs `hutong-bench` with the arguments of this process.
@@ -64,6 +68,7 @@ pub fn main() -> ExitCode {
         Bench::CatchUp(it) => rig::within(|| it.run()),
         Bench::Tls(it) => rig::within(|| it.run()),
         Bench::Settling(it) => rig::within(|| it.run()),
+        Bench::Queues(it) => rig::within(|| it.run()),
     };
     // Ctrl-C also reaches the nodes, so the error may tell of their end instead.
     let (why, code) = match result {
