@@ -10,6 +10,7 @@ fn small(settles: bool, settings: Settings<'_>) -> Cluster {
     let cluster = Layout::OneGroup.start_with(|config| {
         (config.segment_bytes, config.journal_cache_bytes) = (256 << 10, 16 << 10);
         config.journal_bytes = if settles { 0 } else { u64::MAX };
+        config.checkpoint_bytes = config.segment_bytes;
     });
     with_group(cluster, settings)
 }

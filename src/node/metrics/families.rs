@@ -294,7 +294,7 @@ families! {
     QUEUE_RECORDS "hutong_queue_records" Gauge ["share_group", "topic", "state"]
         "Unfinished records of a share group in the partitions that this node leads: ready for a \
          consumer, locked by one, waiting for a delay or a backoff, or dying before a dead letter."
-    QUEUE_AGE "hutong_queue_oldest_record_age_seconds" Gauge ["share_group", "topic"]
+    QUEUE_AGE "hutong_queue_longest_wait_time_seconds" Gauge ["share_group", "topic"]
         "Age of the oldest of these records. It is looked at every ten seconds."
     QUEUE_FATES "hutong_queue_records_total" Counter ["share_group", "topic", "fate"]
         "Records that were delivered, accepted, released or rejected, whose lock expired, that are \
