@@ -24,22 +24,24 @@ pub(super) fn place_all(
             transactions::place_markers(ending, partitions, workspace, term, now);
         }
         for letters in &decided.letters {
-            place(letters.partition, &letters.batch, partitions, workspace, term);
+            let header = BatchHeader::read(&letters.batch).expect("the broker has built it");
+            let batch = (&letters.batch[..], header.record_count, header.max_timestamp);
+            place(letters.partition, batch, partitions, workspace, term);
         }
     }
     workspace.own.sort_by_key(|(run, _)| *run);
 }
 
 /// Adds a batch to a partition's run, and returns its offset. `None` if the partition was deleted.
+#[inline]
 pub(super) fn place(
     key: PartitionKey,
-    batch: &[u8],
+    (batch, records, max_timestamp): (&[u8], i32, i64),
     partitions: &Partitions,
     workspace: &mut Workspace,
     term: Term,
 ) -> Option<Offset> {
     let slot = partitions.slot(key)?;
-    let header = BatchHeader::read(batch).expect("the broker has built it");
     let run = &mut workspace.run_of_slot[slot.0 as usize];
     if *run == NONE {
         *run = workspace.runs.len() as u32;
@@ -51,7 +53,7 @@ pub(super) fn place(
             batches: 0,
             base_offset,
             last_offset: Offset(base_offset.0 - 1),
-            max_timestamp: header.max_timestamp,
+            max_timestamp,
         };
         workspace.runs.push(RunInProgress { partition: slot, first: NONE, last: NONE, line });
     }
@@ -59,8 +61,8 @@ pub(super) fn place(
     let offset = Offset(line.last_offset.0 + 1);
     line.bytes += batch.len() as u32;
     line.batches += 1;
-    line.last_offset.0 += i64::from(header.record_count);
-    line.max_timestamp = line.max_timestamp.max(header.max_timestamp);
+    line.last_offset.0 += i64::from(records);
+    line.max_timestamp = line.max_timestamp.max(max_timestamp);
     let at = workspace.own_bytes.len();
     workspace.own_bytes.extend_from_slice(batch);
     set_base_offset_and_epoch(&mut workspace.own_bytes[at..], offset.0, term.0 as i32);
