@@ -111,10 +111,10 @@ impl Queues {
 }
 
 fn fill(node: &Node, topic: &str, mut records: f64) -> Result<()> {
-    let batches = "--batch-records 100 --record-bytes 100 --in-flight 8 --rate 5000";
+    let batches = "--batch-records 100 --record-bytes 100 --in-flight 1";
     while records > 0.0 {
         let report =
-            node.load(&format!("produce --topic {topic} {batches} {}", lasting(0.0, 1.0)))?;
+            node.load(&format!("produce --topic {topic} {batches} {}", lasting(0.0, 0.3)))?;
         records -= 100.0 * report.get("produced/requests")?;
     }
     Ok(())

@@ -91,7 +91,10 @@ fn measure(
     topic: &Topic,
     arrivals: &Receiver<(i64, Duration)>,
 ) -> Result<()> {
-    let mut leader = leader(topic)?;
+    let found = topic.reach()?.metadata(Some(std::slice::from_ref(&topic.name)))?.topics.pop();
+    let named = TopicProduceData::default().with_name(topic_name(&topic.name));
+    let (topic, mut leader) =
+        (&named.with_topic_id(found.unwrap_or_default().topic_id), leader(topic)?);
     // This record shows that the consumer has come to the end.
     let mut due = vec![send(&mut leader, topic, None)?];
     arrivals.recv_timeout(FIRST_RECORD_TIMEOUT).context("the first record isn't delivered")?;
@@ -121,7 +124,11 @@ fn leader(topic: &Topic) -> Result<Connection> {
 }
 
 /// Sends a record, and returns when it is due.
-fn send(leader: &mut Connection, topic: &Topic, delay: Option<Duration>) -> Result<Duration> {
+fn send(
+    leader: &mut Connection,
+    topic: &TopicProduceData,
+    delay: Option<Duration>,
+) -> Result<Duration> {
     let (sent_at, record) =
         (now(), NewRecord { key: None, value: Some(&[0; 100]), timestamp_delta_ms: 0 });
     let due_ms = delay.map(|delay| (sent_at + delay).as_millis() as u64);
@@ -129,7 +136,7 @@ fn send(leader: &mut Connection, topic: &Topic, delay: Option<Duration>) -> Resu
     let records = [(record, &headers[..])].into_iter();
     let batch = build_full_batch(records, sent_at.as_millis() as i64, Producer::NONE, 0)?;
     let partition = PartitionProduceData::default().with_records(Some(batch.into()));
-    let data = TopicProduceData::default().with_name(topic_name(&topic.name));
+    let data = topic.clone();
     let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000);
     let answer =
         leader.send(&request.with_topic_data(vec![data.with_partition_data(vec![partition])]))?;
