@@ -369,6 +369,15 @@ pub const QUEUE_STRETCH_BYTES: usize = 256 << 10;
 /// stretches. Beyond that, a queue that has any of them takes no new records.
 pub const QUEUE_PLACES_MAX: usize = 250_000;
 
+/// These four bounds. The simulator has smaller ones, so that its queues meet them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueBounds {
+    pub unfinished: u64,
+    pub stretches: usize,
+    pub stretch_bytes: usize,
+    pub places: usize,
+}
+
 /// How many bytes of decompressed batches a shard keeps, to deliver their records a few at a time.
 pub const QUEUE_OPENED_BYTES_MAX: usize = 16 << 20;
 
@@ -534,6 +543,7 @@ pub struct MemorySizes {
     pub consumer_reads: Option<usize>,
     pub settled_gather: usize,
     pub peer_unsent: usize,
+    pub queues: QueueBounds,
     // For each group.
     pub unwritten: usize,
     /// Producers wait while a leader has this much that isn't committed, since its cache must keep
@@ -563,6 +573,12 @@ impl MemorySizes {
         consumer_reads: None,
         settled_gather: SETTLED_GATHER_BYTES,
         peer_unsent: PEER_UNSENT_BYTES_MAX,
+        queues: QueueBounds {
+            unfinished: QUEUE_UNFINISHED_MAX,
+            stretches: QUEUE_STRETCHES_MAX,
+            stretch_bytes: QUEUE_STRETCH_BYTES,
+            places: QUEUE_PLACES_MAX,
+        },
         unwritten: JOURNAL_UNWRITTEN_BYTES_MAX as usize,
         uncommitted: UNCOMMITTED_BYTES_MAX,
         peer_queue: PEER_QUEUE_BYTES_MAX,

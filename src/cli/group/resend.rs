@@ -25,7 +25,7 @@ use hutong_client::records::retry::Patience;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX};
+use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, of_letter};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -175,17 +175,9 @@ impl Resender<'_> {
 
 /// `None` unless the record is a letter of this group.
 fn origin_of(letter: &Record<'_>, group: &str) -> Option<Origin> {
-    let header = |name: &str| {
-        let is_it =
-            |key: &[u8]| key.strip_prefix(LETTER_PREFIX.as_bytes()) == Some(name.as_bytes());
-        str::from_utf8(letter.headers.filter(|(key, _)| is_it(key)).last()?.1?).ok()
-    };
-    let (partition, offset) = (header("partition")?.parse().ok()?, header("offset")?.parse().ok()?);
-    (header("group")? == group).then_some(Origin {
-        topic: header("topic")?.to_owned(),
-        partition,
-        offset,
-    })
+    let (partition, offset) = (of_letter(letter, "partition")?, of_letter(letter, "offset")?);
+    let origin = Origin { topic: of_letter(letter, "topic")?, partition, offset };
+    (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 
 /// The record to write, without the headers of a letter, and due at once.

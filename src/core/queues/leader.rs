@@ -11,7 +11,7 @@ use super::members::Members;
 use super::record::{QueueId, Record};
 use super::store::{Queue, Store};
 use crate::replicated::{Batch, Caller, Outbox, Then};
-use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX};
+use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX, QueueBounds};
 use hutong_protocol::model::time::Time;
 
 /// How long a record may wait if nobody waits for it. A crash loses the counts of this time.
@@ -28,6 +28,7 @@ const RUN_BYTES: usize = 40;
 pub struct Leader {
     /// The members of the share groups that this Raft group coordinates.
     pub members: Members,
+    pub bounds: QueueBounds,
     queues: BTreeMap<QueueId, Live>,
     /// Its own part has the letters of the batches that weren't taken yet, by their numbers.
     outbox: Outbox<(), (), BTreeMap<u64, Vec<Letters>>>,
@@ -43,9 +44,10 @@ pub struct Leader {
 
 impl Leader {
     /// A leader that begins with what the store has.
-    pub(crate) fn recover(store: &Store, members: Members) -> Leader {
+    pub(crate) fn recover(store: &Store, members: Members, bounds: QueueBounds) -> Leader {
         Leader {
             members,
+            bounds,
             queues: BTreeMap::new(),
             outbox: Outbox::new(BTreeMap::new()),
             append_at: Time::NEVER,

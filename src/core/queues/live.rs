@@ -12,7 +12,7 @@ use super::record::{Edit, Span};
 use super::store::Queue;
 use hutong_protocol::kafka::share::Acquired;
 use hutong_protocol::kafka::share_offsets::QueueState;
-use hutong_protocol::limits::{QUEUE_PLACES_MAX, QUEUE_STRETCHES_MAX, QUEUE_UNFINISHED_MAX};
+use hutong_protocol::limits::QueueBounds;
 use hutong_protocol::model::time::{Now, Time};
 
 /// One read takes listed records that are this close together, with those between them.
@@ -51,6 +51,7 @@ pub struct Env<'a> {
     pub end: i64,
     /// How many spans and stretches all queues of the Raft group have.
     pub places: (usize, usize),
+    pub bounds: QueueBounds,
 }
 
 /// What a fetch still takes from one queue.
@@ -368,14 +369,14 @@ fn next_new(lane: &Lane, env: &Env<'_>, sifts: bool, records: usize) -> Option<(
     // A queue that lists nothing always goes on, so that others can't hold it up.
     let (spans, stretches) = env.places;
     let listed = lane.unfinished();
-    if listed >= QUEUE_UNFINISHED_MAX || (listed > 0 && spans >= QUEUE_PLACES_MAX) {
+    if listed >= env.bounds.unfinished || (listed > 0 && spans >= env.bounds.places) {
         return None;
     }
     if let Some(offsets) = lane.due_stretch(env.now.wallclock.0) {
         return Some((Kind::Wake, offsets));
     }
     let own = lane.stretches.len();
-    let is_full = own >= QUEUE_STRETCHES_MAX || (own > 0 && stretches >= QUEUE_PLACES_MAX);
+    let is_full = own >= env.bounds.stretches || (own > 0 && stretches >= env.bounds.places);
     match sifts {
         _ if lane.next >= env.end || is_full || is_held(lane, env) => None,
         true => Some((Kind::Sift, lane.next..env.end)),

@@ -13,8 +13,7 @@ use hutong_protocol::kafka::queue_headers::{due_of, priority_of};
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::limits::{
-    PRODUCE_DECOMPRESSED_BYTES_MAX, QUEUE_STRETCH_BYTES, QUEUE_UNFINISHED_MAX,
-    TURN_DECOMPRESSED_BYTES,
+    PRODUCE_DECOMPRESSED_BYTES_MAX, QueueBounds, TURN_DECOMPRESSED_BYTES,
 };
 
 /// Records that are due within this time become spans. So a stretch is read once a second at most.
@@ -24,6 +23,7 @@ const HORIZON_MS: i64 = 1_000;
 struct Sieve<'a> {
     lane: &'a mut Lane,
     rules: &'a Rules<'a>,
+    bounds: QueueBounds,
     /// The lane's index, and that of the highest one.
     priority: (usize, usize),
     /// The offsets that count. The end moves closer if the lane gets too many spans.
@@ -73,6 +73,7 @@ impl Live {
         let mut sieve = Sieve {
             lane,
             rules: &env.rules,
+            bounds: env.bounds,
             priority,
             offsets: start..woken.map_or(covered.end, |it| it.end.min(covered.end)),
             now,
@@ -151,7 +152,7 @@ impl Sieve<'_> {
             }
         }
         let run = self.run.as_ref().map_or(0, |(run, _)| (run.end - run.start) as u64);
-        if self.lane.unfinished() + run >= QUEUE_UNFINISHED_MAX {
+        if self.lane.unfinished() + run >= self.bounds.unfinished {
             self.offsets.end = offsets.end;
         }
     }
@@ -177,7 +178,7 @@ impl Sieve<'_> {
                     lane.put_stretch(end, Some(Stretch { count, ..old }));
                 }
             }
-            Some((first, old)) if (old.bytes + bytes) as usize <= QUEUE_STRETCH_BYTES => {
+            Some((first, old)) if (old.bytes + bytes) as usize <= self.bounds.stretch_bytes => {
                 let (wake, count) = new.map_or((old.wake, 0), |(_, it)| (it.wake, it.count));
                 let (wake, count) = (old.wake.min(wake), old.count + count);
                 new = Some((first, Stretch { end, floor, wake, count, bytes: old.bytes + bytes }));

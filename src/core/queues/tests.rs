@@ -13,10 +13,12 @@ use hutong_protocol::kafka::record_batch::{
     BatchHeader, NewRecord, Producer, build_full_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::kafka::share::Verdict;
+use hutong_protocol::limits::{MemorySizes, QueueBounds};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 const ID: QueueId = QueueId { partition: PartitionKey(1), subscription: 1 };
+const BOUNDS: QueueBounds = MemorySizes::DEFAULT.queues;
 const RULES: Rules<'static> = Rules {
     lock_ms: 5000,
     deliveries_max: 4,
@@ -80,7 +82,7 @@ struct World {
 impl World {
     fn new(lanes: u8) -> World {
         let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
-        let mut leader = Leader::recover(&store, Members::new((Time(0), 0)));
+        let mut leader = Leader::recover(&store, Members::new((Time(0), 0)), BOUNDS);
         assert!(leader.begin(&store, ID, (1, lanes, 0)));
         let (batches, model) = Default::default();
         World { now, latest: 0, log_start: 0, batches, model, store, leader }
@@ -101,6 +103,7 @@ impl World {
             log_start: self.log_start,
             end: self.end(),
             places: (0, 0),
+            bounds: BOUNDS,
         };
         let done =
             self.leader.with(&self.store, ID, &env, |live| (work(live, &env, &self.batches), None));
@@ -218,7 +221,7 @@ impl World {
                 self.store.encode(&mut bytes);
                 loaded.load(&bytes).unwrap();
                 assert_eq!(loaded, self.store);
-                self.leader = Leader::recover(&self.store, Members::new((Time(0), 0)));
+                self.leader = Leader::recover(&self.store, Members::new((Time(0), 0)), BOUNDS);
                 self.model.values_mut().for_each(|record| record.lock = None);
             }
         }

@@ -1,6 +1,8 @@
 //! The headers of records that mean something to a queue. Their values are text, so that every
 //! client and tool can write them. Of several headers with one name, the last one counts.
 
+use std::str::FromStr;
+
 use super::record_batch::BatchError;
 use super::unpack::{Record, UnpackError, Unpacked};
 
@@ -14,9 +16,13 @@ pub const LETTER_PREFIX: &str = "__dlq.errors.";
 
 /// The number in a header. `Some(None)` if the header is there but has no such number.
 fn number(record: &Record<'_>, name: &str) -> Option<Option<i64>> {
-    let (_, value) = record.headers.filter(|(key, _)| *key == name.as_bytes()).last()?;
-    let digits = value.filter(|digits| digits.iter().all(u8::is_ascii_digit));
-    Some(digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()))
+    let digits = record.header(name)?.filter(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
+    Some(digits.and_then(|digits| digits.parse().ok()))
+}
+
+/// What a dead letter says about its record, in the header whose name ends like this.
+pub fn of_letter<T: FromStr>(letter: &Record<'_>, name: &str) -> Option<T> {
+    letter.header(&format!("{LETTER_PREFIX}{name}"))??.parse().ok()
 }
 
 /// When a record is due. Without a time that can be read, that was in 1970.

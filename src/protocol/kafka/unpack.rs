@@ -34,6 +34,14 @@ pub struct Record<'a> {
     pub headers: Headers<'a>,
 }
 
+impl<'a> Record<'a> {
+    /// The value of the last header with this name. `Some(None)` if that is null or not text.
+    pub fn header(&self, name: &str) -> Option<Option<&'a str>> {
+        let (_, value) = self.headers.filter(|(key, _)| *key == name.as_bytes()).last()?;
+        Some(value.and_then(|value| str::from_utf8(value).ok()))
+    }
+}
+
 /// The names and values of a record's headers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Headers<'a>(&'a [u8]);

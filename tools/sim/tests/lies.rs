@@ -243,12 +243,12 @@ mod queues {
     #[test]
     fn a_letter_without_its_cause_and_a_cause_without_its_letter() {
         breaks(Lie::WritesLetterAlone, "is one too many");
-        breaks(Lie::WritesNoLetter, "shares: ");
+        breaks(Lie::WritesNoLetter, "is forgotten by");
     }
 
     #[test]
     fn a_delayed_record_that_is_passed_over_or_comes_early() {
-        breaks(Lie::SkipsDelayed, "shares: ");
+        breaks(Lie::SkipsDelayed, "is forgotten by");
         breaks(Lie::DeliversEarly, "it is early");
     }
 

@@ -25,6 +25,8 @@ pub struct Shares {
     pub groups: Vec<ShareGroup>,
     /// The partitions that each group has subscribed to.
     pub queues: BTreeSet<(usize, PartitionId)>,
+    /// Where the queues with altered offsets begin.
+    pub starts: BTreeMap<(usize, PartitionId), i64>,
     /// The topics in which records may have times of delivery.
     pub with_due_times: BTreeSet<[u8; 16]>,
     /// The last term in which each node has led each Raft group.
@@ -69,6 +71,10 @@ struct Confirmed {
 impl Shares {
     fn fate(&mut self, group: usize, partition: PartitionId, offset: i64) -> &mut Fate {
         self.fates.entry((group, partition)).or_default().entry(offset).or_default()
+    }
+
+    fn start(&self, group: usize, partition: PartitionId) -> i64 {
+        self.starts.get(&(group, partition)).copied().unwrap_or(0)
     }
 
     /// Whether a queue has delivered any record.
@@ -116,6 +122,12 @@ impl Checker<'_> {
         Ok(())
     }
 
+    /// How many offsets of a partition are committed.
+    pub fn committed_end(&self, partition: PartitionId) -> u64 {
+        let key = self.checks.consensus.placement.keys.get(&partition);
+        key.and_then(|key| self.history(*key)).map_or(0, |(_, it)| it.records.len() as u64)
+    }
+
     /// Whether a record hasn't been deleted. A verdict on a deleted one is confirmed, and ignored.
     fn is_kept(&self, partition: PartitionId, offset: i64) -> bool {
         let key = self.checks.consensus.placement.keys[&partition];
@@ -143,6 +155,9 @@ impl Checker<'_> {
         }
         if !wants(&group, record) || group.committed && !history.is_visible(record) {
             return wrong("it isn't wanted");
+        }
+        if offset < self.checks.shares.start(group.number, partition) {
+            return wrong("it lies before the altered start");
         }
         let (term, now) = (self.term(asked.place.node, partition), self.now);
         let shares = &mut self.checks.shares;
@@ -220,10 +235,11 @@ impl Checker<'_> {
     ) -> impl Iterator<Item = (i64, u64)> {
         let shares = &self.checks.shares;
         let (fates, group) = (shares.fates.get(&(group, partition)), shares.groups[group]);
+        let start = shares.start(group.number, partition);
         let key = self.checks.consensus.placement.keys.get(&partition);
         key.and_then(|key| self.history(*key)).into_iter().flat_map(move |(topic, history)| {
             let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
-            let kept = history.records.iter().skip(history.log_start as usize);
+            let kept = history.records.iter().skip(history.log_start.max(start) as usize);
             kept.filter_map(move |record| {
                 let fate = fates.and_then(|fates| fates.get(&record.offset));
                 let stays =

@@ -168,6 +168,19 @@ pub fn create_topic<'a>(
     settings: &[(&str, String)],
     timeout_ms: i32,
 ) -> &'a mut Topic {
+    let request = new_topic(name, partitions, settings, timeout_ms);
+    let what = What::CreateTopic { name: name.into() };
+    world.ask(connection, 7, what, Some(timeout_ms as u64 * MS), &request);
+    world.topics.create(name.into(), partitions)
+}
+
+/// A request for a topic that the checks don't know.
+pub fn new_topic(
+    name: &str,
+    partitions: i32,
+    settings: &[(&str, String)],
+    timeout_ms: i32,
+) -> CreateTopicsRequest {
     let configs = settings.iter().map(|(name, value)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
@@ -176,11 +189,7 @@ pub fn create_topic<'a>(
         .with_num_partitions(partitions)
         .with_replication_factor(-1)
         .with_configs(configs.collect());
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
-    let what = What::CreateTopic { name: name.into() };
-    world.ask(connection, 7, what, Some(timeout_ms as u64 * MS), &request);
-    world.topics.create(name.into(), partitions)
+    CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms)
 }
 
 /// A request that changes settings of a topic, or of all nodes.

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::*;
 use uuid::Uuid;
 
 use crate::base::{Lie, MS, PartitionId, Place, SECOND, lie};
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::{GROUP, TOPIC, alter, find_coordinator};
+use crate::clients::requests::{GROUP, TOPIC, alter, find_coordinator, new_topic};
 use crate::kafka::shares::{Delivery, LETTERS, LONG_POLL, ShareAsk, ShareGroup};
 use crate::kafka::{Reply, What, response, text};
 use crate::world::{Phase, World};
@@ -19,6 +18,13 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// The only version of the requests that the independent codec knows.
 const VERSION: i16 = 1;
+
+/// After these errors, a request to alter offsets can have no effect any more.
+const UNALTERED: [ErrorCode; 3] = [
+    ErrorCode::NOT_COORDINATOR,
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode::UNSUPPORTED_VERSION,
+];
 
 /// What a subscriber does next. It repeats each step until that has succeeded.
 #[derive(Clone, Debug)]
@@ -36,14 +42,21 @@ pub struct Subscriber {
     group: ShareGroup,
     stage: Stage,
     subscribed: BTreeSet<String>,
+    /// The start offsets in its last request, if it subscribes by altering them.
+    starts: Option<Vec<i64>>,
 }
 
 impl Subscriber {
     pub fn new(group: ShareGroup) -> Subscriber {
-        Subscriber { group, stage: Stage::CreateLetters, subscribed: BTreeSet::new() }
+        Subscriber { group, stage: Stage::CreateLetters, subscribed: BTreeSet::new(), starts: None }
     }
 
     fn ask(&mut self, world: &mut World, link: &mut Link) -> Option<()> {
+        // Offsets that may still be altered could make the queue begin again at any time.
+        if let (Some(_), Stage::Subscribe(name, _)) = (self.starts.take(), &self.stage) {
+            self.subscribed.insert(name.clone());
+            self.stage = Stage::ChooseTopic;
+        }
         if let Stage::ChooseTopic = self.stage {
             let mut topics =
                 world.topics.by_name.values().filter(|it| it.id.is_some() && !it.doomed);
@@ -87,6 +100,11 @@ impl Subscriber {
             (Stage::Subscribe(_, None), Some(id)) => {
                 find_coordinator(world, id, &self.group.name())
             }
+            (Stage::Subscribe(name, Some(_)), Some(id)) if self.group.alters => {
+                let starts = self.starts.insert(some_offsets(world, name));
+                let request = alter_starts(&self.group.name(), name, starts);
+                world.ask(id, 0, What::Subscribe, None, &request);
+            }
             (Stage::Subscribe(name, Some(_)), Some(id)) => {
                 let request = ShareGroupHeartbeatRequest::default()
                     .with_group_id(text(&self.group.name()).into())
@@ -117,6 +135,23 @@ impl Subscriber {
                 world.checks.shares.with_due_times.extend(world.topics.named(name).id);
                 Stage::Subscribe(name.clone(), None)
             }),
+            Stage::Subscribe(name, _) if self.group.alters => {
+                let answer: AlterShareGroupOffsetsResponse =
+                    response(0, frame).expect("a response");
+                let codes = answer.responses.iter().flat_map(|topic| &topic.partitions);
+                let code = codes.map(|it| it.error_code).chain([answer.error_code]).max();
+                if UNALTERED.contains(&ErrorCode(answer.error_code)) {
+                    self.starts = None;
+                    return Some(Stage::Subscribe(name.clone(), None));
+                }
+                let starts =
+                    self.starts.clone().filter(|_| code == Some(0) && answer.error_code == 0)?;
+                for (partition, start) in world.topics.named(name).partition_ids().zip(starts) {
+                    world.checks.shares.queues.insert((self.group.number, partition));
+                    world.checks.shares.starts.insert((self.group.number, partition), start);
+                }
+                None
+            }
             Stage::Subscribe(name, _) => {
                 let answer: ShareGroupHeartbeatResponse =
                     response(VERSION, frame).expect("a response");
@@ -135,14 +170,27 @@ impl Subscriber {
     }
 }
 
+/// For each partition of a topic, an offset that its committed records have reached.
+fn some_offsets(world: &mut World, name: &str) -> Vec<i64> {
+    let partitions = Vec::from_iter(world.topics.named(name).partition_ids());
+    let ends = Vec::from_iter(partitions.into_iter().map(|it| world.checker().committed_end(it)));
+    ends.into_iter().map(|end| world.random.below(end + 1) as i64).collect()
+}
+
+fn alter_starts(group: &str, topic: &str, starts: &[i64]) -> AlterShareGroupOffsetsRequest {
+    use alter_share_group_offsets_request::*;
+    let partitions = starts.iter().zip(0..).map(|(start, number)| {
+        let partition = AlterShareGroupOffsetsRequestPartition::default();
+        partition.with_partition_index(number).with_start_offset(*start)
+    });
+    let asked = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(text(topic).into());
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(group).into());
+    request.with_topics(vec![asked.with_partitions(partitions.collect())])
+}
+
 fn letter_topic() -> CreateTopicsRequest {
     let settings = [("errors.deadletterqueue.group.enable", "true"), ("retention.ms", "-1")];
-    let configs = settings.map(|(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    });
-    let topic = CreatableTopic::default().with_name(text(LETTERS).into()).with_num_partitions(1);
-    let topic = topic.with_replication_factor(-1).with_configs(configs.into());
-    CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(3000)
+    new_topic(LETTERS, 1, &settings.map(|(name, value)| (name, value.into())), 3000)
 }
 
 impl Behaviour for Subscriber {

@@ -30,6 +30,8 @@ pub struct ShareGroup {
     pub committed: bool,
     /// Whether it only wants the records with even keys.
     pub filters: bool,
+    /// Whether its queues begin at altered offsets.
+    pub alters: bool,
 }
 
 impl ShareGroup {
@@ -44,6 +46,7 @@ impl ShareGroup {
             delay_ms: random.pick(&[0, 0, 0, 1500]),
             committed: random.chance(50),
             filters: random.chance(15),
+            alters: random.chance(25),
         }
     }
 
@@ -128,26 +131,21 @@ fn find<T>(bytes: &[u8], read: impl Fn(&Record<'_>) -> Option<T>) -> Vec<T> {
     found
 }
 
-fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a str> {
-    let mut headers = record.headers;
-    str::from_utf8(headers.find(|(key, _)| *key == name.as_bytes())?.1?).ok()
-}
-
 /// When the records with a time of delivery are due, by their offsets.
 pub fn due_times(bytes: &[u8]) -> BTreeMap<i64, i64> {
-    BTreeMap::from_iter(find(bytes, |it| Some((it.offset, header(it, DUE)?.parse().ok()?))))
+    BTreeMap::from_iter(find(bytes, |it| Some((it.offset, it.header(DUE)??.parse().ok()?))))
 }
 
 /// The dead letters among these batches.
 pub fn letters(bytes: &[u8]) -> Vec<Letter> {
     find(bytes, |it| {
         Some(Letter {
-            group: header(it, "__dlq.errors.group")?.into(),
-            topic: header(it, "__dlq.errors.topic")?.into(),
-            partition: header(it, "__dlq.errors.partition")?.parse().ok()?,
-            offset: header(it, "__dlq.errors.offset")?.parse().ok()?,
-            count: header(it, "__dlq.errors.delivery.count")?.parse().ok()?,
-            is_rejected: header(it, "__dlq.errors.message")?.contains("rejected"),
+            group: it.header("__dlq.errors.group")??.into(),
+            topic: it.header("__dlq.errors.topic")??.into(),
+            partition: it.header("__dlq.errors.partition")??.parse().ok()?,
+            offset: it.header("__dlq.errors.offset")??.parse().ok()?,
+            count: it.header("__dlq.errors.delivery.count")??.parse().ok()?,
+            is_rejected: it.header("__dlq.errors.message")??.contains("rejected"),
             value: it.value.map(checksum),
         })
     })

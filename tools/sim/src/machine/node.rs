@@ -14,10 +14,14 @@ use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX, QueueBounds};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Now;
+
+/// The bounds of a third of all starts.
+const TINY_QUEUES: QueueBounds =
+    QueueBounds { unfinished: 60, stretches: 8, stretch_bytes: 2000, places: 100 };
 
 /// A process, from its start to a crash or stop.
 pub struct Node {
@@ -103,7 +107,10 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,
-        memory: MemorySizes::DEFAULT,
+        memory: match seed % 3 {
+            0 => MemorySizes { queues: TINY_QUEUES, ..MemorySizes::DEFAULT },
+            _ => MemorySizes::DEFAULT,
+        },
         journal_bytes: plan.settling.journal_bytes(node),
         compaction_keys: plan.settling.compaction_keys,
         scrub_bytes_per_second: plan.scrub_bytes_per_second,

@@ -17,9 +17,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::slice::OpenBatch;
 use hutong_protocol::kafka::unpack::Unpacked;
-use hutong_protocol::limits::{
-    PRODUCE_DECOMPRESSED_BYTES_MAX, QUEUE_STRETCH_BYTES, TURN_DECOMPRESSED_BYTES,
-};
+use hutong_protocol::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, TURN_DECOMPRESSED_BYTES};
 
 /// How often a call that has records waits for the disk to get more.
 const DISK_WAITS_MAX: u32 = 8;
@@ -116,7 +114,7 @@ impl<P: Page> Sharing<'_, P> {
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
         let bytes_max = match step.kind {
             Kind::Wake => None,
-            Kind::Sift => Some(QUEUE_STRETCH_BYTES),
+            Kind::Sift => Some(self.config.memory.queues.stretch_bytes),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);

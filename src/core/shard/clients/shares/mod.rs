@@ -175,12 +175,12 @@ impl<'a, P: Page> Sharing<'a, P> {
     /// Creates leaders for the Raft groups that this shard leads now, and drops the others.
     pub(crate) fn follow_leadership(&mut self) {
         self.state.is_used = true;
-        let since = (self.now.time, self.catalog.version);
+        let (since, bounds) = ((self.now.time, self.catalog.version), self.config.memory.queues);
         let mut gone: Vec<_> =
             self.state.led.extract_if(.., |it| self.groups.get(*it).is_none()).collect();
         self.state.led.clear();
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
-            if log.lead(|log, _| Leader::recover(&log.stores.queues, Members::new(since))) {
+            if log.lead(|log, _| Leader::recover(&log.stores.queues, Members::new(since), bounds)) {
                 gone.push(log.id);
             }
             self.state.led.extend(log.leaders.queues.leader.as_ref().map(|_| log.id));

@@ -107,8 +107,9 @@ impl<'a> Spot<'a> {
         readable_end(partition, self.config.committed_only).0.max(partition.log_start().0)
     }
 
-    /// The queue's surroundings in a log.
-    fn env<P: Page>(&self, log: &Log<P>, now: Now) -> Env<'a> {
+    /// The queue's surroundings in a log that this shard leads.
+    fn env<P: Page>(&self, log: &Log<P>, now: Now) -> Option<Env<'a>> {
+        let bounds = log.leaders.queues.leader.as_ref()?.bounds;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
         let rules = Rules {
             lock_ms: config.lock_ms,
@@ -123,14 +124,14 @@ impl<'a> Spot<'a> {
             filter: config.filter.as_ref(),
         };
         let (log_start, end) = partition.map_or((0, 0), |it| (it.log_start().0, self.end(it)));
-        Env { now, rules, log_start, end, places: log.stores.queues.places() }
+        Some(Env { now, rules, log_start, end, places: log.stores.queues.places(), bounds })
     }
 
     /// How far the queue has come, if this shard leads it. Its start and its lag are committed.
     pub(crate) fn state<P: Page>(&self, log: &Log<P>, now: Now) -> Option<QueueState> {
         let (stored, partition) =
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
-        let (live, env) = (log.leaders.queues.leader.as_ref()?.live(self.id), self.env(log, now));
+        let (live, env) = (log.leaders.queues.leader.as_ref()?.live(self.id), self.env(log, now)?);
         let census = live.map_or_else(|| Live::of(stored).census(&env), |live| live.census(&env));
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
         // Deleted records only leave the store with the leader's next change.
@@ -160,7 +161,7 @@ impl<'a> Spot<'a> {
         work: impl FnOnce(&mut Live, &Env<'_>) -> (T, Option<Letters>),
     ) -> Option<T> {
         let log = &mut groups.get_mut(self.place.group)?.log;
-        let env = self.env(log, now);
+        let env = self.env(log, now)?;
         let leader = log.leaders.queues.leader.as_mut()?;
         leader.with(&log.stores.queues, self.id, &env, |live| work(live, &env))
     }
