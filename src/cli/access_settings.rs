@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
+use hutong_client::settings::{Of, alter};
 
 /// Whether ACLs count.
 pub const AUTHORIZER: &str = "hutong.authorizer";
@@ -97,16 +95,7 @@ impl AccessSettings {
     /// Changes a setting for the whole cluster.
     pub fn set(&self, cluster: &mut Cluster, name: &str, value: &str) -> Result<()> {
         self.check_changeable()?;
-        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(RESOURCE_BROKER)
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let answer = cluster.ask_controller(&request, |answer| {
-            answer.responses.iter().map(|resource| resource.error_code).collect()
-        })?;
-        let result = answer.responses.first().context("the answer names no setting")?;
-        check(result.error_code, result.error_message.as_ref())
+        alter(cluster, Of::Cluster, [(name, Some(value))])
     }
 
     fn value(&self, name: &str) -> &str {

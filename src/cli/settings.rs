@@ -2,23 +2,12 @@
 
 use std::str::FromStr;
 
-use anyhow::Context;
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use serde_json::{Value, json};
 
 use crate::cli::output::table;
-use hutong_client::cluster::{Cluster, text};
-use hutong_client::connection::check;
 use hutong_client::topic::settings::{source, value};
 use hutong_protocol::model::text::printable;
-
-/// The operations of `IncrementalAlterConfigs` that are used here.
-const OPERATION_SET: i8 = 0;
-const OPERATION_DELETE: i8 = 1;
 
 /// A setting as the user types it, such as `retention.ms=60000`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,32 +29,13 @@ impl FromStr for Setting {
     }
 }
 
-/// Sets and deletes settings of the resource of this kind and name, all or none.
-pub fn alter(
-    cluster: &mut Cluster,
-    kind: i8,
-    name: &str,
-    set: &[Setting],
-    delete: &[String],
-) -> anyhow::Result<()> {
-    let change = |operation, key: &str, value: Option<&str>| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(operation)
-            .with_value(value.map(text))
-    };
-    let set = set.iter().map(|it| change(OPERATION_SET, &it.key, Some(&it.value)));
-    let delete = delete.iter().map(|key| change(OPERATION_DELETE, key, None));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(text(name))
-        .with_configs(set.chain(delete).collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.responses.iter().map(|resource| resource.error_code).collect()
-    })?;
-    let result = answer.responses.first().context("the answer is empty")?;
-    check(result.error_code, result.error_message.as_ref())
+/// The changes that set these settings, and delete those.
+pub fn changes<'a>(
+    set: &'a [Setting],
+    delete: &'a [String],
+) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+    let set = set.iter().map(|it| (it.key.as_str(), Some(it.value.as_str())));
+    set.chain(delete.iter().map(|key| (key.as_str(), None)))
 }
 
 /// A table of the settings, or nothing if there are none.

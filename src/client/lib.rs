@@ -5,6 +5,7 @@
 //! - `login/`: TLS and SASL, from options or from Kafka's client properties
 //! - `records/`: fetches records, follows leaders, and retries
 //! - `produce/`: an idempotent producer
+//! - `settings`: the settings of topics, groups and the cluster
 //! - `topic/`: questions about topics
 //! - `group/`: questions about consumer groups, and a member of one
 //! - `queue/`: questions about share groups, and a consumer of one
@@ -20,6 +21,7 @@ pub mod login;
 pub mod produce;
 pub mod queue;
 pub mod records;
+pub mod settings;
 #[cfg(test)]
 mod tests;
 pub mod topic;

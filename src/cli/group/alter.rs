@@ -4,9 +4,9 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{self, Setting};
+use crate::cli::settings::{Setting, changes};
 use hutong_client::cluster::Cluster;
-use hutong_client::group::settings::RESOURCE_GROUP;
+use hutong_client::settings::{Of, alter};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub struct AlterArgs {
 /// Makes all the changes, or none.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let id = printable(&args.id);
-    settings::alter(cluster, RESOURCE_GROUP, &args.id, &args.config, &args.delete_config)
+    alter(cluster, Of::Group(&args.id), changes(&args.config, &args.delete_config))
         .with_context(|| format!("can't change the settings of group {id}"))?;
     let count = args.config.len() + args.delete_config.len();
     print(&format!("group {id}: {} changed\n", plural(count, "setting")))

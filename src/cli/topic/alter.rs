@@ -6,10 +6,10 @@ use kafka_protocol::messages::CreatePartitionsRequest;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{self, Setting};
+use crate::cli::settings::{Setting, changes};
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::check;
-use hutong_client::topic::settings::RESOURCE_TOPIC;
+use hutong_client::settings::{Of, alter};
 
 #[derive(Debug, Args)]
 #[command(
@@ -43,7 +43,7 @@ pub struct AlterArgs {
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let settings = args.config.len() + args.delete_config.len();
     if settings > 0 {
-        settings::alter(cluster, RESOURCE_TOPIC, &args.name, &args.config, &args.delete_config)
+        alter(cluster, Of::Topic(&args.name), changes(&args.config, &args.delete_config))
             .with_context(|| format!("can't change the settings of topic {}", args.name))?;
         print(&format!("topic {}: {} changed\n", args.name, plural(settings, "setting")))?;
         if args.config.iter().any(asks_for_compaction) {

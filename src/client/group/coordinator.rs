@@ -92,27 +92,22 @@ impl Subject<'_> {
         request: &R,
         codes: impl Fn(&R::Response) -> Vec<i16>,
     ) -> anyhow::Result<R::Response> {
-        let moves = |code: &i16| {
-            matches!(
-                ErrorCode(*code),
-                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-                    | ErrorCode::COORDINATOR_NOT_AVAILABLE
-                    | ErrorCode::NOT_COORDINATOR
-            )
-        };
         // A new coordinator waits some seconds for the members of a share group.
         let until = Instant::now() + Duration::from_millis(cluster.timeout_ms() as u64);
-        let mut ask = || {
-            let broker = self.coordinator(cluster)?;
-            Ok(cluster.broker(broker)?.send(request)?)
-        };
+        let mut tried = 0;
         loop {
-            let answer = patiently(&mut ask, |answer| codes(answer).iter().any(moves))?;
-            let is_loading =
-                codes(&answer).contains(&ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code());
-            if !is_loading || Instant::now() >= until {
+            tried += 1;
+            let broker = self.coordinator(cluster)?;
+            let answer = cluster.broker(broker)?.send(request)?;
+            let is_early = codes(&answer).into_iter().any(|code| match ErrorCode(code) {
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => tried < TRIES || Instant::now() < until,
+                ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => tried < TRIES,
+                _ => false,
+            });
+            if !is_early {
                 return Ok(answer);
             }
+            std::thread::sleep(PAUSE * tried.min(TRIES));
         }
     }
 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic,
+};
 use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 use kafka_protocol::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest,
@@ -60,6 +62,18 @@ impl Session {
     pub fn fetch(
         &mut self,
         partitions: (TopicId, Vec<i32>),
+        size: (i32, i32),
+        wait: Duration,
+    ) -> Result<Vec<Acquired>> {
+        self.acknowledge_and_fetch(&[], partitions, size, wait)
+    }
+
+    /// The same in one request with verdicts, which are stored if it succeeds. The partitions must
+    /// be those of the last fetch.
+    pub fn acknowledge_and_fetch(
+        &mut self,
+        verdicts: &[Acknowledgement],
+        partitions: (TopicId, Vec<i32>),
         (records, bytes): (i32, i32),
         wait: Duration,
     ) -> Result<Vec<Acquired>> {
@@ -71,14 +85,21 @@ impl Session {
             .with_max_bytes(bytes)
             .with_max_records(records)
             .with_batch_size(records);
+        let topic = FetchTopic::default().with_topic_id(uuid::Uuid::from_bytes(partitions.0.0));
+        let partition = |number: i32| FetchPartition::default().with_partition_index(number);
+        let mut named = Vec::from_iter(verdicts.chunk_by(|a, b| a.0 == b.0).map(|own| {
+            let batches = own.iter().map(|(_, first, last, verdict)| {
+                let batch = AcknowledgementBatch::default().with_first_offset(*first);
+                batch.with_last_offset(*last).with_acknowledge_types(vec![*verdict as i8])
+            });
+            partition(own[0].0).with_acknowledgement_batches(batches.collect())
+        }));
         // A session that is opened again has just the partitions that its request names.
         if self.epoch == OPENING_EPOCH || self.partitions != partitions {
-            let all =
-                partitions.1.iter().map(|it| FetchPartition::default().with_partition_index(*it));
-            let topic = FetchTopic::default().with_topic_id(uuid::Uuid::from_bytes(partitions.0.0));
-            request.topics.push(topic.with_partitions(all.collect()));
+            named.extend(partitions.1.iter().copied().map(partition));
             (self.epoch, self.partitions) = (OPENING_EPOCH, partitions);
         }
+        request.topics.extend((!named.is_empty()).then(|| topic.with_partitions(named)));
         request.share_session_epoch = self.take_epoch();
         // Without this mode, Kafka would lock the whole batch of a single record.
         let strict = |body: &mut _| {
@@ -91,6 +112,7 @@ impl Session {
         self.lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
         let (mut acquired, mut refusal) = (Vec::new(), Ok(()));
         for it in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+            check(it.acknowledge_error_code, it.acknowledge_error_message.as_ref())?;
             let (partition, ranges) = (it.partition_index, it.acquired_records);
             let checked = check(it.error_code, it.error_message.as_ref());
             refusal = refusal.and(checked.with_context(|| format!("partition {partition}")));

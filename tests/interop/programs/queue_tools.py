@@ -1,28 +1,21 @@
 """kafka-console-share-consumer.sh and kafka-share-groups.sh work on a queue."""
 
 import re
-import subprocess
 
 from jobs import GROUP_ID, TOPIC, Jobs
 from plan import check
-from stage import JAVA, Stage, main
-from topics import SECONDS
+from stage import Stage, main
 
 
 class Tools(Jobs):
-    def run(self, tool: str, arguments: str) -> str:
-        command = [*JAVA, "-cp", f"{self.stage.home}/libs/*", f"org.apache.kafka.tools.{tool}"]
-        command += ["--bootstrap-server", self.brokers.bootstrap, *arguments.split()]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
-        check(done.returncode == 0, f"{arguments}: {done.stdout}{done.stderr[-2000:]}")
-        return done.stdout
-
     def consume(self, options: str) -> list[str]:
         arguments = f"--group {GROUP_ID} --topic {TOPIC} {options}"
-        return self.run("consumer.ConsoleShareConsumer", arguments).split()
+        tool = "consumer.ConsoleShareConsumer"
+        return self.stage.tool(tool, self.brokers.bootstrap, arguments).split()
 
     def groups(self, arguments: str, pattern: str) -> None:
-        said = self.run("consumer.group.ShareGroupCommand", arguments)
+        tool = "consumer.group.ShareGroupCommand"
+        said = self.stage.tool(tool, self.brokers.bootstrap, arguments)
         check(re.search(pattern, said, re.M), f"{arguments} says no {pattern}: {said}")
 
 

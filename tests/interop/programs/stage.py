@@ -69,6 +69,14 @@ class Stage:
         classes = f"{self.home}/libs/*:{self.home}/classes"
         self.start(name, *JAVA, temporary, quiet, "-cp", classes, *arguments)
 
+    def tool(self, name: str, bootstrap: str, arguments: str, status: int = 0) -> str:
+        """Runs one of Kafka's tools to its end, and returns what it has printed."""
+        command = [*JAVA, "-cp", f"{self.home}/libs/*", f"org.apache.kafka.tools.{name}"]
+        command += ["--bootstrap-server", bootstrap, *arguments.split()]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
+        check(done.returncode == status, f"{arguments}: {done.stdout}{done.stderr[-2000:]}")
+        return done.stdout
+
     def kill(self, name: str) -> tuple[str, ...]:
         """Returns the command that starts the process again."""
         process = self.running.pop(name)

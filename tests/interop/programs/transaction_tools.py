@@ -1,14 +1,12 @@
 """kafka-transactions.sh and kafka-features.sh look at the transactions of Java's producers."""
 
 import re
-import subprocess
 
 from brokers import TRANSACTION, Brokers
 from ledger import Ledger
 from plan import check
 from puppet import TIMEOUT_MS, Puppet, refused
-from stage import JAVA, Stage, main
-from topics import SECONDS
+from stage import Stage, main
 from transactions import CLIENTS
 
 
@@ -20,11 +18,7 @@ class Tools:
         self.ledger = Ledger(self.brokers, self.puppet, "ledger", 3)
 
     def run(self, tool: str, arguments: str, status: int = 0) -> str:
-        command = [*JAVA, "-cp", f"{self.stage.home}/libs/*", f"org.apache.kafka.tools.{tool}"]
-        command += ["--bootstrap-server", self.brokers.bootstrap, *arguments.split()]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
-        check(done.returncode == status, f"{arguments}: {done.stdout}{done.stderr[-2000:]}")
-        return done.stdout
+        return self.stage.tool(tool, self.brokers.bootstrap, arguments, status)
 
     def table(self, arguments: str) -> list[dict[str, str]]:
         head, *rows = map(str.split, self.run("TransactionsCommand", arguments).splitlines())

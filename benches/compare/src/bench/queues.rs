@@ -102,6 +102,8 @@ impl Queues {
                 ("a tenth of the backlog", "--topic short"),
                 ("one at a time, 64 consumers", "--fetch-records 1 --consumers 64"),
                 ("640 consumers", "--fetch-records 1 --consumers 640"),
+                ("640 in 10 groups", "--fetch-records 1 --consumers 640 --groups 10"),
+                ("640 in 100 groups", "--fetch-records 1 --consumers 640 --groups 100"),
             ] {
                 table.row(title, &<[f64; 2]>::from(consume(hutong, options, self.seconds)?));
             }

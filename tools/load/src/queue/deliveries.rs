@@ -77,7 +77,7 @@ pub fn deliveries(args: &DeliveriesArgs) -> Result<()> {
                     Verdict::Accept
                 };
                 let group = &new_group(topic)?;
-                Work { topic, group, fetch_records: 500, judge, tell: &drop, stop }.run(0)
+                Work { topic, group, fetch_records: 500, judge, tell: &drop, stop }.run(0, || ())
             }
         });
         let measured = measure(args, topic, &arrivals);

@@ -5,32 +5,25 @@
 pub mod deliveries;
 pub mod worker;
 
+use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use serde_json::json;
 
 use crate::args::{Bootstrap, at_least_one, time};
 use crate::offsets::End;
 use crate::process::cpu_of;
 use crate::topic::{Topic, patiently};
-use hutong_client::cluster::text;
-use hutong_client::connection::check;
 use hutong_client::login::LoginArgs;
+use hutong_client::settings::{Of, alter};
 use hutong_hist::units::count;
 use hutong_protocol::kafka::share::Verdict;
 use worker::{Round, Work};
 
-/// Kafka's resource types.
-pub const TOPIC: i8 = 2;
-pub const GROUP: i8 = 32;
 /// How long the first record may take. Kafka first creates a topic for the state of share groups.
 const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -44,9 +37,13 @@ pub struct QueueArgs {
     #[arg(long, value_name = "NAME", default_value = "load")]
     topic: String,
 
-    /// Consumers, each with a thread. Each waits until its acknowledgements are confirmed
+    /// Consumers, each with a thread. A record counts when its acknowledgement is confirmed
     #[arg(long, value_name = "N", default_value = "4", value_parser = at_least_one)]
     consumers: usize,
+
+    /// Share groups. Each works through all records, and they divide the consumers
+    #[arg(long, value_name = "N", default_value = "1", value_parser = at_least_one)]
+    groups: usize,
 
     /// Records of a fetch
     #[arg(long, value_name = "N", default_value = "500")]
@@ -74,26 +71,16 @@ pub struct QueueArgs {
 }
 
 /// Sets settings of a topic or a group.
-pub fn configure(of: &Topic, kind: i8, name: &str, settings: &[(&str, &str)]) -> Result<()> {
-    let configs = settings.iter().map(|(name, value)| {
-        AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    });
-    let resource = AlterConfigsResource::default().with_resource_type(kind);
-    let resource = resource.with_resource_name(text(name)).with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = patiently(|| {
-        let mut cluster = of.reach()?;
-        cluster.ask_controller(&request, |it| it.responses.iter().map(|it| it.error_code).collect())
-    })?;
-    let checked =
-        answer.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()));
-    checked.with_context(|| format!("can't change the settings of {name}"))
+pub fn configure(topic: &Topic, of: Of<'_>, settings: &[(&str, &str)]) -> Result<()> {
+    let changes = || settings.iter().map(|(name, value)| (*name, Some(*value)));
+    patiently(|| alter(&mut topic.reach()?, of, changes()))
+        .with_context(|| format!("can't change the settings of {of:?}"))
 }
 
 /// Returns the id of a new share group that reads all records.
 fn new_group(topic: &Topic) -> Result<String> {
     let group = format!("load-{:016x}", fastrand::u64(..));
-    configure(topic, GROUP, &group, &[("share.auto.offset.reset", "earliest")]).map(|()| group)
+    configure(topic, Of::Group(&group), &[("share.auto.offset.reset", "earliest")]).map(|()| group)
 }
 
 /// A number that depends on an offset without a pattern.
@@ -108,7 +95,9 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
     let [first, end] = [End::Start, End::End].map(|end| topic.offsets(cluster, partitions, end));
     let records = (end?.iter().sum::<i64>() - first?.iter().sum::<i64>()) as u64;
     ensure!(records > 0, "topic {} has no records: run 'hutong-load produce' first", args.topic);
-    let group = &new_group(topic)?;
+    ensure!(args.groups <= args.consumers, "each group needs a consumer: raise --consumers");
+    let groups = (0..args.groups).map(|_| new_group(topic)).collect::<Result<Vec<_>>>()?;
+    let records = records * args.groups as u64;
 
     let (accepted, stop) = (&AtomicU64::new(0), &AtomicBool::new(false));
     let fails =
@@ -122,9 +111,13 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
             round.verdicts.iter().filter(|it| round.is_confirmed && it.1 == Verdict::Accept);
         accepted.fetch_add(ended.count() as u64, Relaxed);
     };
-    let work = &Work { topic, group, fetch_records: args.fetch_records, judge, tell, stop };
+    let (fetch_records, start) = (args.fetch_records, &Barrier::new(args.consumers));
     thread::scope(|scope| {
-        let workers = Vec::from_iter((0..args.consumers).map(|n| scope.spawn(move || work.run(n))));
+        let workers = groups.iter().cycle().zip(0..args.consumers).map(|(group, number)| {
+            let work = Work { topic, group, fetch_records, judge, tell, stop };
+            scope.spawn(move || work.run(number, || _ = start.wait()))
+        });
+        let workers = Vec::from_iter(workers);
         let look = |count: u64, timeout| {
             let deadline = Instant::now() + timeout;
             while accepted.load(Relaxed) < count

@@ -15,6 +15,7 @@ use hutong_protocol::kafka::share::Verdict;
 
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT: Duration = Duration::from_millis(100);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// After so many fetches a worker goes on to its next partition, so that none is left waiting.
 const FETCHES_PER_VISIT: usize = 1000;
 
@@ -39,12 +40,25 @@ pub struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// Works until it is stopped, whatever happens to the brokers.
+    /// Works until it is stopped, whatever happens to the brokers. It calls `joined` after its first
+    /// try to join the group, so that others can wait for that.
     ///
     /// # Errors
     /// A refusal that won't pass.
-    pub fn run(&self, number: usize) -> Result<()> {
-        let (mut member, mut cluster) = (Member::new(self.group, &self.topic.name)?, None);
+    pub fn run(&self, number: usize, joined: impl FnOnce()) -> Result<()> {
+        let (mut member, mut cluster) = (Member::new(self.group, &self.topic.name), None);
+        if let (Ok(member), Ok(mut reached)) = (&mut member, self.topic.reach()) {
+            let until = Instant::now() + JOIN_TIMEOUT;
+            while member.assigned.1.is_empty()
+                && Instant::now() < until
+                && member.keep_up(&mut reached).is_ok()
+            {
+                std::thread::sleep(RETRY_PAUSE);
+            }
+            cluster = Some(reached);
+        }
+        joined();
+        let mut member = member?;
         for turn in (number..).take_while(|_| !self.stop.load(Ordering::Relaxed)) {
             let reached = cluster.take().map_or_else(|| self.topic.reach(), Ok);
             match reached.and_then(|mut it| self.visit(&mut it, &mut member, turn).map(|()| it)) {
@@ -64,22 +78,29 @@ impl Work<'_> {
         let partition = *own.get(turn % own.len().max(1)).context("no partition is assigned")?;
         let leader = Leaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
         let mut session = Session::new(cluster.dialer(leader)?.open()?, member);
+        let size = (self.fetch_records, FETCH_BYTES);
+        // As Java's consumer does, a worker sends its verdicts with the next fetch.
+        let (mut held, mut verdicts) = (None, Vec::new());
         for fetches in 0.. {
-            let (asked_at, size) = (Instant::now(), (self.fetch_records, FETCH_BYTES));
-            let acquired = session.fetch((id, vec![partition]), size, FETCH_WAIT)?;
+            let asked_at = Instant::now();
+            let fetched =
+                session.acknowledge_and_fetch(&verdicts, (id, vec![partition]), size, FETCH_WAIT);
+            self.end(held.take(), fetched.is_ok());
+            let acquired = match fetched {
+                // A lock that has run out is no reason to give up.
+                Err(_) if !verdicts.is_empty() => return Ok(()),
+                fetched => fetched?,
+            };
+            verdicts.clear();
             for own in &acquired {
-                let mut verdicts = Vec::new();
-                let all = own.judge(&mut { u64::MAX }, |record, delivery| {
+                let round =
+                    Round { partition, verdicts: Vec::new(), asked_at, is_confirmed: false };
+                let round = held.insert(round);
+                verdicts = own.judge(&mut { u64::MAX }, |record, delivery| {
                     let verdict = (self.judge)(record.offset, delivery);
-                    verdicts.push((record.offset, verdict));
+                    round.verdicts.push((record.offset, verdict));
                     Ok(verdict)
                 })?;
-                let answer = session.acknowledge(&all);
-                (self.tell)(Round { partition, verdicts, asked_at, is_confirmed: answer.is_ok() });
-                // A lock that has run out is no reason to give up.
-                if answer.is_err() {
-                    return Ok(());
-                }
             }
             member.keep_up(cluster)?;
             let moves = acquired.is_empty() || fetches >= FETCHES_PER_VISIT;
@@ -87,7 +108,12 @@ impl Work<'_> {
                 break;
             }
         }
+        self.end(held, verdicts.is_empty() || session.acknowledge(&verdicts).is_ok());
         session.close();
         Ok(())
+    }
+
+    fn end(&self, round: Option<Round>, is_confirmed: bool) {
+        round.into_iter().for_each(|round| (self.tell)(Round { is_confirmed, ..round }));
     }
 }

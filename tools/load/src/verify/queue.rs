@@ -18,14 +18,15 @@ use super::args::VerifyArgs;
 use crate::args::NewTopicArgs;
 use crate::offsets::End;
 use crate::queue::worker::{Round, Work};
-use crate::queue::{GROUP, TOPIC, configure, scattered};
+use crate::queue::{configure, scattered};
 use crate::topic::{RETRY_PAUSE, Topic, patiently};
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::check;
 use hutong_client::queue::describe::{alter_starts, queues};
 use hutong_client::records::leaders::Leaders;
-use hutong_client::records::{FetchOptions, Record, fetch};
-use hutong_protocol::kafka::queue_headers::LETTER_PREFIX;
+use hutong_client::records::{FetchOptions, fetch};
+use hutong_client::settings::Of;
+use hutong_protocol::kafka::queue_headers::of_letter;
 use hutong_protocol::kafka::share::Verdict;
 
 const WORKERS: usize = 6;
@@ -133,7 +134,7 @@ pub fn beside(
     let tell = &|round| fates.lock().expect("nothing panics").note(round);
     let work = &Work { topic, group, fetch_records: 50, judge: &verdict, tell, stop };
     let (report, drained) = thread::scope(|scope| {
-        let workers = Vec::from_iter((0..WORKERS).map(|n| scope.spawn(move || work.run(n))));
+        let workers = Vec::from_iter((0..WORKERS).map(|n| scope.spawn(move || work.run(n, || ()))));
         let report = verify();
         let drained = report.is_ok().then(|| drain(topic, group, partitions, args.settle));
         stop.store(true, Relaxed);
@@ -160,12 +161,12 @@ pub fn beside(
 fn set_up(args: &VerifyArgs, topic: &Topic, group: &str, letters: &Topic) -> Result<Vec<i64>> {
     let partitions = topic.prepare(Some(args.created))?.partitions();
     letters.prepare(Some(NewTopicArgs { partitions: None, ..args.created }))?;
-    configure(topic, TOPIC, &letters.name, &[("errors.deadletterqueue.group.enable", "true")])?;
+    configure(topic, Of::Topic(&letters.name), &[("errors.deadletterqueue.group.enable", "true")])?;
     let settings = [
         ("errors.deadletterqueue.topic.name", &*letters.name),
         ("share.record.lock.duration.ms", "15000"),
     ];
-    configure(topic, GROUP, group, &settings)?;
+    configure(topic, Of::Group(group), &settings)?;
     patiently(|| {
         let cluster = &mut topic.reach()?;
         let starts = topic.offsets(cluster, partitions, End::End)?;
@@ -204,15 +205,10 @@ fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
             check(fetched.code.0, None)?;
             end = fetched.end;
             next = fetched.read(&mut { u64::MAX }, |letter| {
-                found.extend(number(letter, "partition").zip(number(letter, "offset")));
+                found.extend(of_letter(letter, "partition").zip(of_letter(letter, "offset")));
                 ControlFlow::Continue(())
             })?;
         }
     }
     Ok(found)
-}
-
-fn number<T: std::str::FromStr>(letter: &Record<'_>, name: &str) -> Option<T> {
-    let (name, mut headers) = (format!("{LETTER_PREFIX}{name}"), letter.headers);
-    str::from_utf8(headers.find(|(key, _)| *key == name.as_bytes())?.1?).ok()?.parse().ok()
 }
