@@ -180,6 +180,12 @@ fn a_seed_runs_the_same_each_time() {
     }
 }
 
+/// In this seed, a block of dead letters is damaged while another node is far behind.
+#[test]
+fn the_last_copy_of_dead_letters_is_never_damaged() {
+    all_pass_with(1299..=1299, Options { queues: true, ..Options::new(0, 3) });
+}
+
 #[test]
 fn seeds_with_queues_pass_and_do_everything_to_their_records() {
     for (nodes, transactions) in [(1, false), (3, false), (3, true)] {

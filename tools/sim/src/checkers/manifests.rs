@@ -72,7 +72,12 @@ impl Checker<'_> {
         reads_blocks: bool,
     ) -> Option<String> {
         let (key, dense) = (partition.key, &self.hosts[node].disk.dense);
-        let (_, history) = self.history(key)?;
+        let history = self.history(key).map(|(_, history)| history);
+        // The topic of dead letters has no history, but its damage must be repaired as well.
+        let (topic, _) = self.checks.consensus.placement.ids.get(&key)?;
+        if history.is_none() && (!reads_blocks || self.topics.by_id(topic).is_some()) {
+            return None;
+        }
         // After a crash, a node may have forgotten a log start for which it has removed files. But
         // damage is only over once the node itself knows that nobody can ask for the block.
         let known = partition.log_start();
@@ -84,14 +89,17 @@ impl Checker<'_> {
         if let Some(block) = blocks.clone().find(is_gone) {
             return Some(format!("{block:?} isn't on the disk"));
         }
-        let mut next = Offset(history.log_start);
+        let mut next = history.map_or(known, |it| Offset(it.log_start));
         for block in blocks {
             if block.first <= next && group.log.settled.manifest.flaw(block).is_none() {
                 next = next.max(block.next);
             }
         }
-        let entry = *history.entries.get(next.0 as usize).filter(|_| next < partition.log_end())?;
-        let is_lost = next < partition.journal_from() || entry < group.log.journal.start();
+        let is_trimmed = match history {
+            Some(history) => *history.entries.get(next.0 as usize)? < group.log.journal.start(),
+            None => false,
+        };
+        let is_lost = next < partition.log_end() && (next < partition.journal_from() || is_trimmed);
         is_lost.then(|| format!("offset {next} is neither in a block nor in the journal"))
     }
 

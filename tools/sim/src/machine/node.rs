@@ -118,6 +118,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
+        first_settings: Default::default(),
         producer_epoch_max: plan.transactions.map_or(PRODUCER_EPOCH_MAX, |load| load.epoch_max),
         connections_max_idle: Some(Duration::from_secs(600)),
         seed: seed.wrapping_add(u64::from(shard.0)),
