@@ -40,8 +40,8 @@ pub struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// Works until it is stopped, whatever happens to the brokers. It calls `joined` after its first
-    /// try to join the group, so that others can wait for that.
+    /// Works until it is stopped, whatever happens to the brokers. It calls `joined` after its
+    /// first try to join the group, so that others can wait for that.
     ///
     /// # Errors
     /// A refusal that won't pass.
