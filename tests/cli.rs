@@ -48,10 +48,13 @@ fn a_transaction_is_named_by_its_id_or_by_a_whole_place() {
 
 #[test]
 fn each_command_has_help_with_examples() {
-    let commands: [&[&str]; 22] = [
+    let commands: [&[&str]; 26] = [
         &[],
         &["cluster"],
         &["cluster", "status"],
+        &["cluster", "config"],
+        &["cluster", "config", "list"],
+        &["cluster", "config", "set"],
         &["completions"],
         &["produce"],
         &["consume"],
@@ -70,6 +73,7 @@ fn each_command_has_help_with_examples() {
         &["topic", "list"],
         &["topic", "describe"],
         &["topic", "alter"],
+        &["topic", "trim"],
         &["topic", "delete"],
     ];
     let security = [
@@ -88,6 +92,8 @@ fn each_command_has_help_with_examples() {
         let example = format!("\n  {}", [&["hutong"], command].concat().join(" "));
         let example = if command == ["completions"] { "hutong completions bash" } else { &example };
         assert!(help.contains(example), "{command:?} has no example: {help}");
+        let options = help.find("\nOptions:");
+        assert!(help.find("\nExample").is_none_or(|at| Some(at) > options), "{help}");
     }
     assert_eq!(hutong(&["serve", "--help"]).status.code(), Some(0));
 }

@@ -30,9 +30,9 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
-    // takes complete frames. From `metadata`, only the nodes and groups are needed. `duplex` is
-    // needed by a shard that must ask other nodes before it can start. From `replica`, a backup
-    // needs the vote files, and its tests the members of a group.
+    // takes complete frames. From `metadata`, only the nodes, the groups and the first settings
+    // are needed. `duplex` is needed by a shard that must ask other nodes before it can start. From
+    // `replica`, a backup needs the vote files, and its tests the members of a group.
     (
         "node/",
         &[
@@ -41,6 +41,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "journal",
             "kafka::frame",
             "limits",
+            "metadata::first_settings",
             "metadata::layout",
             "metadata::placement",
             "model",

@@ -245,6 +245,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
+        first_settings: Default::default(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         auto_create_topics: true,
         default_partitions: 1,

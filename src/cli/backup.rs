@@ -1,9 +1,8 @@
 //! `hutong backup`: copies the data of a running node.
 
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -11,20 +10,19 @@ use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::cluster_cmd::look::look;
 use super::output::{human_bytes, plural, print};
-use super::transaction::ids;
+use super::progress::Progress;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::login::{Login, LoginArgs};
+use hutong_client::transaction::ids;
 use hutong_node::backup::{Backup, Committed, Copied};
 use hutong_node::config::ByteSize;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::text::printable;
-
-/// How often the progress is printed to a terminal.
-const TOLD_EVERY: Duration = Duration::from_secs(5);
+use hutong_protocol::model::units::seconds;
 
 #[derive(Debug, Args)]
 #[command(
@@ -63,7 +61,7 @@ pub struct BackupArgs {
     bootstrap: Vec<Endpoint>,
     /// How long to wait for each answer
     #[arg(long, value_name = "SECONDS", default_value_t = 5,
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = seconds::<1, 3600>)]
     timeout: u64,
     #[command(flatten)]
     login: LoginArgs,
@@ -85,14 +83,8 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
         true => Ok(Committed::new()),
         false => committed(args, &login, &cluster_id),
     };
-    let is_watched = std::io::stderr().is_terminal();
-    let mut told = Instant::now();
-    let mut progress = |bytes| {
-        if is_watched && told.elapsed() >= TOLD_EVERY {
-            told = Instant::now();
-            eprintln!("{} read", human_bytes(bytes));
-        }
-    };
+    let mut shown = Progress::new();
+    let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
     let per_second = args.per_second.map(|size| size.0);
     let copied = backup.carry_out(per_second, &mut committed, &mut progress)?;
     print(&said(args, &copied))?;

@@ -15,7 +15,7 @@
 //! - `retry`: how long these two keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
-//! - `settings`: the settings of topics and groups, as users type and see them
+//! - `settings`: the settings of topics, groups and the cluster, as users type and see them
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
 //! - `cert/`: `hutong cert` makes and shows certificates
@@ -25,6 +25,9 @@
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
 //! - `man`: man pages
+//! - `moment`, `position`: times and places in a partition, as users type them
+//! - `nearest`: the topic or group that a misspelt name may stand for
+//! - `progress`: how far long work has come, on a terminal
 //! - `output`: aligned columns, and readable sizes and times
 
 mod access_settings;
@@ -39,8 +42,12 @@ mod group;
 mod journal;
 pub(crate) mod limits;
 mod man;
+mod moment;
+mod nearest;
 mod output;
+mod position;
 mod produce;
+mod progress;
 mod quota;
 mod retry;
 mod serve;
@@ -197,6 +204,13 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
 /// Prints the message as one line, whatever it holds, because scripts read standard error by lines.
 fn complain(message: &str) {
     let line = printable(&message.split_whitespace().collect::<Vec<_>>().join(" "));
+    // The system's words say all that its number does.
+    let line = line.split(" (os error ").enumerate().map(|(at, part)| match at {
+        0 => part,
+        _ => part.split_once(')').map_or(part, |(_, rest)| rest),
+    });
+    let line: String = line.collect();
+    progress::clear();
     // If standard error is closed, too, nothing more can be done.
     let _ = writeln!(std::io::stderr(), "hutong: {line}");
 }
@@ -250,7 +264,11 @@ mod tests {
         let about = |command: &clap::Command| command.get_about().map(ToString::to_string);
         let told: BTreeSet<_> = cli.get_subcommands().map(about).collect();
         assert_eq!(told.len(), cli.get_subcommands().count(), "no two say the same: {told:?}");
-        assert!(!told.contains(&None));
+        let mut all = vec![&cli];
+        while let Some(command) = all.pop() {
+            assert!(about(command).is_some_and(|it| !it.contains('\n')), "{}", command.get_name());
+            all.extend(command.get_subcommands());
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ pub struct StdoutClosed;
 
 /// Writes `text` to standard output as it is.
 pub fn print(text: &str) -> anyhow::Result<()> {
+    super::progress::clear();
     let mut stdout = io::stdout().lock();
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).map_err(write_failure)
 }

@@ -1,25 +1,20 @@
 //! The `hutong quota` command: sets, lists and removes quotas over the Kafka protocol.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
+use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde_json::json;
 
 use super::output::{human_bytes, plural, print, print_json, table};
 use super::user::bare;
+use hutong_client::access::{self, Entity, shown};
 use hutong_client::cluster::{Cluster, ConnectArgs, text};
 use hutong_client::connection::check;
 use hutong_node::config::ByteSize;
 use hutong_protocol::model::text::printable;
-
-/// Whom a quota is for: a name for each of Kafka's entity types. `None` is the type's default.
-type Entity = BTreeMap<String, Option<String>>;
-/// Rates by Kafka's keys.
-type Quotas = BTreeMap<String, f64>;
 
 #[derive(Debug, Args)]
 #[command(
@@ -161,7 +156,7 @@ fn set(cluster: &mut Cluster, SetArgs { whom, rates }: &SetArgs) -> Result<()> {
 }
 
 fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
-    let (mut all, asked) = (read(cluster)?, args.whom.entity());
+    let (mut all, asked) = (access::quotas(cluster)?, args.whom.entity());
     all.retain(|entity, _| asked.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
     if args.json {
         let items = all.iter().map(|(entity, quotas)| json!({"entity": entity, "quotas": quotas}));
@@ -183,7 +178,7 @@ fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
 
 fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
     let entity = args.whom.entity();
-    let mut quotas = read(cluster)?.remove(&entity).unwrap_or_default();
+    let mut quotas = access::quotas(cluster)?.remove(&entity).unwrap_or_default();
     let keys: Vec<_> = args.keys.iter().map(|it| it.replace('-', "_").to_lowercase()).collect();
     quotas.retain(|key, _| keys.is_empty() || keys.contains(key));
     let has_all = !quotas.is_empty() && keys.iter().all(|key| quotas.contains_key(key));
@@ -194,20 +189,6 @@ fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
     }
     let removals = quotas.keys().map(|key| operation(key).with_remove(true));
     alter(cluster, &entity, removals.collect(), "removed")
-}
-
-fn read(cluster: &mut Cluster) -> Result<BTreeMap<Entity, Quotas>> {
-    // The controller is the first to know of a change.
-    let answer = cluster.controller()?.send(&DescribeClientQuotasRequest::default())?;
-    check(answer.error_code, answer.error_message.as_ref())
-        .context("can't read the quotas (DESCRIBE_CONFIGS)")?;
-    let entries = answer.entries.iter().flatten().map(|entry| {
-        let entity = entry.entity.iter().map(|part| {
-            (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned))
-        });
-        (entity.collect(), entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect())
-    });
-    Ok(entries.collect())
 }
 
 fn alter(cluster: &mut Cluster, entity: &Entity, changes: Vec<OpData>, done: &str) -> Result<()> {
@@ -241,15 +222,6 @@ impl Whom {
 
 fn operation(key: &str) -> OpData {
     OpData::default().with_key(text(key))
-}
-
-/// Such as `user alice, default client-id`.
-fn shown(entity: &Entity) -> String {
-    let parts = entity.iter().rev().map(|(kind, name)| match name {
-        Some(name) => format!("{kind} {name}"),
-        None => format!("default {kind}"),
-    });
-    printable(&parts.collect::<Vec<_>>().join(", "))
 }
 
 fn bytes(text: &str) -> Result<f64, String> {

@@ -7,19 +7,21 @@ use std::time::Duration;
 use clap::Args;
 
 use hutong_client::records::retry::Patience;
+use hutong_protocol::model::units::seconds;
 
 // This is no doc comment, because clap would show it instead of the command's own description.
 #[derive(Debug, Args)]
 pub struct RetryArgs {
     /// How long to keep trying when a broker fails or a leader changes
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
-    retry_for: u32,
+    #[arg(value_parser = seconds::<0, { u32::MAX as u64 }>)]
+    retry_for: u64,
 }
 
 impl RetryArgs {
     /// Keeps trying for that long, or until `stop` is set.
     pub fn patience(&self, stop: Arc<AtomicBool>) -> Patience {
-        let limit = Duration::from_secs(self.retry_for.into());
+        let limit = Duration::from_secs(self.retry_for);
         Patience::new(limit, stop, super::complain).set_by("--retry-for")
     }
 }

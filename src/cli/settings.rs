@@ -1,15 +1,15 @@
-//! The settings of topics and consumer groups: how users type them, change them, and see them.
+//! The settings of topics, groups and the cluster: how users type them, change them, and see them.
 
 use std::str::FromStr;
 
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde_json::{Value, json};
 
 use crate::cli::output::table;
-use hutong_client::topic::settings::{source, value};
+use hutong_client::settings::{Described, source, value, with_unit};
 use hutong_protocol::model::text::printable;
+use hutong_protocol::model::units;
 
-/// A setting as the user types it, such as `retention.ms=60000`.
+/// A setting as the user types it, such as `retention.ms=1d`. Its value is as a broker takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub key: String,
@@ -22,7 +22,7 @@ impl FromStr for Setting {
     fn from_str(text: &str) -> Result<Setting, String> {
         match text.split_once('=') {
             Some((key, value)) if !key.is_empty() => {
-                Ok(Setting { key: key.to_owned(), value: value.to_owned() })
+                Ok(Setting { key: key.to_owned(), value: units::setting(key, value)? })
             }
             _ => Err(format!("'{text}' is not of the form KEY=VALUE")),
         }
@@ -39,16 +39,19 @@ pub fn changes<'a>(
 }
 
 /// A table of the settings, or nothing if there are none.
-pub fn to_text(set: &[DescribeConfigsResourceResult]) -> String {
+pub fn to_text(set: &[Described]) -> String {
     if set.is_empty() {
         return String::new();
     }
-    let rows = set.iter().map(|it| [printable(&it.name), printable(&value(it)), source(it).into()]);
-    table(2, &["SETTING", "VALUE", "SET BY"], rows)
+    let rows = set.iter().map(|it| {
+        let (name, unit) = (printable(&it.name), with_unit(it).unwrap_or_default());
+        [name, printable(&value(it)), source(it).into(), unit]
+    });
+    table(2, &["SETTING", "VALUE", "SET BY", ""], rows)
 }
 
 /// An object with a field for each setting.
-pub fn to_json(set: &[DescribeConfigsResourceResult]) -> Value {
+pub fn to_json(set: &[Described]) -> Value {
     let fields = set.iter().map(|it| {
         (it.name.to_string(), json!({ "value": it.value.as_deref(), "source": source(it) }))
     });
@@ -65,6 +68,7 @@ mod tests {
         let setting = read("a.b=c=d").unwrap();
         assert_eq!((setting.key.as_str(), setting.value.as_str()), ("a.b", "c=d"));
         assert_eq!(read("a=").unwrap().value, "");
+        assert_eq!(read("retention.ms=1d").unwrap().value, "86400000");
         assert!(read("=a").is_err());
         assert!(read("a").is_err());
     }

@@ -17,6 +17,7 @@ use super::login::{Login, LoginArgs};
 use crate::connection::{Connection, Endpoint, error_name};
 use hutong_protocol::kafka::error_code::ErrorCode;
 pub use hutong_protocol::kafka::text;
+use hutong_protocol::model::units::seconds;
 
 /// How often the controller is looked for. It may just be moving.
 const CONTROLLER_TRIES: u32 = 6;
@@ -39,7 +40,7 @@ pub struct ConnectArgs {
     bootstrap: Vec<Endpoint>,
     /// How long to wait for each answer
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 15,
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = seconds::<1, 3600>)]
     timeout: u64,
     #[command(flatten)]
     login: LoginArgs,
@@ -236,3 +237,6 @@ impl Dialer {
 pub fn topic(name: &str) -> TopicName {
     TopicName(text(name))
 }
+
+/// A partition, by its topic and its number.
+pub type Key = (TopicName, i32);

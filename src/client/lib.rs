@@ -6,13 +6,16 @@
 //! - `records/`: fetches records, follows leaders, and retries
 //! - `produce/`: an idempotent producer
 //! - `settings`: the settings of topics, groups and the cluster
-//! - `topic/`: questions about topics
+//! - `topic/`: questions about topics, and changes of them
 //! - `group/`: questions about consumer groups, and a member of one
 //! - `queue/`: questions about share groups, and a consumer of one
+//! - `transaction/`: questions about transactions, and their abort
+//! - `access`: users, ACLs and quotas
 //! - `command_line/`: the options and errors that all tools share
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod cluster;
 pub mod command_line;
 pub mod connection;
@@ -25,3 +28,4 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 pub mod topic;
+pub mod transaction;

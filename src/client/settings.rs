@@ -1,17 +1,34 @@
-//! Changes the settings of a topic, a group or the cluster.
+//! Reads and changes the settings of a topic, a group or the cluster.
 
 use anyhow::{Context, Result};
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
+use hutong_protocol::model::units::setting_with_unit;
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
 const OPERATION_SET: i8 = 0;
 const OPERATION_DELETE: i8 = 1;
+
+/// Kafka's numbers for where a value comes from.
+const SOURCE_DEFAULT: i8 = 5;
+pub(crate) const SOURCE_GROUP: i8 = 8;
+
+/// How Hutong's documentation of a setting begins if the setting does nothing.
+const WITHOUT_EFFECT: &str = "Accepted for compatibility";
+
+/// The number of topics or groups in one request. Each gets dozens of settings with their
+/// documentation.
+const RESOURCES_PER_REQUEST: usize = 100;
+
+/// A setting with the value that is in effect.
+pub type Described = DescribeConfigsResourceResult;
 
 /// What has settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +37,8 @@ pub enum Of<'a> {
     Group(&'a str),
     /// All brokers.
     Cluster,
+    /// A broker, by its id.
+    Broker(&'a str),
 }
 
 impl<'a> Of<'a> {
@@ -28,6 +47,7 @@ impl<'a> Of<'a> {
         match self {
             Of::Topic(name) => (2, name),
             Of::Cluster => (4, ""),
+            Of::Broker(id) => (4, id),
             Of::Group(id) => (32, id),
         }
     }
@@ -53,4 +73,86 @@ pub fn alter<'a>(
     })?;
     let result = answer.responses.first().context("the answer is empty")?;
     check(result.error_code, result.error_message.as_ref())
+}
+
+/// The settings of each of these, by their names, or why a broker doesn't tell them. Those without
+/// effect only come if somebody has set them.
+pub fn describe(
+    cluster: &mut Cluster,
+    all: &[Of<'_>],
+) -> Result<Vec<(String, Result<Vec<Described>>)>> {
+    let mut found = Vec::new();
+    for some in all.chunks(RESOURCES_PER_REQUEST) {
+        let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
+            let resource = DescribeConfigsResource::default().with_configuration_keys(None);
+            resource.with_resource_type(kind).with_resource_name(text(name))
+        });
+        let request = DescribeConfigsRequest::default().with_include_documentation(true);
+        // Kafka's brokers only describe themselves.
+        let connection = match some[0] {
+            Of::Broker(id) => cluster.broker(id.parse()?)?,
+            _ => cluster.any(),
+        };
+        for told in connection.send(&request.with_resources(resources.collect()))?.results {
+            let settings = check(told.error_code, told.error_message.as_ref());
+            found.push((
+                told.resource_name.to_string(),
+                settings.map(|()| with_effect(told.configs)),
+            ));
+        }
+    }
+    Ok(found)
+}
+
+fn with_effect(all: Vec<Described>) -> Vec<Described> {
+    let is_idle =
+        |it: &Described| it.documentation.as_ref().is_some_and(|it| it.starts_with(WITHOUT_EFFECT));
+    // Copies don't keep the response in memory.
+    let copy = |it: Described| {
+        let copy =
+            Described::default().with_name(text(&it.name)).with_config_source(it.config_source);
+        let copy = copy.with_is_sensitive(it.is_sensitive).with_read_only(it.read_only);
+        copy.with_value(it.value.as_deref().map(text))
+    };
+    let mut kept =
+        Vec::from_iter(all.into_iter().filter(|it| is_set(it) || !is_idle(it)).map(copy));
+    kept.sort_by(|a, b| a.name.cmp(&b.name));
+    kept
+}
+
+/// Whether somebody has set it.
+pub fn is_set(setting: &Described) -> bool {
+    setting.config_source != SOURCE_DEFAULT
+}
+
+/// The value of the setting with this name.
+pub fn value_of<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
+    settings.iter().find(|it| it.name.as_str() == name)?.value.as_deref()
+}
+
+/// A setting's value with a unit such as `7d`, if it has one that fits.
+pub fn with_unit(setting: &Described) -> Option<String> {
+    setting_with_unit(&setting.name, setting.value.as_deref()?)
+}
+
+/// A setting's value as it is shown.
+pub fn value(setting: &Described) -> String {
+    match &setting.value {
+        Some(value) => value.to_string(),
+        None if setting.is_sensitive => "(hidden)".to_owned(),
+        None => "(none)".to_owned(),
+    }
+}
+
+/// Where the setting was made. The numbers are those of Kafka's `ConfigSource`.
+pub fn source(setting: &Described) -> &'static str {
+    match setting.config_source {
+        1 => "topic",
+        2 => "broker, at run time",
+        3 => "all brokers, at run time",
+        4 => "broker, at start",
+        SOURCE_DEFAULT => "default",
+        SOURCE_GROUP => "group",
+        _ => "unknown",
+    }
 }

@@ -13,12 +13,16 @@ const FILES: &[(&str, &str)] = embedded![
     "/api.js",
     "/bytes.js",
     "/charts.js",
+    "/dialog.js",
     "/dom.js",
+    "/export.js",
     "/format.js",
     "/history.js",
     "/main.js",
     "/search.js",
     "/table.js",
+    "/views/access.js",
+    "/views/changes.js",
     "/views/groups.js",
     "/views/latency.js",
     "/views/login.js",
@@ -28,6 +32,8 @@ const FILES: &[(&str, &str)] = embedded![
     "/views/records.js",
     "/views/topic.js",
     "/views/topics.js",
+    "/views/transactions.js",
+    "/views/trouble.js",
 ];
 
 /// The file at this path.

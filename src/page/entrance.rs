@@ -2,16 +2,24 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use serde_json::Value;
+
 use super::limits::PAGE_BROKER_TIMEOUT;
 use super::problem::{Problem, Result};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
+use hutong_client::records::now_ms;
 use hutong_node::config::security::{ListenerSecurity, Security};
 use hutong_node::http::Route;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::start::node::Started;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
+use hutong_protocol::model::time::Wallclock;
+use hutong_protocol::security::audit::AuditEvent;
+use hutong_protocol::security::names::{ANONYMOUS, USER_PREFIX};
 use hutong_tls::settings::ClientAuth;
 
 /// A listener of this node.
@@ -20,7 +28,7 @@ pub struct Entrance {
     pub listener: ListenerSecurity,
     /// The addresses of shard 0.
     bound: Vec<SocketAddr>,
-    security: Security,
+    pub security: Security,
 }
 
 impl Entrance {
@@ -37,17 +45,18 @@ impl Entrance {
     /// password would cross a network in plain text.
     pub fn admit(&self, route: Route) -> Result<()> {
         let reaches = |at: &SocketAddr| at.ip().is_unspecified() || at.ip() == route.server;
+        let is_overheard = self.security.page.is_none() && !self.security.insecure;
         let why = if needs_certificate(&self.listener) {
             "every listener asks for a client's certificate, and the page has none: add a \
              SASL_SSL listener that doesn't"
         } else if route.client.is_loopback() {
             return Ok(());
-        } else if self.listener.protocol.has_sasl() && !self.security.insecure {
+        } else if self.listener.protocol.has_sasl() && is_overheard {
             "the page has no TLS, so your password would cross the network in plain text: use an \
-             SSH tunnel or a TLS proxy on the node's machine, or start the node with --insecure"
-        } else if self.listener.tls.is_some() && !self.security.insecure {
+             SSH tunnel, or start the node with --page-tls or --page-certificate"
+        } else if self.listener.tls.is_some() && is_overheard {
             "the page has no TLS, so records would cross the network in plain text: use an SSH \
-             tunnel or a TLS proxy on the node's machine, or start the node with --insecure"
+             tunnel, or start the node with --page-tls"
         } else if !self.bound.iter().any(reaches) && !self.security.insecure {
             "the node takes no clients at this address, so its page doesn't either: use an SSH \
              tunnel, or start the node with --insecure"
@@ -78,6 +87,28 @@ impl Entrance {
             cluster.reach_at(broker_id(NodeId(self.facts.node), ShardId(shard)), self.shard(shard));
         }
         Ok(cluster)
+    }
+
+    /// The user of a token that a broker has accepted.
+    pub fn user_of(&self, token: &str) -> Option<String> {
+        let claims = BASE64_URL_SAFE_NO_PAD.decode(token.trim().split('.').nth(1)?).ok()?;
+        let claims: Value = serde_json::from_slice(&claims).ok()?;
+        Some(claims[&self.security.oauth.as_ref()?.rules.user_claim].as_str()?.to_owned())
+    }
+
+    /// Writes a visitor's change to the audit log. The brokers only see the node's address, and
+    /// don't log records or offsets.
+    pub fn audit(&self, user: Option<&str>, route: Route, action: String, failure: Option<String>) {
+        self.facts.security.helpers.audit(Box::new(AuditEvent {
+            at: Wallclock(now_ms()),
+            kind: "change",
+            principal: user.map_or(ANONYMOUS.to_owned(), |user| format!("{USER_PREFIX}{user}")),
+            host: route.client.to_string(),
+            listener: "page".into(),
+            action,
+            failure,
+            count: 1,
+        }));
     }
 
     fn shard(&self, shard: u16) -> Endpoint {

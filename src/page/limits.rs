@@ -25,10 +25,12 @@ pub const PAGE_IDLE_CLUSTERS_MAX: usize = 8;
 /// Connections to the cluster are closed after this time without a request.
 pub const PAGE_CONNECTION_IDLE: Duration = Duration::from_secs(15);
 
-/// The most topics or partitions in a list. A filter finds the others.
+/// The most rows of a list. A filter finds the others.
 pub const PAGE_ROWS_MAX: usize = 10_000;
-/// The most consumer groups or members in a list.
-pub const PAGE_GROUPS_MAX: usize = 500;
+/// The most members of a group in a list.
+pub const PAGE_MEMBERS_MAX: usize = 500;
+/// The most groups that stand still, and are told of.
+pub const PAGE_LAGGING_MAX: usize = 1000;
 /// The most partitions whose offsets are asked for at once. It is the size of the widest topic.
 pub const PAGE_PARTITIONS_MAX: usize = 100_000;
 
@@ -48,5 +50,7 @@ pub const PAGE_PREVIEW_BYTES: usize = 256;
 pub const PAGE_FIELD_BYTES_MAX: usize = 64 << 10;
 /// How many headers an open record shows.
 pub const PAGE_HEADERS_MAX: usize = 100;
-/// The longest key to search for.
-pub const PAGE_KEY_BYTES_MAX: usize = 1024;
+/// The largest record that can be copied or downloaded.
+pub const PAGE_RECORD_BYTES_MAX: usize = 16 << 20;
+/// The longest text to search for.
+pub const PAGE_PATTERN_BYTES_MAX: usize = 1024;

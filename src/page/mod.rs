@@ -1,7 +1,7 @@
 //! The page in the browser, which `hutong serve` runs beside the node.
 //!
 //! The page is a Kafka client of its own cluster, with the credentials of its visitor. So the
-//! brokers' ACLs decide what it shows. It sends no request that changes anything. `site` routes
+//! brokers' ACLs decide what it shows. They also decide what it changes. `site` routes
 //! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers
 //! within `limits`, and the folder `web` has what the browser runs.
 
@@ -25,8 +25,9 @@ use hutong_node::start::node::Started;
 /// Starts the page, if it is wanted. The node runs on without a page that can't start.
 pub fn start(config: &Config, node: Started) {
     let Some(page) = &config.page else { return };
+    let scheme = if config.security.page.is_some() { "https" } else { "http" };
     match serve(config, page, node) {
-        Ok(address) => tracing::info!("page at http://{address}/"),
+        Ok(address) => tracing::info!("page at {scheme}://{address}/"),
         Err(error) => tracing::warn!(
             "no page at {}: {error}. Choose another address with --page, or give --no-page",
             page.address

@@ -1,6 +1,7 @@
 //! Why a request has no answer, as a status of HTTP and a sentence for the visitor.
 
 use hutong_client::connection::{ClientError, code_of, is_denial};
+use hutong_client::records::retry::is_final;
 use hutong_node::http::Response;
 
 /// The result of everything that answers a browser.
@@ -23,6 +24,7 @@ impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
         match code_of(&error) {
             Some(code) if is_denial(code) => Problem::Forbidden(format!("{error:#}")),
+            Some(_) if is_final(&error) => Problem::Bad(format!("{error:#}")),
             _ => Problem::Unavailable(format!("{error:#}")),
         }
     }
@@ -34,14 +36,22 @@ impl From<ClientError> for Problem {
     }
 }
 
+impl Problem {
+    /// The status and the sentence.
+    pub fn told(&self) -> (u16, &str) {
+        match self {
+            Problem::Bad(why) => (400, why),
+            Problem::Unknown(why) => (401, why),
+            Problem::Forbidden(why) => (403, why),
+            Problem::Missing(why) => (404, why),
+            Problem::Unavailable(why) => (503, why),
+        }
+    }
+}
+
 impl From<Problem> for Response {
     fn from(problem: Problem) -> Response {
-        match problem {
-            Problem::Bad(why) => Response::error(400, why),
-            Problem::Unknown(why) => Response::error(401, why),
-            Problem::Forbidden(why) => Response::error(403, why),
-            Problem::Missing(why) => Response::error(404, why),
-            Problem::Unavailable(why) => Response::error(503, why),
-        }
+        let (status, why) = problem.told();
+        Response::error(status, why)
     }
 }

@@ -16,7 +16,6 @@ use hutong_client::login::Login;
 pub struct Identity {
     /// The random text by which a browser names its session.
     pub token: String,
-    /// Empty after a login with OAUTHBEARER.
     pub user: String,
     pub login: Login,
 }
@@ -47,7 +46,7 @@ impl Sessions {
     pub fn open(&mut self, identity: Identity, now: Instant) {
         let is_own = |session: &Session| session.identity.user == identity.user;
         let own: Vec<usize> = (0..self.open.len()).filter(|at| is_own(&self.open[*at])).collect();
-        if own.len() >= PAGE_USER_SESSIONS_MAX && !identity.user.is_empty() {
+        if own.len() >= PAGE_USER_SESSIONS_MAX {
             self.open.remove(own[0]);
         } else if self.open.len() >= PAGE_SESSIONS_MAX {
             self.open.remove(0);

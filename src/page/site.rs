@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
+use super::api::changes::{self, CHANGES};
 use super::api::{self, Handler, Visitor};
 use super::entrance::Entrance;
 use super::form::Form;
@@ -17,17 +18,23 @@ use super::{assets, hosts};
 use hutong_client::login::{Login, random};
 use hutong_node::config::PageConfig;
 use hutong_node::http::{Answer, Request, Response, Site};
+use hutong_node::metrics::Asked;
 use hutong_node::metrics::pulses::Pulses;
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::secret::Secret;
+use hutong_tls::server::{Handshake, ShardTls};
 
 /// Each request for data has this header, with any text before a login. A foreign site can't make
 /// a browser send it. A cookie would also go to every other port of the same host.
 const SESSION_HEADER: &str = "hutong-session";
 
+/// Where `hutong top` asks, as it does at the address of `--metrics`.
+const SNAPSHOT: &str = "/snapshot.json";
+
 /// The page, as the server's thread has it.
 pub struct Page {
     config: PageConfig,
+    tls: Option<ShardTls>,
     shared: Arc<Shared>,
 }
 
@@ -36,6 +43,9 @@ struct Shared {
     entrance: Entrance,
     sessions: Mutex<Sessions>,
     pulses: Mutex<Pulses>,
+    metrics: Asked,
+    /// Why nothing can be changed, if that is so.
+    read_only: Option<&'static str>,
     /// Held during a login. Brokers delay refusals, so guessers could otherwise occupy all threads.
     logging_in: Mutex<()>,
     began: Instant,
@@ -45,8 +55,17 @@ impl Page {
     /// A page that nobody has visited yet.
     pub fn new(config: PageConfig, entrance: Entrance) -> Page {
         let (sessions, pulses, logging_in) = Default::default();
-        let shared = Shared { entrance, sessions, pulses, logging_in, began: Instant::now() };
-        Page { config, shared: Arc::new(shared) }
+        let read_only = match (config.changes, entrance.listener.mechanisms.is_empty()) {
+            (Some(false), _) => Some("the node was started with --page-changes=false"),
+            (None, true) => Some("without a login, changes need 'hutong serve --page-changes'"),
+            _ => None,
+        };
+        let (facts, began) = (&entrance.facts, Instant::now());
+        let tls =
+            entrance.security.page.as_ref().map(|_| ShardTls::new(facts.security.tls.clone()));
+        let metrics = Asked::new(facts.clone());
+        let shared = Shared { entrance, sessions, pulses, metrics, read_only, logging_in, began };
+        Page { config, tls, shared: Arc::new(shared) }
     }
 }
 
@@ -60,15 +79,20 @@ impl Site for Page {
         Referrer-Policy: no-referrer\r\n\
         Cross-Origin-Resource-Policy: same-origin\r\n";
 
+    fn handshake(&mut self) -> Option<Handshake> {
+        Some(self.tls.as_mut()?.begin(self.shared.entrance.security.page_id()))
+    }
+
     fn answer(&mut self, request: Request) -> Answer {
         let refuse = |why| Answer::Now(Response::error(403, why));
         if !request.header("host").is_some_and(|host| hosts::is_own(&self.config, host)) {
             return refuse("the page doesn't answer under this name: add it to --page-hosts\n");
         }
-        if request.method != "GET" && request.path != "/api/session" {
+        let is_change = request.method == "POST" && request.path.starts_with(CHANGES);
+        if request.method != "GET" && request.path != "/api/session" && !is_change {
             return Answer::Now(Response::only_get());
         }
-        if !request.path.starts_with("/api/") {
+        if !request.path.starts_with("/api/") && request.path != SNAPSHOT {
             return Answer::Now(assets::get(&request.path));
         }
         if request.header(SESSION_HEADER).is_none() {
@@ -76,6 +100,7 @@ impl Site for Page {
         }
         let shared = self.shared.clone();
         Answer::Later(Box::new(move || match shared.answer(&request) {
+            Ok(_) if request.path == SNAPSHOT => shared.metrics.snapshot(),
             Ok(value) => Response::ok("application/json", value.to_string()),
             Err(problem) => problem.into(),
         }))
@@ -105,6 +130,7 @@ impl Shared {
             ("GET", "/api/session", identity) => Ok(json!({
                 "mechanisms": mechanisms.iter().map(|it| it.name()).collect::<Value>(),
                 "user": identity.map(|it| it.user),
+                "readOnly": self.read_only,
             })),
             ("POST", "/api/session", _) => self.log_in(&Form::new(&request.body)),
             (_, _, None) => Err(Problem::Unknown("your session has ended: log in again".into())),
@@ -112,10 +138,26 @@ impl Shared {
                 lock(&self.sessions).close(&identity);
                 Ok(Value::Null)
             }
+            ("POST", _, Some(identity)) => self.change(&identity, request),
+            (_, SNAPSHOT, Some(identity)) => self.ask(&identity, api::may_see_all, &Form::new(b"")),
             (_, path, Some(identity)) => {
                 self.ask(&identity, api::handler(path)?, &Form::new(request.query.as_bytes()))
             }
         }
+    }
+
+    /// Makes a change, and writes it to the audit log, also if it fails.
+    fn change(&self, identity: &Identity, request: &Request) -> Result<Value> {
+        let form = Form::new(&request.body);
+        let (handler, action) = changes::find(&request.path, &form)?;
+        let outcome = match self.read_only {
+            Some(why) => Err(Problem::Forbidden(format!("the page only reads: {why}"))),
+            None => self.ask(identity, handler, &form),
+        };
+        let user = identity.login.mechanism().map(|_| identity.user.as_str());
+        let failure = outcome.as_ref().err().map(|problem| problem.told().1.to_owned());
+        self.entrance.audit(user, request.route, action, failure);
+        outcome
     }
 
     fn log_in(&self, form: &Form) -> Result<Value> {
@@ -130,7 +172,13 @@ impl Shared {
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
         let cluster = self.entrance.connect(login.clone())?;
         let token = BASE64_URL_SAFE_NO_PAD.encode(random::<32>().map_err(anyhow::Error::msg)?);
-        let identity = Identity { token: token.clone(), user: user.to_owned(), login };
+        let user = match mechanism {
+            Mechanism::OauthBearer => {
+                self.entrance.user_of(form.text("password")).unwrap_or_default()
+            }
+            _ => user.to_owned(),
+        };
+        let identity = Identity { token: token.clone(), user, login };
         let mut sessions = lock(&self.sessions);
         sessions.keep_cluster(&identity, cluster, reloads);
         sessions.open(identity, Instant::now());

@@ -1,11 +1,27 @@
-//! Reads the small files that hold keys, certificates, passwords and tokens.
+//! Reads the small files that hold keys, certificates, passwords and tokens, and finds the files
+//! that options name.
 
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
 use hutong_protocol::model::text::decode;
 use hutong_protocol::security::secret::Secret;
+
+/// A path as a person means it: `~` at its start is the home directory. A path that exists as it is
+/// written stays as it is.
+///
+/// # Errors
+/// It begins with something else that only a shell could replace.
+pub fn meant(path: &Path) -> Result<PathBuf, String> {
+    let first = path.iter().next().map(|it| it.to_string_lossy()).unwrap_or_default();
+    if !first.starts_with(['~', '$']) || path.exists() {
+        return Ok(path.to_owned());
+    }
+    let home = path.strip_prefix("~").ok().zip(std::env::home_dir());
+    let whole = home.map(|(rest, home)| home.iter().chain(rest).collect());
+    whole.ok_or_else(|| format!("only a shell knows what {first} is: write the whole path"))
+}
 
 /// Reads a text file of at most [`SECURITY_FILE_BYTES_MAX`]. All line ends become `\n`.
 ///

@@ -1,10 +1,10 @@
 // Uses the page in a real browser, against a real node.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
-import { jsonLines, launch, scratch, serve, stopAll, times } from "./rig.js";
+import { jsonLines, launch, local, scratch, serve, stopAll, times } from "./rig.js";
 
 const HOSTILE = "<img/src=x/onerror=alert(1)>&a=#?";
 const BEGAN = Math.floor(Date.now() / 3_600_000 - 1) * 3_600_000;
@@ -29,14 +29,19 @@ function fill() {
   node.run(`produce odd -k ${HOSTILE} -H ${HOSTILE}=${HOSTILE}`, `${HOSTILE}\u202e`);
   node.run("produce odd -K :", Buffer.from([0x01, 0xff, 0xfe, 0x3a, 0x41]));
   node.run("produce odd --whole", "x".repeat(10_000_000));
+  node.run("produce odd -K : --delimiter ;", Buffer.from("\0\0\x01\0:int;"));
   node.run(`topic create ${"w".repeat(249)}`);
   node.run(`consume orders --group ${HOSTILE} --count 200`);
 }
 
 before(async () => {
-  [node, browser] = await Promise.all([serve("--listen 127.0.0.1:0 --shards 2"), launch()]);
+  [node, browser] = await Promise.all([
+    serve("--listen 127.0.0.1:0 --shards 2 --page-changes"),
+    launch(),
+  ]);
   fill();
-  page = await browser.newPage({ timezoneId: "UTC" });
+  page = await browser.newPage({ timezoneId: "UTC", ignoreHTTPSErrors: true });
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
   page.setDefaultTimeout(60_000);
   page.on("pageerror", (error) => mishaps.push(error.stack));
   page.on(
@@ -94,6 +99,18 @@ async function search(fields) {
   return (await page.locator("td.key").allTextContents()).map((key) => parseInt(key.slice(6), 10));
 }
 
+async function downloaded(act) {
+  const [download] = await Promise.all([page.waitForEvent("download"), act()]);
+  return readFileSync(await download.path());
+}
+
+/** Fills in the open dialog, and sends it. */
+async function submit(fields) {
+  for (const [label, value] of Object.entries(fields))
+    await page.locator("dialog").getByLabel(label).first().fill(value);
+  await page.locator("dialog form > button").click();
+}
+
 test("the overview moves while records are produced", async (t) => {
   const producer = node.start("produce clicks");
   const timer = setInterval(() => producer.stdin.write("click\n"), 50);
@@ -124,7 +141,15 @@ test("records are found by offset, time and key, each once and in order", async 
   assert.deepEqual(await search({ from: "time", time }), all.slice(231));
   await look("records");
   assert.deepEqual(await search({ from: "offset", offset: "33", partition: "0" }), [231, 238]);
-  assert.deepEqual(await search({ from: "newest", partition: "", key: "-1." }), [1]);
+  const until = new Date(BEGAN + 13_000).toISOString().slice(0, 19);
+  assert.deepEqual(
+    await search({ from: "oldest", partition: "", value: '"id":1', until }),
+    [1, 10, 11, 12],
+  );
+  const saved = await downloaded(() => click("button", "Download"));
+  node.run("produce copy --json", saved);
+  assert.equal(String(node.run("consume copy -e -f %k")), "order-1.order-10.order-11.order-12.");
+  assert.deepEqual(await search({ from: "newest", value: "", until: "", key: "-1." }), [1]);
   await page.reload();
   await click("button", "Open offset 0");
   await see("card", "dialog");
@@ -133,6 +158,10 @@ test("records are found by offset, time and key, each once and in order", async 
   await look("record");
   await click("button", "Hex");
   await see("7b 22 69 64 22", "dialog");
+  await click("button", "Text");
+  await click("button", "Copy");
+  await see("Copied.", "dialog");
+  assert.match(await page.evaluate("navigator.clipboard.readText()"), /^{"id":1,"card":1234567890/);
 });
 
 test("hostile text stays text, and large or binary records are bounded", async () => {
@@ -145,13 +174,18 @@ test("hostile text stays text, and large or binary records are bounded", async (
   await look("odd");
   await click("button", "Open offset 2");
   await see("This is the first 64.0 KiB");
+  assert.equal((await downloaded(() => click("button", "Download"))).length, 10_000_000);
   await click("button", "Close");
+  assert.equal((await search({ header: `=${HOSTILE}` })).length, 1);
+  assert.equal((await search({ header: "", keyAs: "number", key: "256" })).length, 1);
+  await see("256", "td.key");
   assert.equal((await search({ keyAs: "hex", key: "FF fe" })).length, 1);
   await see("01 ff fe");
   await click("link", "Settings");
   await see("16000000");
+  await look("settings");
 
-  await click("link", "Consumers");
+  await open("topic?topic=orders&tab=Consumers");
   await click("link", HOSTILE);
   await see("Lag in records");
   await look("group");
@@ -170,6 +204,78 @@ test("a share group shows what its records wait for", async () => {
   const cells = await page.getByRole("row", { name: "jobs" }).locator("td").allTextContents();
   assert.deepEqual(cells.slice(-6, -1), ["23", "0", "17", "0", "0"]);
   await look("queue");
+});
+
+test("a topic is made, written, watched, altered and deleted", async () => {
+  await open("topics");
+  await click("button", "Create topic");
+  await submit({ Name: "new", Settings: "retension.ms=1d" });
+  await see("did you mean retention.ms?", "dialog");
+  await look("create");
+  await submit({ Settings: "retention.ms=1d" });
+  await see("No records.");
+  await page.locator("[name=from]").selectOption("live");
+  await click("button", "Search");
+  await see("0 new records");
+  await click("button", "Send record");
+  await submit({ Key: HOSTILE, Value: "two\nlines" });
+  await see("at offset 0 of partition 0", "dialog");
+  await click("button", "Close");
+  await see(HOSTILE, "td.key");
+  await look("live");
+  assert.equal(String(node.run("consume new -g readers -e -f %v")), "two\nlines");
+
+  await click("button", "Alter");
+  await submit({ Settings: "retention.ms=2h", "to confirm": "new" });
+  await see("7200000 2h");
+  await open("group?group=readers");
+  await click("button", "Reset offsets");
+  await submit({});
+  await see("New offsets", "dialog");
+  await look("reset");
+  assert.equal(JSON.parse(node.run("group describe readers --json"))[0].partitions[0].lag, 0);
+  await submit({});
+  await see(/^1$/, ".tile:first-child");
+
+  await open("topic?topic=new");
+  await click("button", "Delete");
+  await submit({ "to confirm": "old" });
+  await see("Type the name to confirm.", "dialog");
+  await submit({ "to confirm": "new" });
+  await page.waitForURL(/topics$/);
+  assert.doesNotMatch(String(node.run("topic list")), /^new /m);
+});
+
+// The node's side of these answers is tested with real faults, in tests/process/page.
+test("what is wrong stands above every view", async (t) => {
+  const answers = {
+    trouble: {
+      nodes: 3,
+      down: [2, 3],
+      full: [1],
+      journals: 6,
+      leaderless: 6,
+      filling: { 1: [5e8, 2e9] },
+    },
+    lagging: [{ name: HOSTILE, lag: 678, at: "2", held: "billing-1" }],
+    transactions: {
+      rows: [
+        { name: "billing-1", state: "Ongoing", ageMs: 4e5, timeoutMs: 9e5, topics: ["orders"] },
+      ],
+    },
+  };
+  for (const [path, json] of Object.entries(answers))
+    await page.route(`**/api/${path}?*`, (route) => route.fulfill({ json }));
+  t.after(() => page.unrouteAll({ behavior: "wait" }));
+  await see("The majority is lost. Nodes 2, 3 are down. 6 of 6 journals", "#trouble");
+  await see(`Group ${HOSTILE} waits for transaction billing-1, with 678 records`, "#trouble");
+  await click("link", "transaction billing-1");
+  await see("7 min");
+  await look("trouble");
+  await click("button", "Abort");
+  await submit({});
+  await see("no such transactional id", "dialog");
+  await click("button", "Close");
 });
 
 test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {
@@ -193,10 +299,14 @@ test("a topic with 10,000 partitions can be paged, sorted, filtered and read", a
   await see("The node doesn't answer.");
 });
 
-test("a listener with SASL asks for a login", async () => {
+test("a listener with SASL asks for a login, also with TLS", async () => {
   writeFileSync(`${scratch}/password`, "pä ss&+");
+  local("cert create-ca ca");
+  local("cert create-node ca --host 127.0.0.1");
   const user = "--bootstrap-user ann --bootstrap-password-file password";
-  node = await serve(`--shards 1 --listeners SASL_PLAINTEXT://127.0.0.1:0 ${user}`);
+  const tls = "--page-certificate ca/node.crt --page-key ca/node.key";
+  node = await serve(`--shards 1 --listeners SASL_PLAINTEXT://127.0.0.1:0 ${user} ${tls}`);
+  assert.match(node.url, /^https:/);
   await open("topics");
   await page.getByLabel("User").fill("ann");
   await page.getByLabel("Password").fill("wrong");
@@ -206,6 +316,11 @@ test("a listener with SASL asks for a login", async () => {
   await page.getByLabel("Password").fill("pä ss&+");
   await page.keyboard.press("Enter");
   await see("No topics to show");
+  await click("link", "Access");
+  await see("SCRAM-SHA-512");
+  await look("users");
+  await click("link", "ACLs");
+  await see("ACLs are off");
   await page.reload();
   await click("button", "Log out");
   await see("Log in", "form");

@@ -47,6 +47,8 @@ export async function serve(flags) {
   };
 }
 
+/** Runs a command that needs no node. */
+export const local = (line) => execFileSync(HUTONG_BIN, line.split(" "), { cwd: scratch });
 export const launch = () => chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu"] });
 export const times = (length, make) => Array.from({ length }, (_, number) => make(number));
 export const jsonLines = (records) => records.map((it) => `${JSON.stringify(it)}\n`).join("");

@@ -1,5 +1,6 @@
 //! Tests `hutong produce` and `hutong consume` against real nodes. This file runs the commands.
 
+mod daily;
 mod faults;
 mod forms;
 mod groups;

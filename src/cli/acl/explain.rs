@@ -7,11 +7,12 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::list::{AclsOff, read, to_json};
+use super::list::read;
 use super::words::{Resource, Resources, check_operation, operation, operations_on, principal};
 use crate::cli::FoundBad;
 use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
 use crate::cli::output::print_as;
+use hutong_client::access::{AclsOff, acl_to_json};
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
@@ -71,7 +72,7 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
             verdicts.push(judge(asked, acls.as_ref(), &settings));
         }
     }
-    let json = || verdicts.iter().map(Verdict::to_json).collect();
+    let json = || verdicts.iter().map(Verdict::acl_to_json).collect();
     print_as(args.json, json, || verdicts.iter().map(Verdict::to_text).collect())?;
     if verdicts.iter().all(|it| it.is_allowed) { Ok(()) } else { Err(FoundBad.into()) }
 }
@@ -139,7 +140,7 @@ impl Verdict<'_> {
         printable(&line) + "\n"
     }
 
-    fn to_json(&self) -> Value {
+    fn acl_to_json(&self) -> Value {
         json!({
             "principal": self.asked.principal,
             "operation": self.asked.operation.name(),
@@ -147,7 +148,7 @@ impl Verdict<'_> {
             "name": self.asked.name,
             "allowed": self.is_allowed,
             "reason": self.reason,
-            "acl": self.acl.map(to_json),
+            "acl": self.acl.map(acl_to_json),
         })
     }
 }

@@ -2,26 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
-use kafka_protocol::messages::DescribeAclsRequest;
-use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use serde_json::{Value, json};
 
 use super::words::{Resource, Resources, principal};
 use crate::cli::output::{Column, columns, plural, print, print_json};
-use hutong_client::cluster::{Cluster, text};
-use hutong_client::connection::check;
-use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_client::access::{self, acl_to_json};
+use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;
-use hutong_protocol::security::acl::{
-    ANY, Acl, MATCH, Operation, Pattern, Permission, ResourceKind,
-};
-
-/// The cluster has no authorizer.
-#[derive(Debug, thiserror::Error)]
-#[error("ACLs are off, so every client may do everything; 'hutong acl enable' turns them on")]
-pub struct AclsOff;
+use hutong_protocol::security::acl::Acl;
 
 #[derive(Debug, Args)]
 #[command(
@@ -54,7 +43,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
         acls.extend(read(cluster, principal, Some(resource))?);
     }
     if args.json {
-        return print_json(&acls.iter().map(to_json).collect());
+        return print_json(&acls.iter().map(acl_to_json).collect());
     }
     print(&if acls.is_empty() { "no ACL was found\n".to_owned() } else { to_text(0, &acls) })
 }
@@ -70,35 +59,7 @@ pub fn read(
     principal: Option<&str>,
     resource: Option<Resource<'_>>,
 ) -> Result<BTreeSet<Acl>> {
-    let request = DescribeAclsRequest::default()
-        .with_principal_filter(principal.map(text))
-        .with_resource_type_filter(resource.map_or(ANY, |it| it.kind.code()))
-        .with_resource_name_filter(resource.map(|it| text(it.name)))
-        .with_pattern_type_filter(resource.map_or(ANY, |_| MATCH))
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    // The controller is the first to know of a change.
-    let answer = cluster.controller()?.send(&request)?;
-    if ErrorCode(answer.error_code) == ErrorCode::SECURITY_DISABLED {
-        return Err(AclsOff.into());
-    }
-    check(answer.error_code, answer.error_message.as_ref())
-        .context("can't read the ACLs (DESCRIBE)")?;
-    let acls = answer.resources.iter().flat_map(|on| on.acls.iter().map(move |it| known(on, it)));
-    acls.collect::<Option<_>>().context("an ACL is of a kind that this release doesn't know")
-}
-
-fn known(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Acl> {
-    Some(Acl {
-        principal: acl.principal.to_string(),
-        kind: ResourceKind::from_code(resource.resource_type)?,
-        pattern: Pattern::from_code(resource.pattern_type)?,
-        name: resource.resource_name.to_string(),
-        host: acl.host.to_string(),
-        operation: Operation::from_code(acl.operation)?,
-        permission: Permission::from_code(acl.permission_type)?,
-    })
+    access::acls(cluster, principal, resource.map(|it| (it.kind, it.name)))
 }
 
 /// Prints what has happened to these ACLs, if there are any.
@@ -121,17 +82,4 @@ fn to_text<'a>(indent: usize, acls: impl IntoIterator<Item = &'a Acl>) -> String
         ("FROM", |it| printable(&it.host)),
     ];
     columns(indent, &Vec::from_iter(acls), shown)
-}
-
-/// An ACL as JSON.
-pub fn to_json(acl: &Acl) -> Value {
-    json!({
-        "principal": acl.principal,
-        "permission": acl.permission.name(),
-        "operation": acl.operation.name(),
-        "resource": acl.kind.name(),
-        "name": acl.name,
-        "pattern": acl.pattern.name(),
-        "host": acl.host,
-    })
 }

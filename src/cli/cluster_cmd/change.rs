@@ -12,6 +12,7 @@ use clap::Args;
 use super::found::{Found, Led};
 use super::look;
 use crate::cli::output::{plural, print};
+use crate::cli::progress::Progress;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
@@ -20,6 +21,7 @@ use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
+use hutong_protocol::model::units::seconds;
 
 /// The pause between two checks of the progress, and before a change is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -32,7 +34,7 @@ pub struct WaitArgs {
     /// How long to wait until it is done; 0 to return when it is decided, and to look later with
     /// 'hutong cluster status'
     #[arg(long, value_name = "SECONDS", default_value_t = 600,
-          value_parser = clap::value_parser!(u64).range(0..=604_800))]
+          value_parser = seconds::<0, 604_800>)]
     wait: u64,
 }
 
@@ -325,11 +327,14 @@ impl Cluster<'_> {
             return Ok(());
         }
         let until = Instant::now() + Duration::from_secs(args.wait);
-        let mut problem = None;
+        let (mut problem, mut progress) = (None, Progress::new());
         while Instant::now() < until {
             match self.look() {
                 Ok(found) if is_so(&found) => return print(&format!("done: {what}\n")),
-                Ok(_) => problem = None,
+                Ok(found) => {
+                    problem = None;
+                    progress.show(|| found.catching_up());
+                }
                 Err(error) if is_refusal(&error) => return Err(error),
                 Err(error) => problem = Some(error),
             }

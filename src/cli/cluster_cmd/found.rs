@@ -1,6 +1,7 @@
 //! The state of a cluster, and whether it is healthy.
 
 use crate::cli::output::plural;
+use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::NodeState;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
@@ -124,6 +125,18 @@ impl Found {
     /// The groups that have a leader, each with its state.
     pub fn leaders(&self) -> impl Iterator<Item = (i32, &Led)> {
         self.groups.iter().filter_map(|group| Some((group.group, group.led.as_ref()?)))
+    }
+
+    /// What new replicas still have to get, in a few words.
+    pub fn catching_up(&self) -> String {
+        let replicas = || self.leaders().flat_map(|(_, led)| &led.replicas);
+        let snapshots = || replicas().filter_map(|replica| replica.snapshot);
+        let (bytes, all) = snapshots().fold((0, 0), |(a, b), it| (a + it.bytes, b + it.bytes_max));
+        match replicas().filter(|it| !it.votes || it.snapshot.is_some()).count() {
+            0 => "waiting for the nodes".to_owned(),
+            count if all == 0 => format!("filling {}", plural(count, "replica")),
+            count => format!("filling {}: {}", plural(count, "replica"), part_of(bytes, all)),
+        }
     }
 
     /// The groups without a leader.

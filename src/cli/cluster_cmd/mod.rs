@@ -1,10 +1,11 @@
 //! `hutong cluster`: shows and changes the nodes and groups of a cluster.
 //!
-//! `status` uses requests that any Kafka client can send. Changes use the nodes' own protocol. Only
-//! `recover` works on files, which are those of a stopped node.
+//! `status` and `config` use requests that any Kafka client can send. Other changes use the nodes'
+//! own protocol. Only `recover` works on files, which are those of a stopped node.
 
 mod balance;
 mod change;
+mod config;
 mod found;
 pub(super) mod look;
 mod recover;
@@ -19,15 +20,18 @@ use clap::{Args, Subcommand};
 use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, RemoveArgs, TransferArgs};
 
 use super::output::print_as;
+use hutong_client::cluster::Cluster as Client;
 use hutong_client::connection::Endpoint;
 use hutong_client::login::{Login, LoginArgs};
+use hutong_protocol::model::units::seconds;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Look at the nodes of a cluster, and change which there are",
-    long_about = "Look at the nodes of a cluster, and change which there are.\n\n\
+    about = "Look at a cluster, and change its nodes and its settings",
+    long_about = "Look at a cluster, and change its nodes and its settings.\n\n\
                   Examples:\n\n  \
                   hutong cluster status\n  \
+                  hutong cluster config set log.retention.ms=3d\n  \
                   hutong cluster status --bootstrap 10.0.0.7:9092,10.0.0.8:9092"
 )]
 pub struct ClusterArgs {
@@ -42,7 +46,7 @@ pub struct ClusterArgs {
     bootstrap: Vec<Endpoint>,
     /// How long to wait for each answer
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 5,
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = seconds::<1, 3600>)]
     timeout: u64,
     #[command(flatten)]
     login: LoginArgs,
@@ -53,6 +57,7 @@ pub struct ClusterArgs {
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
     Status(StatusArgs),
+    Config(config::ConfigArgs),
     Add(AddArgs),
     Remove(RemoveArgs),
     Drain(DrainArgs),
@@ -96,6 +101,9 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     };
     let cluster = Cluster { bootstrap: &args.bootstrap, timeout, login: &login };
     match &args.command {
+        ClusterCommand::Config(own) => {
+            config::run(&mut Client::connect_as(&args.bootstrap, timeout, &login)?, own)
+        }
         ClusterCommand::Add(args) => cluster.add(args),
         ClusterCommand::Remove(args) => cluster.remove(args),
         ClusterCommand::Drain(args) => cluster.drain(args),

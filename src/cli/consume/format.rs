@@ -39,7 +39,6 @@ enum Encoding {
 
 /// What is the same for all records.
 pub struct Style {
-    pub topic: String,
     /// What stands for null.
     pub null: String,
     /// Whether the output is a terminal, which records must not control.
@@ -107,7 +106,7 @@ impl Format {
         &self,
         out: &mut Vec<u8>,
         style: &Style,
-        partition: i32,
+        (topic, partition): (&str, i32),
         record: &Record<'_>,
     ) -> io::Result<()> {
         let size = |field: Option<&[u8]>| field.map_or(-1, |bytes| bytes.len() as i64);
@@ -127,7 +126,7 @@ impl Format {
                 let last = record.headers.filter(|(name, _)| *name == wanted.as_bytes()).last();
                 style.put(out, last.and_then(|(_, value)| value), Encoding::Plain)
             }
-            Part::Topic => style.put(out, Some(style.topic.as_bytes()), Encoding::Plain),
+            Part::Topic => style.put(out, Some(topic.as_bytes()), Encoding::Plain),
             Part::Partition => write!(out, "{partition}"),
             Part::Offset => write!(out, "{}", record.offset),
             Part::Milliseconds => write!(out, "{}", record.timestamp),

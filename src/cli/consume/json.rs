@@ -12,12 +12,12 @@ use hutong_client::records::Record;
 pub fn put(
     out: &mut Vec<u8>,
     style: &Style,
-    partition: i32,
+    (topic, partition): (&str, i32),
     record: &Record<'_>,
 ) -> io::Result<()> {
     let Record { offset, timestamp, key, value, headers } = *record;
     out.push(b'{');
-    put_field(out, style, "topic", Some(style.topic.as_bytes()))?;
+    put_field(out, style, "topic", Some(topic.as_bytes()))?;
     write!(out, r#","partition":{partition},"offset":{offset},"timestamp":{timestamp},"#)?;
     put_pair(out, style, key, value)?;
     out.extend_from_slice(br#","headers":["#);

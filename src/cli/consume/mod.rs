@@ -1,53 +1,59 @@
-//! The `hutong consume` command: prints the records of a topic of any Kafka.
+//! The `hutong consume` command: prints the records of topics of any Kafka.
 //!
 //! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
 //! (`session`) and talks to the group. It never writes records, so a slow pipe delays neither
-//! heartbeats nor Ctrl-C. The threads meet in `progress`. `position` finds where to begin and to
-//! stop, and `printer` writes records as `format` or `json` shape them.
+//! heartbeats nor Ctrl-C. The threads meet in `progress`. `topics` finds the topics, and
+//! `printer` writes records as `format` or `json` shape them.
 //!
 //! `queue` consumes as a member of a share group instead, and `exec` runs a command for a record.
 
 mod exec;
 mod format;
 mod json;
-mod position;
 mod printer;
 mod progress;
 mod queue;
 mod reader;
 mod session;
+mod topics;
 
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::position::Position;
 use super::retry::RetryArgs;
 use format::Format;
 use hutong_client::cluster::ConnectArgs;
+use hutong_client::command_line::UsageError;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::records::retry::Interrupted;
-use position::Position;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Print the records of a topic",
-    long_about = "Print the records of a topic, here or in any Kafka cluster.\n\n\
+    about = "Print the records of topics",
+    long_about = "Print the records of topics, here or in any Kafka cluster.\n\n\
                   Each value becomes a line. The command waits for new records until Ctrl-C, \
                   unless --until-end, --until or --count ends it.\n\n\
                   Examples:\n\n  \
                   hutong consume orders --from beginning --until-end\n  \
                   hutong consume orders --from 15m --format '%d %k %v\\n'\n  \
                   hutong consume orders --partition 3 --from 1200 --count 1 --json\n  \
+                  hutong consume --regex 'shop[.].*' --format '%t %v\\n'\n  \
                   hutong consume orders --group billing\n  \
                   hutong consume jobs --queue workers --exec ./resize.sh"
 )]
 pub struct ConsumeArgs {
-    /// The topic's name
-    topic: String,
+    /// The topics' names
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// The names are regular expressions, which must match whole names; later topics count, too
+    #[arg(short, long, conflicts_with = "queue")]
+    regex: bool,
     /// Where to begin in each partition: beginning, end, an offset, -N for N before the end, a time
-    /// (2026-11-22T08:30Z, 2026-11-22, @MILLISECONDS), or an age (30s, 15m, 2h, 7d)
+    /// (2026-11-22T08:30Z, 2026-11-22, @SECONDS, @MILLISECONDS), or an age (30s, 15m, 2h, 7d)
     #[arg(long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true)]
     from: Position,
     /// Stop where the partitions end now
@@ -109,6 +115,9 @@ impl ConsumeArgs {
 
 /// Prints records until the options or a signal end it.
 pub fn run(args: &ConsumeArgs) -> Result<()> {
+    if args.queue.is_some() && args.topics.len() > 1 {
+        bail!(UsageError("--queue reads one topic: start a consumer for each".into()));
+    }
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
@@ -119,6 +128,8 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     };
     match outcome {
         Err(error) if error.is::<Interrupted>() => Ok(()),
-        outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
+        outcome => {
+            outcome.with_context(|| format!("can't consume topic {}", args.topics.join(", ")))
+        }
     }
 }

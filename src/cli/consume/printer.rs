@@ -30,9 +30,9 @@ impl Printer {
     /// Prints as the options say.
     pub fn new(args: &ConsumeArgs) -> Result<Printer> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
-        let (topic, null) = (args.topic.clone(), args.null.clone().unwrap_or_default());
+        let null = args.null.clone().unwrap_or_default();
         Ok(Printer {
-            style: Style { topic, null, is_terminal: output.is_terminal() && args.exec.is_none() },
+            style: Style { null, is_terminal: output.is_terminal() && args.exec.is_none() },
             output,
             gathered: Vec::new(),
             format: (!args.json).then(|| args.format.clone()),
@@ -51,8 +51,8 @@ impl Printer {
     }
 
     /// Adds a record. Returns whether it is written out already, with all before it.
-    pub fn print(&mut self, partition: i32, record: &Record<'_>) -> Result<bool> {
-        self.gather(partition, record)?;
+    pub fn print(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<bool> {
+        self.gather(topic, partition, record)?;
         if self.gathered.len() < WRITE_BYTES {
             return Ok(false);
         }
@@ -60,14 +60,16 @@ impl Printer {
     }
 
     /// Returns a record as it would be printed, and counts it.
-    pub fn shape(&mut self, partition: i32, record: &Record<'_>) -> Result<Vec<u8>> {
-        self.gather(partition, record).map(|()| std::mem::take(&mut self.gathered))
+    pub fn shape(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<Vec<u8>> {
+        self.gather(topic, partition, record).map(|()| std::mem::take(&mut self.gathered))
     }
 
-    fn gather(&mut self, partition: i32, record: &Record<'_>) -> Result<()> {
+    fn gather(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<()> {
         match &self.format {
-            Some(format) => format.put(&mut self.gathered, &self.style, partition, record)?,
-            None => json::put(&mut self.gathered, &self.style, partition, record)?,
+            Some(format) => {
+                format.put(&mut self.gathered, &self.style, (topic, partition), record)?
+            }
+            None => json::put(&mut self.gathered, &self.style, (topic, partition), record)?,
         }
         self.records_left -= 1;
         Ok(())

@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::position::Offsets;
 use super::printer::Printer;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
+use hutong_client::cluster::Key;
+use hutong_client::group::member::Offsets;
 use hutong_client::records::Fetched;
 
 /// How long a write to a full pipe may delay a rebalance or the end, and how often it is looked at.
@@ -43,7 +44,7 @@ impl Place {
 /// The output, and the partitions that are printed to it.
 pub struct Progress {
     printer: Mutex<Printer>,
-    places: Mutex<BTreeMap<i32, Place>>,
+    places: Mutex<BTreeMap<Key, Place>>,
     is_releasing: AtomicBool,
     has_enough: AtomicBool,
 }
@@ -55,8 +56,8 @@ impl Progress {
         Progress { printer: Mutex::new(printer), places, is_releasing, has_enough }
     }
 
-    /// The partitions by their numbers. Nobody does I/O while holding them.
-    pub fn places(&self) -> MutexGuard<'_, BTreeMap<i32, Place>> {
+    /// The partitions. Nobody does I/O while holding them.
+    pub fn places(&self) -> MutexGuard<'_, BTreeMap<Key, Place>> {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -67,7 +68,7 @@ impl Progress {
 
     /// How far each partition is written out.
     pub fn offsets(&self) -> Offsets {
-        self.places().iter().map(|(partition, place)| (*partition, place.next)).collect()
+        self.places().iter().map(|(partition, place)| (partition.clone(), place.next)).collect()
     }
 
     /// Stops reading all partitions, and returns how far each is written out.
@@ -91,8 +92,8 @@ impl Progress {
         if must_stop(&printer) {
             return Ok(());
         }
-        let (partition, mut written) = (fetched.partition, fetched.from);
-        let place = self.places().get(&partition).copied();
+        let (partition, mut written) = (&fetched.key(), fetched.from);
+        let place = self.places().get(partition).copied();
         let Some(Place { stop, .. }) = place.filter(|it| it.next == written && !it.is_done())
         else {
             return Ok(());
@@ -102,7 +103,7 @@ impl Progress {
             if record.offset >= stop {
                 return ControlFlow::Break(());
             }
-            printed = printer.print(partition, record);
+            printed = printer.print(&partition.0, partition.1, record);
             let goes_on = match printed {
                 Ok(true) => self.advance(partition, &mut written, record.offset + 1),
                 Ok(false) => true,
@@ -122,9 +123,9 @@ impl Progress {
     }
 
     /// Moves a partition from `written` to `next`. False if it is no longer at `written`.
-    fn advance(&self, partition: i32, written: &mut i64, next: i64) -> bool {
+    fn advance(&self, partition: &Key, written: &mut i64, next: i64) -> bool {
         let mut places = self.places();
-        let Some(place) = places.get_mut(&partition).filter(|place| place.next == *written) else {
+        let Some(place) = places.get_mut(partition).filter(|place| place.next == *written) else {
             return false;
         };
         (place.next, place.is_failing, *written) = (next, false, next);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result};
 
 use super::printer::{Printer, check_reader};
-use super::session::wait_for_topic;
+use super::topics::Topics;
 use super::{ConsumeArgs, exec};
 use crate::cli::complain;
 use crate::cli::limits::{CONSOLE_DECOMPRESSED_BYTES_MAX, CONSOLE_FETCH_BYTES};
@@ -57,7 +57,8 @@ pub fn run(
     mut cluster: Cluster,
     patience: Patience,
 ) -> Result<()> {
-    let (leaders, _) = wait_for_topic(args, &mut cluster, &patience)?;
+    let (mut topics, _) = Topics::wait_for(args, &mut cluster, &patience)?;
+    let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
     let begun = patience.retry(|| begin(args, group, &mut cluster, &leaders));
     begun.map_err(|error| match error.downcast_ref() {
         Some(ClientError::Unsupported { .. }) => error.context(
@@ -65,7 +66,7 @@ pub fn run(
         ),
         _ => error,
     })?;
-    let (member, printer) = (Member::new(group, &args.topic)?, Printer::new(args)?);
+    let (member, printer) = (Member::new(group, &args.topics[0])?, Printer::new(args)?);
     let (leaders, sessions) = (Some(leaders), BTreeMap::new());
     let mut worker = Worker {
         args,
@@ -89,7 +90,7 @@ pub fn run(
 
 /// Lets a group that is new to the topic begin at `--from`, unless its settings say where.
 fn begin(args: &ConsumeArgs, group: &str, cluster: &mut Cluster, leaders: &Leaders) -> Result<()> {
-    if queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topic) {
+    if queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]) {
         return Ok(());
     }
     let own = settings(cluster, group)?.unwrap_or_default();
@@ -97,14 +98,15 @@ fn begin(args: &ConsumeArgs, group: &str, cluster: &mut Cluster, leaders: &Leade
         return Ok(());
     }
     let partitions = Vec::from_iter(0..leaders.count());
-    let starts = args.from.find(cluster, &args.topic, &partitions, false)?;
-    let starts = starts.into_iter().map(|(number, start)| ((topic(&args.topic), number), start));
+    let starts = args.from.find(cluster, &args.topics[0], &partitions, false)?;
+    let starts =
+        starts.into_iter().map(|(number, start)| ((topic(&args.topics[0]), number), start));
     let Err(error) = alter_starts(cluster, group, &starts.collect()) else { return Ok(()) };
     if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
         return Err(error);
     }
     // Unless another consumer of this topic was faster, the members read other topics.
-    if queues(cluster, group)?.keys().all(|(name, _)| name.as_str() != args.topic) {
+    if queues(cluster, group)?.keys().all(|(name, _)| name.as_str() != args.topics[0]) {
         complain("the group has members, so it begins where its share.auto.offset.reset says");
     }
     Ok(())
@@ -147,7 +149,7 @@ impl Worker<'_> {
         let mut brokers = BTreeMap::<_, Vec<_>>::new();
         let leaders = match self.leaders.take().filter(|leaders| !leaders.is_old()) {
             Some(leaders) => Ok(leaders),
-            None => Leaders::ask(&mut self.cluster, &self.args.topic, false),
+            None => Leaders::ask(&mut self.cluster, &self.args.topics[0], false),
         };
         let Ok(leaders) = leaders.map_err(|error| *trouble = Some(error)) else { return brokers };
         for partition in &self.member.assigned.1 {
@@ -217,25 +219,37 @@ impl Worker<'_> {
         let line = match &self.args.exec {
             _ if self.printer.has_enough() => return Ok(Verdict::Release),
             Some(line) => line,
-            None => return self.printer.print(partition, record).map(|_| Verdict::Accept),
+            None => {
+                return self
+                    .printer
+                    .print(&self.args.topics[0], partition, record)
+                    .map(|_| Verdict::Accept);
+            }
         };
         let variables = [
-            ("HUTONG_TOPIC", self.args.topic.clone()),
+            ("HUTONG_TOPIC", self.args.topics[0].clone()),
             ("HUTONG_PARTITION", partition.to_string()),
             ("HUTONG_OFFSET", offset.to_string()),
             ("HUTONG_DELIVERY", delivery.to_string()),
         ];
         let which = format!("offset {offset} of partition {partition}");
         let mut renewed = Some(Instant::now());
-        let status = exec::run(line, self.printer.shape(partition, record)?, variables, || {
-            // A heartbeat that fails is tried again, and the lock doesn't depend on it.
-            let _ = self.member.keep_up(&mut self.cluster);
-            if renewed.is_some_and(|at| at.elapsed() >= session.lock / 3) {
-                let renewal = session.acknowledge(&[(partition, offset, offset, Verdict::Renew)]);
-                let say = |error| complain(&format!("can't renew the lock on {which}: {error:#}"));
-                renewed = renewal.map(|()| Instant::now()).map_err(say).ok();
-            }
-        })?;
+        let status = exec::run(
+            line,
+            self.printer.shape(&self.args.topics[0], partition, record)?,
+            variables,
+            || {
+                // A heartbeat that fails is tried again, and the lock doesn't depend on it.
+                let _ = self.member.keep_up(&mut self.cluster);
+                if renewed.is_some_and(|at| at.elapsed() >= session.lock / 3) {
+                    let renewal =
+                        session.acknowledge(&[(partition, offset, offset, Verdict::Renew)]);
+                    let say =
+                        |error| complain(&format!("can't renew the lock on {which}: {error:#}"));
+                    renewed = renewal.map(|()| Instant::now()).map_err(say).ok();
+                }
+            },
+        )?;
         let verdict = exec::verdict_of(status)?;
         if verdict != Verdict::Accept {
             complain(&format!("delivery {delivery} of {which} has failed ({status})"));
@@ -247,7 +261,7 @@ impl Worker<'_> {
     /// round without records counts.
     fn is_finished(&mut self) -> Result<bool> {
         let mut own = queues(&mut self.cluster, self.member.group).context("can't read the lag")?;
-        own.retain(|(name, _), _| name.as_str() == self.args.topic);
+        own.retain(|(name, _), _| name.as_str() == self.args.topics[0]);
         if own.is_empty() || own.values().any(|queue| queue.start.is_none()) {
             return Ok(false);
         }

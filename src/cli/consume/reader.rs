@@ -10,10 +10,10 @@ use anyhow::{Context, Error, Result};
 use super::ConsumeArgs;
 use super::progress::Progress;
 use crate::cli::limits::CONSOLE_FETCH_BYTES;
-use hutong_client::cluster::Dialer;
+use hutong_client::cluster::{Dialer, Key};
 use hutong_client::connection::{Connection, check};
 use hutong_client::records::retry::is_final;
-use hutong_client::records::{FetchOptions, Fetched, fetch};
+use hutong_client::records::{FetchOptions, Fetched, fetch_all};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How long a broker waits for records. It is less than the least `--timeout`.
@@ -24,7 +24,7 @@ pub enum Event {
     /// It has nothing more to read, so the command may be done.
     Idle,
     /// These partitions lack the offsets at which they were fetched.
-    OutOfRange(Vec<i32>),
+    OutOfRange(Vec<Key>),
     /// This broker's reader has ended, so the leaders of its partitions must be found again.
     Lost(i32, Error),
     /// The command can't go on.
@@ -33,7 +33,6 @@ pub enum Event {
 
 struct Reader {
     broker: i32,
-    topic: String,
     options: FetchOptions,
     progress: Arc<Progress>,
     events: SyncSender<Event>,
@@ -49,7 +48,7 @@ pub fn start(
 ) -> Result<Thread> {
     let committed_only = !args.uncommitted;
     let options = FetchOptions { wait: FETCH_WAIT, bytes: CONSOLE_FETCH_BYTES, committed_only };
-    let reader = Reader { broker, topic: args.topic.clone(), options, progress, events };
+    let reader = Reader { broker, options, progress, events };
     let thread = std::thread::Builder::new().spawn(move || {
         let outcome = dialer.open().and_then(|connection| reader.run(connection));
         match outcome {
@@ -65,7 +64,7 @@ impl Reader {
     /// Reads until the broker or the output fails. Only the broker's error is returned.
     fn run(&self, mut connection: Connection) -> Result<()> {
         // A broker fills its response from the first partition on, so they take turns at that.
-        let mut last_served = -1;
+        let mut last_served = None;
         loop {
             let mut wanted = self.wanted();
             if wanted.is_empty() || self.progress.has_enough() {
@@ -73,11 +72,11 @@ impl Reader {
                 std::thread::park();
                 continue;
             }
-            wanted.sort_by_key(|(partition, _)| *partition <= last_served);
-            let answers = fetch(&mut connection, &self.topic, &wanted, self.options)?;
+            wanted.sort_by_key(|(partition, _)| Some(partition) <= last_served.as_ref());
+            let answers = fetch_all(&mut connection, &wanted, self.options)?;
             let (good, bad): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.code.is_none());
             if let Some(first) = good.iter().find(|fetched| fetched.end > fetched.from) {
-                last_served = first.partition;
+                last_served = Some(first.key());
             }
             if let Err(error) = good.into_iter().try_for_each(|it| self.progress.print(it)) {
                 self.tell(Event::Failed(error));
@@ -87,18 +86,20 @@ impl Reader {
         }
     }
 
-    fn wanted(&self) -> Vec<(i32, i64)> {
+    fn wanted(&self) -> Vec<(Key, i64)> {
         let places = self.progress.places();
         let own = places.iter().filter(|(_, it)| it.leader == Some(self.broker) && !it.is_done());
-        own.map(|(partition, place)| (*partition, place.next)).collect()
+        own.map(|(partition, place)| (partition.clone(), place.next)).collect()
     }
 
     fn take_refusals(&self, refused: &[&Fetched]) -> Result<()> {
         for other in refused.iter().filter(|it| it.code != ErrorCode::OFFSET_OUT_OF_RANGE) {
-            check(other.code.0, None).with_context(|| format!("partition {}", other.partition))?;
+            let which =
+                || format!("partition {} of topic {}", other.partition, other.topic.as_str());
+            check(other.code.0, None).with_context(which)?;
         }
         if !refused.is_empty() {
-            self.tell(Event::OutOfRange(refused.iter().map(|it| it.partition).collect()));
+            self.tell(Event::OutOfRange(refused.iter().map(|it| it.key()).collect()));
             // The main thread moves the offsets meanwhile.
             std::thread::sleep(FETCH_WAIT);
         }

@@ -2,33 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::iter::repeat;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::Thread;
-use std::time::Duration;
 
-use anyhow::{Error, Result, ensure};
+use anyhow::{Error, Result};
 
 use super::ConsumeArgs;
-use super::position::{Offsets, Position};
 use super::printer::{Printer, check_reader};
 use super::progress::{Place, Progress};
 use super::reader::{self, Event};
+use super::topics::Topics;
 use crate::cli::complain;
+use crate::cli::moment::looks_like_seconds;
 use crate::cli::output::StdoutClosed;
-use hutong_client::cluster::Cluster;
-use hutong_client::group::member::Member;
-use hutong_client::records::leaders::Leaders;
+use crate::cli::position::Position;
+use hutong_client::cluster::{Cluster, Key};
+use hutong_client::group::member::{Member, Offsets};
 use hutong_client::records::retry::{Interrupted, Patience, TICK};
-
-/// How often a topic that doesn't exist yet is asked for.
-const TOPIC_PAUSE: Duration = Duration::from_millis(300);
 
 struct Session<'a> {
     args: &'a ConsumeArgs,
     cluster: Cluster,
     patience: Patience,
-    leaders: Leaders,
+    topics: Topics<'a>,
     /// Where `--from` and `--until` were when the command began. Partitions that came later are
     /// missing, and all their records are behind both.
     starts: Offsets,
@@ -39,13 +37,15 @@ struct Session<'a> {
     events: SyncSender<Event>,
 }
 
-/// Reads the topic. However that ends, a member of a group commits and leaves.
+/// Reads the topics. However that ends, a member of a group commits and leaves.
 pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Result<()> {
-    let (leaders, is_new) = wait_for_topic(args, &mut cluster, &patience)?;
-    args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
+    let (topics, is_new) = Topics::wait_for(args, &mut cluster, &patience)?;
+    for leaders in topics.found.values() {
+        args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
+    }
     let (events, inbox) = sync_channel(0);
     let mut session = Session {
-        member: args.group.as_ref().map(|group| Member::new(group, &args.topic, patience.clone())),
+        member: args.group.as_ref().map(|group| Member::new(group, patience.clone())),
         progress: Arc::new(Progress::new(Printer::new(args)?)),
         starts: Offsets::new(),
         stops: Offsets::new(),
@@ -53,7 +53,7 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Resu
         args,
         cluster,
         patience,
-        leaders,
+        topics,
         events,
     };
     if !is_new {
@@ -68,41 +68,34 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Resu
         .and(session.member.map_or(Ok(()), |member| member.leave(&mut session.cluster, &offsets)))
 }
 
-/// Finds the topic, and says whether it had to be waited for.
-pub fn wait_for_topic(
-    args: &ConsumeArgs,
-    cluster: &mut Cluster,
-    patience: &Patience,
-) -> Result<(Leaders, bool)> {
-    let mut has_waited = false;
-    loop {
-        if let Some(leaders) = patience.retry(|| Leaders::find(cluster, &args.topic, false))? {
-            return Ok((leaders, has_waited));
-        }
-        ensure!(args.stop().is_none(), "it doesn't exist; 'hutong topic list' shows those that do");
-        if !std::mem::replace(&mut has_waited, true) {
-            complain(&format!("topic {} doesn't exist yet; waiting for it", args.topic));
-        }
-        std::thread::sleep(TOPIC_PAUSE);
-        patience.check_stop()?;
-    }
-}
-
 impl Session<'_> {
     /// The partitions that the options ask for.
-    fn chosen(&self) -> Vec<i32> {
+    fn chosen(&self) -> Vec<Key> {
         let named = &self.args.partitions;
-        (0..self.leaders.count()).filter(|it| named.is_empty() || named.contains(it)).collect()
+        let all =
+            self.topics.found.iter().flat_map(|(name, it)| repeat(name.clone()).zip(0..it.count()));
+        all.filter(|(_, number)| named.is_empty() || named.contains(number)).collect()
     }
 
+    /// The offsets of a position in these partitions, of which those of a topic are together.
     fn find(
         &mut self,
         position: Position,
-        partitions: &[i32],
+        partitions: &[Key],
         committed_only: bool,
     ) -> Result<Offsets> {
-        let topic = &self.args.topic;
-        self.patience.retry(|| position.find(&mut self.cluster, topic, partitions, committed_only))
+        let mut all = Offsets::new();
+        for own in partitions.chunk_by(|a, b| a.0 == b.0) {
+            let (topic, numbers) = (&own[0].0, Vec::from_iter(own.iter().map(|key| key.1)));
+            let find = || position.find(&mut self.cluster, topic, &numbers, committed_only);
+            let found = self.patience.retry(find)?.into_iter();
+            all.extend(found.map(|(number, offset)| ((topic.clone(), number), offset)));
+        }
+        Ok(all)
+    }
+
+    fn name(&self, (topic, number): &Key) -> String {
+        self.topics.name(topic, *number)
     }
 
     fn find_range(&mut self) -> Result<()> {
@@ -119,21 +112,23 @@ impl Session<'_> {
         if let Position::Offset(wanted @ 1..) = self.args.from
             && let Some((partition, start)) = self.starts.iter().find(|(_, at)| **at != wanted)
         {
-            complain(&format!(
-                "partition {partition} has no offset {wanted}; beginning at {start}"
-            ));
+            let is_time = looks_like_seconds(wanted) || looks_like_seconds(wanted / 1000);
+            let (partition, cure) =
+                (self.name(partition), if is_time { "; a time has @ in front" } else { "" });
+            complain(&format!("{partition} has no offset {wanted}; beginning at {start}{cure}"));
         }
         Ok(())
     }
 
     /// Moves the stops before open transactions. The user is told, since even records of other
     /// producers are missing then.
-    fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[i32]) -> Result<()> {
+    fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[Key]) -> Result<()> {
         let stable = self.find(stop, partitions, true)?;
         if let Some((partition, at)) = stable.iter().find(|(it, at)| **at < self.stops[*it]) {
+            let partition = self.name(partition);
             complain(&format!(
-                "partition {partition} is read up to offset {at}, as a transaction is open; \
-                 --uncommitted reads on"
+                "{partition} is read up to offset {at}, as a transaction is open; --uncommitted \
+                 reads on"
             ));
         }
         self.stops = stable;
@@ -172,16 +167,16 @@ impl Session<'_> {
     fn take_partitions(&mut self) -> Result<()> {
         let taken = match &mut self.member {
             None => self.chosen().into_iter().map(|partition| (partition, None)).collect(),
-            Some(member) => member.keep_up(
-                &mut self.cluster,
-                || self.progress.offsets(),
-                || self.progress.release(),
-            )?,
+            Some(member) => {
+                member.topics = self.topics.subscription();
+                let (offsets, release) = (|| self.progress.offsets(), || self.progress.release());
+                member.keep_up(&mut self.cluster, offsets, release)?
+            }
         };
         let late_stop = if self.args.stop().is_some() { 0 } else { i64::MAX };
         let mut places = self.progress.places();
         for (partition, committed) in taken {
-            places.entry(partition).or_insert_with(|| Place {
+            places.entry(partition.clone()).or_insert_with(|| Place {
                 next: committed.or(self.starts.get(&partition).copied()).unwrap_or(0),
                 stop: self.stops.get(&partition).copied().unwrap_or(late_stop),
                 leader: None,
@@ -194,13 +189,15 @@ impl Session<'_> {
     /// Hands each partition to the reader of its leader. One without a leader holds up no other.
     fn find_leaders(&mut self) -> Result<()> {
         let is_unread = |place: &Place| place.leader.is_none() && !place.is_done();
-        if !self.leaders.is_old() && !self.progress.places().values().any(is_unread) {
+        if !self.topics.is_old() && !self.progress.places().values().any(is_unread) {
             return Ok(());
         }
-        self.leaders = Leaders::ask(&mut self.cluster, &self.args.topic, false)?;
+        self.topics.refresh(&mut self.cluster)?;
+        // A topic that has matched a pattern may be gone.
+        self.progress.places().retain(|(topic, _), _| self.topics.found.contains_key(topic));
         let (progress, mut outcome) = (Arc::clone(&self.progress), Ok(()));
         for (partition, place) in progress.places().iter_mut().filter(|(_, it)| !it.is_done()) {
-            match self.wake_reader(*partition) {
+            match self.wake_reader(partition) {
                 Ok(broker) => place.leader = Some(broker),
                 Err(error) => outcome = Err(error),
             }
@@ -209,8 +206,8 @@ impl Session<'_> {
     }
 
     /// Starts or wakes the reader for a partition, and returns its broker.
-    fn wake_reader(&mut self, partition: i32) -> Result<i32> {
-        let broker = self.leaders.of(partition)?;
+    fn wake_reader(&mut self, (topic, number): &Key) -> Result<i32> {
+        let broker = self.topics.found[topic].of(*number)?;
         match self.readers.entry(broker) {
             Entry::Occupied(reader) => reader.get().unpark(),
             Entry::Vacant(room) => {
@@ -241,15 +238,14 @@ impl Session<'_> {
     }
 
     /// Goes on at the beginning where records were deleted, or where the topic was made anew.
-    fn move_inside(&mut self, partitions: &[i32]) -> Result<()> {
+    fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
         let offsets = self.progress.offsets();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;
         for ((partition, first), end) in firsts.into_iter().zip(ends.into_values()) {
             if let Some(next) = offsets.get(&partition).filter(|it| !(first..=end).contains(it)) {
-                complain(&format!(
-                    "partition {partition} has no offset {next}; going on at {first}"
-                ));
+                let name = self.name(&partition);
+                complain(&format!("{name} has no offset {next}; going on at {first}"));
                 self.progress.places().entry(partition).and_modify(|place| place.next = first);
             }
         }

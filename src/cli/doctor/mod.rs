@@ -27,6 +27,7 @@ use hutong_client::command_line::UsageError;
 use hutong_node::config::{ByteSize, Io};
 use hutong_node::os::executor::choose_io;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
+use hutong_protocol::model::units::seconds;
 use paced::Pace;
 use report::{Check, Level};
 
@@ -65,7 +66,7 @@ pub struct DoctorArgs {
     write_bytes: ByteSize,
     /// How long to write
     #[arg(long, value_name = "SECONDS", requires = "writes", default_value = "10",
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = seconds::<1, 3600>)]
     seconds: u64,
     /// Check and measure for a node that is started with this --io
     #[arg(long, value_name = "HOW", env = "HUTONG_IO", default_value = "auto")]

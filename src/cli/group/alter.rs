@@ -26,7 +26,7 @@ pub struct AlterArgs {
     #[arg(value_name = "GROUP")]
     id: String,
     /// A setting to set; may be given again for others
-    #[arg(long, value_name = "KEY=VALUE", group = "change")]
+    #[arg(short, long, value_name = "KEY=VALUE", group = "change")]
     config: Vec<Setting>,
     /// A setting to put back to that of all groups; may be given again for others
     #[arg(long, value_name = "KEY", group = "change")]

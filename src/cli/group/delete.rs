@@ -22,7 +22,7 @@ use hutong_protocol::model::text::printable;
 pub struct DeleteArgs {
     /// The groups' ids
     #[arg(required = true, value_name = "GROUP")]
-    groups: Vec<String>,
+    pub groups: Vec<String>,
     /// Succeed also where there is no group of that id
     #[arg(long)]
     if_exists: bool,

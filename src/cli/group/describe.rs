@@ -13,9 +13,12 @@ use crate::cli::settings;
 use hutong_client::cluster::Cluster;
 use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
+use hutong_client::group::reset::topic_names;
 use hutong_client::group::settings::settings;
+use hutong_client::group::standing::first_unread;
 use hutong_client::queue::describe::{Queues, SHARE, queues, sum};
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
+use hutong_client::transaction::partitions::holders;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -24,11 +27,10 @@ use hutong_protocol::model::text::printable;
     long_about = "Show consumer groups: their members, what each was assigned, how far they have \
                   read, and how far behind they are.\n\n\
                   COMMITTED is the offset that the group reads next, LATEST the one after the last \
-                  record, LAG how many records lie between, without those that were deleted: none \
-                  where nothing is committed. The first line \
-                  has the sum, and how many partitions have a reader that never committed: it may \
-                  be stuck at its first record. Consumers of committed records wait where a \
-                  transaction is open, which a line below the table tells. Settings that the \
+                  record, LAG how many records lie between, without those that were deleted. Where \
+                  a member has never committed, all records count: it may be stuck at the first \
+                  one. The first line has the sum. Consumers of committed records wait where a \
+                  transaction is open, which a line below the table names. Settings that the \
                   group has of its own come last, if you have the right DESCRIBE_CONFIGS.\n\n\
                   A share group has finished all records before START. The others are READY for a \
                   consumer, LOCKED by one, WAITING for a delay or a backoff, or DYING until their \
@@ -40,7 +42,7 @@ use hutong_protocol::model::text::printable;
 pub struct DescribeArgs {
     /// The groups' ids
     #[arg(required = true, value_name = "GROUP")]
-    groups: Vec<String>,
+    pub groups: Vec<String>,
     /// Print JSON: an array with an object for each group
     #[arg(long)]
     json: bool,
@@ -54,7 +56,9 @@ pub struct Told {
     ends: Offsets,
     /// The first offset of the oldest open transaction, in the partitions that have one.
     held_at: BTreeMap<(TopicName, i32), i64>,
-    /// What a share group has in place of the last three.
+    /// The ids of those transactions, as far as they are known.
+    holders: BTreeMap<(TopicName, i32), String>,
+    /// What a share group has in place of the last four.
     queues: Queues,
 }
 
@@ -82,13 +86,14 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     if group.kind == SHARE {
-        let (committed, ends, held_at) = Default::default();
+        let (committed, ends, held_at, holders) = Default::default();
         return Ok(Told {
             coordinator,
             group,
             committed,
             ends,
             held_at,
+            holders,
             queues: queues(cluster, id)?,
         });
     }
@@ -97,12 +102,8 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let topics = if names.is_empty() { Vec::new() } else { cluster.metadata(Some(&names))?.topics };
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
-    Ok(Told { coordinator, group, committed, ends, held_at, queues: Queues::new() })
-}
-
-/// The topics of these partitions, each once and in order.
-pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a (TopicName, i32)>) -> Vec<String> {
-    Vec::from_iter(partitions.map(|(topic, _)| topic.0.to_string()).collect::<BTreeSet<_>>())
+    let holders = holders(cluster, held_at.keys());
+    Ok(Told { coordinator, group, committed, ends, held_at, holders, queues: Queues::new() })
 }
 
 /// A partition that has a committed offset, or that a member reads.
@@ -113,7 +114,20 @@ struct Row<'a> {
     latest: Option<i64>,
     lag: Option<i64>,
     held_at: Option<i64>,
+    holder: Option<&'a str>,
     member: Option<&'a str>,
+}
+
+impl Row<'_> {
+    /// Whether the group has read up to an open transaction, and no further.
+    fn is_held(&self) -> bool {
+        self.held_at.is_some()
+            && self.latest.zip(self.lag).map(|(end, lag)| end - lag) == self.held_at
+    }
+
+    fn transaction(&self) -> String {
+        self.holder.map_or("a transaction".into(), |id| format!("transaction {}", printable(id)))
+    }
 }
 
 fn rows(told: &Told) -> Vec<Row<'_>> {
@@ -125,13 +139,12 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
     let rows = known.into_iter().filter(is_read).map(|key| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
-        // Without a committed offset there is no lag, because the client decides where such a group
-        // starts to read. Deleted records don't count. The metric of lag follows the same rules,
-        // and also leaves out markers at the end, which ListOffsets doesn't tell.
-        let lag = ends.zip(committed).map(|(it, read)| (it.latest - read.max(it.earliest)).max(0));
+        // The metric of lag also leaves out markers at the end, which ListOffsets doesn't tell.
+        let lag = ends.map(|ends| ends.latest - first_unread(*ends, committed));
+        let holder = told.holders.get(key).map(String::as_str);
         let (latest, held_at) = (ends.map(|ends| ends.latest), told.held_at.get(key).copied());
         let member = owners.get(key).map(|member| member.id.as_str());
-        Row { topic: &key.0, partition: key.1, committed, latest, lag, held_at, member }
+        Row { topic: &key.0, partition: key.1, committed, latest, lag, held_at, holder, member }
     });
     rows.collect()
 }
@@ -147,9 +160,11 @@ fn to_text(told: &Told) -> String {
         0 => String::new(),
         count => format!(", {} never committed", plural(count, "partition")),
     };
+    let mut waiting = rows.iter().filter(|row| row.is_held()).map(|row| row.transaction());
+    let held = waiting.next().map_or(String::new(), |it| format!(", held back by {it}"));
     let epoch = group.epoch.map_or(String::new(), |epoch| format!("  epoch {epoch}"));
     let mut text = format!(
-        "{}  {}  {} {}{epoch}  {}  coordinator {}  lag {}{silent}\n",
+        "{}  {}  {} {}{epoch}  {}  coordinator {}  lag {}{silent}{held}\n",
         printable(&group.id),
         field(&group.state),
         field(&group.protocol_type),
@@ -183,7 +198,8 @@ fn to_text(told: &Told) -> String {
 fn open_transactions(rows: &[Row<'_>]) -> String {
     let lines = rows.iter().filter_map(|row| {
         let (topic, partition, at) = (printable(row.topic), row.partition, row.held_at?);
-        Some(format!("  {topic}-{partition}: a transaction is open from offset {at} on\n"))
+        let transaction = row.transaction();
+        Some(format!("  {topic}-{partition}: {transaction} is open from offset {at} on\n"))
     });
     lines.collect()
 }
@@ -212,6 +228,7 @@ pub fn to_json(told: &Told) -> Value {
             "latest": row.latest,
             "lag": row.lag,
             "open_transaction_at": row.held_at,
+            "open_transaction": row.holder,
             "member": row.member,
         })
     });
@@ -262,13 +279,13 @@ mod tests {
             committed: Committed::new(),
             ends: ends.collect(),
             held_at: BTreeMap::new(),
+            holders: BTreeMap::new(),
             queues: Queues::new(),
         };
         assert!(to_text(&told).starts_with(
-            "g  Stable  consumer range  1 member  coordinator 0  lag -, 3 partitions never \
+            "g  Stable  consumer range  1 member  coordinator 0  lag 45, 3 partitions never \
                      committed\n"
         ));
-        assert!(rows(&told).iter().all(|row| row.lag.is_none()));
 
         // Partition 0 lags behind, and partition 1 doesn't. Partition 2 has no committed offset
         // yet, and nobody reads partition 3.
@@ -276,7 +293,11 @@ mod tests {
         let lags: Vec<_> = rows(&told).iter().map(|row| (row.member, row.lag)).collect();
         let m = Some("m");
         // Records 3 and 4 of the first partition are deleted.
-        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, None), (None, Some(10))]);
-        assert!(to_text(&told).contains("  lag 15, 1 partition never committed\n"));
+        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, Some(25)), (None, Some(10))]);
+        assert!(to_text(&told).contains("  lag 40, 1 partition never committed\n"));
+
+        told.held_at.insert((topic("t"), 2), 5);
+        told.holders.insert((topic("t"), 2), "pay-1".into());
+        assert!(to_text(&told).contains("never committed, held back by transaction pay-1\n"));
     }
 }

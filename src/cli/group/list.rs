@@ -1,19 +1,27 @@
 //! The `hutong group list` command.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::output::{print, print_json, table};
+use super::behind::Ages;
+use crate::cli::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
+use hutong_client::group::standing::{Standing, standings};
+use hutong_client::queue::describe::sum;
+use hutong_client::topic::offsets::offsets;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "List the groups of all brokers",
-    long_about = "List the groups of all brokers, with their states.\n\n\
+    about = "List the groups of all brokers, with their lag",
+    long_about = "List the groups of all brokers, with their states and their lag.\n\n\
+                  LAG is the number of records that a group has yet to read, and BEHIND the age of \
+                  the oldest of them. That age needs the right READ on the topics, and is left out \
+                  where three seconds don't suffice to find it.\n\n\
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group list --state empty --json"
@@ -62,19 +70,19 @@ pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
 
 /// Lists the groups in the order of their ids.
 pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
-    let mut groups = BTreeMap::new();
-    let filter = Filter { states: &args.state, kinds: &args.kind };
-    for (broker, group) in groups_of_all(cluster, filter)? {
-        groups.insert(group.group_id.to_string(), (broker, group));
-    }
+    let listed = groups_of_all(cluster, Filter { states: &args.state, kinds: &args.kind })?;
+    let groups = standings(cluster, listed, |_| true);
+    let lags = lags(cluster, &groups)?;
     if args.json {
-        let objects = groups.iter().map(|(id, (broker, group))| {
+        let objects = groups.iter().zip(lags).map(|(group, (lag, behind))| {
             json!({
-                "group": id,
-                "state": group.group_state.to_string(),
-                "type": group.group_type.to_string(),
-                "protocol_type": group.protocol_type.to_string(),
-                "coordinator": broker,
+                "group": group.id,
+                "state": group.state,
+                "type": group.kind,
+                "protocol_type": group.protocol_type,
+                "coordinator": group.coordinator,
+                "lag": lag,
+                "lag_ms": behind.map(|it| it.as_millis()),
             })
         });
         return print_json(&objects.collect());
@@ -82,11 +90,31 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if groups.is_empty() {
         return print("there are no groups\n");
     }
-    let rows = groups.iter().map(|(id, (broker, it))| {
-        let (state, kind) = (field(&it.group_state), field(&it.group_type));
-        [printable(id), state, kind, field(&it.protocol_type), broker.to_string()]
+    let rows = groups.iter().zip(lags).map(|(it, (lag, behind))| {
+        let [state, kind, protocol] = [&it.state, &it.kind, &it.protocol_type].map(|it| field(it));
+        let (coordinator, behind) = (it.coordinator.to_string(), or_dash(behind.map(human_age)));
+        [printable(&it.id), state, kind, protocol, coordinator, or_dash(lag), behind]
     });
-    print(&table(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], rows))
+    print(&table(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR", "LAG", "BEHIND"], rows))
+}
+
+/// A group's lag in records and in time.
+type Lag = (Option<i64>, Option<Duration>);
+
+fn lags(cluster: &mut Cluster, groups: &[Standing]) -> anyhow::Result<Vec<Lag>> {
+    let names = BTreeSet::from_iter(groups.iter().flat_map(Standing::topics));
+    let topics =
+        cluster.metadata(Some(&Vec::from_iter(names.into_iter().map(String::from))))?.topics;
+    let (ends, mut ages) = (offsets(cluster, &topics), Ages::new(&topics));
+    let lags = groups.iter().map(|group| {
+        let lag = group.lag(&ends, None);
+        let behind = match sum(group.queues.values()) {
+            Some(state) => Some(Duration::from_millis(state.age_ms as u64)),
+            None => lag.and_then(|_| ages.oldest(cluster, group.unread(&ends))),
+        };
+        (lag, behind)
+    });
+    Ok(lags.collect())
 }
 
 /// The text, or a dash if it is empty. It is, if an older broker doesn't send the field.

@@ -4,6 +4,7 @@
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
 mod alter;
+mod behind;
 mod delete;
 mod describe;
 pub(super) mod list;
@@ -11,11 +12,12 @@ mod plan;
 mod queues;
 mod resend;
 mod reset;
-pub(super) mod target;
+mod target;
 
 use clap::{Args, Subcommand};
 
-use hutong_client::cluster::{Cluster, ConnectArgs};
+use super::nearest;
+use hutong_client::cluster::ConnectArgs;
 
 #[derive(Debug, Args)]
 #[command(
@@ -25,7 +27,7 @@ use hutong_client::cluster::{Cluster, ConnectArgs};
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group describe billing\n  \
-                  hutong group alter billing --config consumer.session.timeout.ms=10000\n  \
+                  hutong group alter billing --config consumer.session.timeout.ms=10s\n  \
                   hutong group reset-offsets billing --all-topics --to-earliest\n  \
                   hutong group reset-offsets billing --topic orders:0,3 --shift-by -100\n  \
                   hutong group delete billing --bootstrap 10.0.0.7:9092"
@@ -49,13 +51,17 @@ enum GroupCommand {
 
 /// Runs one of the group commands.
 pub fn run(args: GroupArgs) -> anyhow::Result<()> {
-    let mut cluster: Cluster = args.connect.connect()?;
-    match args.command {
-        GroupCommand::List(args) => list::run(&mut cluster, &args),
-        GroupCommand::Describe(args) => describe::run(&mut cluster, &args),
-        GroupCommand::Alter(args) => alter::run(&mut cluster, &args),
-        GroupCommand::ResetOffsets(args) => reset::run(&mut cluster, &args),
-        GroupCommand::ResendDead(own) => resend::run(&mut cluster, &args.connect, &own),
-        GroupCommand::Delete(args) => delete::run(&mut cluster, &args),
-    }
+    let cluster = &mut args.connect.connect()?;
+    let (outcome, ids) = match args.command {
+        GroupCommand::List(args) => return list::run(cluster, &args),
+        // Settings may come before their group.
+        GroupCommand::Alter(args) => return alter::run(cluster, &args),
+        GroupCommand::Describe(args) => (describe::run(cluster, &args), args.groups),
+        GroupCommand::ResetOffsets(args) => (reset::run(cluster, &args), vec![args.group]),
+        GroupCommand::ResendDead(own) => {
+            (resend::run(cluster, &args.connect, &own), vec![own.group])
+        }
+        GroupCommand::Delete(args) => (delete::run(cluster, &args), args.groups),
+    };
+    nearest::ask_after(outcome, || nearest::group(cluster, &ids))
 }

@@ -10,6 +10,7 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord};
 use kafka_protocol::messages::TopicName;
 
+use crate::cli::complain;
 use hutong_client::cluster::topic;
 use hutong_client::command_line::UsageError;
 use hutong_node::config::text_file;
@@ -34,12 +35,28 @@ pub type Line = ((TopicName, i32), i64);
 /// A message with the file's name, and with the line's number if a line is wrong.
 pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<Line>> {
     let text = text_file::read(path).map_err(UsageError)?;
-    let offsets = offsets_of(group, &text);
-    offsets.map_err(|why| UsageError(format!("{}{why}", path.display())).into())
+    let (file, mut skipped) = (path.display(), Vec::new());
+    let offsets = offsets_of(group, &text, &mut skipped);
+    let offsets = offsets.map_err(|why| UsageError(format!("{file}{why}")))?;
+    for same in skipped.chunk_by(|a, b| a.0 + 1 == b.0 && a.1 == b.1) {
+        let ((first, other), (last, _)) = (&same[0], &same[same.len() - 1]);
+        let lines = if first == last {
+            format!("line {first}")
+        } else {
+            format!("lines {first} to {last}")
+        };
+        complain(&format!("{file}, {lines}: skipped, as the group is {other}"));
+    }
+    Ok(offsets)
 }
 
-/// Reads a group's offsets from a text, or says what is wrong with it.
-fn offsets_of(group: &str, text: &str) -> Result<Vec<Line>, String> {
+/// Reads a group's offsets from a text, or says what is wrong with it. `skipped` gets the lines of
+/// other groups, each with its number and its group.
+fn offsets_of(
+    group: &str,
+    text: &str,
+    skipped: &mut Vec<(usize, String)>,
+) -> Result<Vec<Line>, String> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let told = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let (mut found, mut seen, mut others) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
@@ -65,6 +82,7 @@ fn offsets_of(group: &str, text: &str) -> Result<Vec<Line>, String> {
                 ));
             }
             others.insert(printable(other));
+            skipped.push((number, other.to_owned()));
             continue;
         }
         if !seen.insert(offset.0.clone()) {
@@ -131,7 +149,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Vec<(String, i32, i64)>, String> {
-        let lines = offsets_of("billing", text)?.into_iter();
+        let lines = offsets_of("billing", text, &mut Vec::new())?.into_iter();
         Ok(lines
             .map(|((topic, partition), offset)| (topic.to_string(), partition, offset))
             .collect())

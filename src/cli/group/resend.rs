@@ -41,7 +41,7 @@ use hutong_protocol::model::text::printable;
 pub struct ResendArgs {
     /// The share group's id
     #[arg(value_name = "GROUP")]
-    group: String,
+    pub group: String,
     /// The topic with the letters [default: the group's errors.deadletterqueue.topic.name]
     #[arg(long, value_name = "TOPIC")]
     letters: Option<String>,
@@ -142,8 +142,8 @@ impl Resender<'_> {
             let filled = entries.into_iter().filter_map(|entry| self.filled(entry).transpose());
             let filled = filled.collect::<Result<Vec<_>>>()?;
             let options = SendOptions { topic: &topic, needed_partition: None, codec: 0 };
-            let mut sender =
-                Sender::new(self.connect.connect()?, options, self.patience.clone(), Quiet)?;
+            let cluster = &mut self.connect.connect()?;
+            let mut sender = Sender::new(cluster, options, self.patience.clone(), Quiet)?;
             let outcome = sender.send(filled);
             self.sent += sender.acknowledged();
             outcome?;

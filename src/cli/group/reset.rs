@@ -5,24 +5,19 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use serde_json::json;
 
-use super::describe::topic_names;
 use super::plan::from_file;
-use super::target::{Moment, Partitions};
+use super::target::Partitions;
+use crate::cli::moment::Moment;
 use crate::cli::output::{or_dash, plural, print, print_json, table};
-use hutong_client::cluster::Cluster;
+use crate::cli::{complain, nearest};
+use hutong_client::cluster::{Cluster, Key};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::group;
-use hutong_client::group::coordinator::{Committed, Subject, committed, group_id};
-use hutong_client::queue::describe::{alter_starts, queues, share_group, starts};
-use hutong_client::topic::offsets::{Offsets, at_time, offsets};
-use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_client::group::coordinator::Committed;
+use hutong_client::group::reset::{Reset, Target};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -41,7 +36,7 @@ use hutong_protocol::model::text::printable;
 pub struct ResetArgs {
     /// The group's id
     #[arg(value_name = "GROUP")]
-    group: String,
+    pub group: String,
     /// A topic, or some of its partitions
     #[arg(long, value_name = "TOPIC[:PARTITION,...]")]
     topic: Vec<Partitions>,
@@ -73,8 +68,9 @@ struct To {
     /// To the end, to read only what comes
     #[arg(long)]
     to_latest: bool,
-    /// To the first record of that time or later: milliseconds since 1970, or 2026-11-22T08:30:00Z
-    #[arg(long, value_name = "TIME")]
+    /// To the first record of that time or later: 2026-11-22T08:30Z, an age such as 15m, or seconds
+    /// or milliseconds since 1970
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_time: Option<Moment>,
     /// To this offset
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
@@ -88,40 +84,33 @@ struct To {
     from_file: Option<PathBuf>,
 }
 
-type Key = (TopicName, i32);
-
 /// Shows the new offsets, and sets them if `--execute` is given.
 pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
-    let file = args.to.from_file.as_ref().map(|path| from_file(path, &args.group)).transpose()?;
-    let is_share = args.queue || share_group(cluster, &args.group)?.is_some();
-    let committed = match is_share {
-        true => starts(&queues(cluster, &args.group)?),
-        false => committed(cluster, &args.group)?,
+    let to = &args.to;
+    let target = match (&to.from_file, to.to_time, to.shift_by) {
+        (Some(path), ..) => Target::Each(from_file(path, &args.group)?.into_iter().collect()),
+        (_, Some(Moment(ms)), _) => Target::Time(ms),
+        (.., Some(shift)) => Target::Shift(shift),
+        _ => Target::Offset(to.to_offset.unwrap_or(if to.to_latest { i64::MAX } else { 0 })),
     };
-    let chosen = chosen(cluster, args, &committed, file.as_deref())?;
-    let topics = cluster.metadata(Some(&topic_names(chosen.iter())))?.topics;
-    let ends = offsets(cluster, &topics);
-    let at = match args.to.to_time {
-        Some(Moment(ms)) => at_time(cluster, &topics, ms),
-        None => BTreeMap::new(),
-    };
-    let mut new = BTreeMap::new();
-    for key in &chosen {
-        let wanted = wanted(args, key, &committed, file.as_deref(), &at)?;
-        new.insert(key.clone(), within(key, wanted, &ends)?);
+    let reset = Reset::new(cluster, &args.group, args.queue)?;
+    let (committed, chosen) = (&reset.old, chosen(cluster, args, &reset.old, &target)?);
+    let new = reset.plan(cluster, &chosen, &target)?;
+    if committed.is_empty() {
+        let question = nearest::group(cluster, std::slice::from_ref(&args.group));
+        if !question.is_empty() {
+            complain(&format!("group {} is new{question}", args.group));
+        }
     }
-    if args.execute && is_share {
-        let failed = || format!("can't set the offsets of group {}", printable(&args.group));
-        alter_starts(cluster, &args.group, &new).with_context(failed)?;
-    } else if args.execute {
-        commit(cluster, &args.group, &new)?;
+    if args.execute {
+        reset.execute(cluster, &new)?;
     }
     if args.json {
-        return report_json(args, &committed, &new);
+        return report_json(args, committed, &new);
     }
     let has_members =
         !args.execute && group(cluster, &args.group).is_ok_and(|group| !group.members.is_empty());
-    report(args, &committed, &new, has_members)
+    report(args, committed, &new, has_members)
 }
 
 /// The partitions whose offsets are set.
@@ -129,10 +118,10 @@ fn chosen(
     cluster: &mut Cluster,
     args: &ResetArgs,
     committed: &Committed,
-    file: Option<&[(Key, i64)]>,
+    target: &Target,
 ) -> anyhow::Result<BTreeSet<Key>> {
-    if let Some(lines) = file {
-        return Ok(lines.iter().map(|(key, _)| key.clone()).collect());
+    if let Target::Each(offsets) = target {
+        return Ok(offsets.keys().cloned().collect());
     }
     if args.all_topics {
         if committed.is_empty() {
@@ -152,7 +141,8 @@ fn chosen(
     for topic in cluster.metadata(Some(&names))?.topics {
         let name = topic.name.clone().context("a topic without a name")?;
         if topic.error_code != 0 {
-            bail!("can't read topic {}: {}", printable(&name), explained(topic.error_code));
+            let (why, question) = (explained(topic.error_code), nearest::topic(cluster, &names));
+            bail!("can't read topic {}: {why}{question}", printable(&name));
         }
         for asked in args.topic.iter().filter(|asked| asked.topic == name.0.as_str()) {
             let all = topic.partitions.iter().map(|partition| partition.partition_index);
@@ -166,88 +156,6 @@ fn chosen(
         }
     }
     Ok(chosen)
-}
-
-/// The offset that a partition should get. It may lie outside the partition.
-fn wanted(
-    args: &ResetArgs,
-    key: &Key,
-    committed: &Committed,
-    file: Option<&[(Key, i64)]>,
-    at: &BTreeMap<Key, Result<Option<i64>, String>>,
-) -> anyhow::Result<i64> {
-    let to = &args.to;
-    if to.to_earliest {
-        return Ok(0);
-    }
-    if to.to_latest {
-        return Ok(i64::MAX);
-    }
-    if let Some(offset) = to.to_offset {
-        return Ok(offset);
-    }
-    if let Some(shift) = to.shift_by {
-        let from = committed.get(key).with_context(|| {
-            format!("{} has no committed offset that could be shifted", place(key))
-        })?;
-        return Ok(from.saturating_add(shift));
-    }
-    if to.to_time.is_some() {
-        return match at.get(key) {
-            // No record is that late, so the offset is the partition's end.
-            Some(Ok(offset)) => Ok(offset.unwrap_or(i64::MAX)),
-            Some(Err(why)) => bail!("can't look for a time in {}: {why}", place(key)),
-            None => bail!("there is no {}", place(key)),
-        };
-    }
-    let lines = file.unwrap_or_default();
-    let line = lines.iter().rev().find(|(named, _)| named == key);
-    line.map(|(_, offset)| *offset).context("the file names it")
-}
-
-/// The readable offset that is nearest to the wanted one.
-fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
-    match ends.get(key) {
-        Some(Ok(ends)) => Ok(wanted.clamp(ends.earliest, ends.latest)),
-        Some(Err(why)) => bail!("can't find the ends of {}: {why}", place(key)),
-        None => bail!("there is no {}", place(key)),
-    }
-}
-
-fn place(key: &Key) -> String {
-    format!("partition {} of topic {}", key.1, printable(&key.0))
-}
-
-fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
-    let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in new {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(*partition)
-            .with_committed_offset(*offset)
-            .with_committed_leader_epoch(-1);
-        topics.entry(topic).or_default().push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        OffsetCommitRequestTopic::default().with_name(name.clone()).with_partitions(partitions)
-    });
-    let request = OffsetCommitRequest::default()
-        .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(topics.collect());
-    let codes = |answer: &kafka_protocol::messages::OffsetCommitResponse| -> Vec<i16> {
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| partition.error_code).collect()
-    };
-    let answer = Subject::Group(group).ask(cluster, &request, codes)?;
-    match codes(&answer).into_iter().map(ErrorCode).find(|code| !code.is_none()) {
-        None => Ok(()),
-        Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
-            bail!("group {} has members: stop them before its offsets are set", printable(group))
-        }
-        Some(ErrorCode(code)) => {
-            bail!("can't set the offsets of group {}: {}", printable(group), explained(code))
-        }
-    }
 }
 
 fn report_json(args: &ResetArgs, old: &Committed, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {

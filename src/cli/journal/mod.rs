@@ -17,6 +17,7 @@ mod stopped;
 mod transactions;
 mod verify;
 mod walk;
+mod watched;
 
 use clap::{Args, Subcommand};
 

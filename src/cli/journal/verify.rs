@@ -14,6 +14,7 @@ use super::running;
 use super::settled::Settled;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
+use super::watched::Watched;
 use crate::cli::output::{human_bytes, human_count, print_as};
 use hutong_client::login::LoginArgs;
 use hutong_core::coordinator::Record;
@@ -102,16 +103,18 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     if let Some(remote) = &remote {
         remote.check_shape(facts.segment_bytes)?;
     }
-    let mut checked = Vec::new();
-    for group in stopped.dir.groups_here()? {
-        checked.push(check_group(&stopped, &stopped.dir.group_files(group)?, remote.as_mut())?);
+    let groups = stopped.dir.groups_here()?.into_iter().map(|it| stopped.dir.group_files(it));
+    let groups = groups.collect::<anyhow::Result<Vec<_>>>()?;
+    let (mut checked, source) = (Vec::new(), &mut Watched::new(&stopped, &groups));
+    for files in &groups {
+        checked.push(check_group(&stopped, files, source, remote.as_mut())?);
     }
     let senseless = checked.iter().filter(|it| it.is_senseless).map(|it| it.group);
     let (states, catalog) = stopped.state(&senseless.collect::<Vec<_>>())?;
     // Dense files come last. They may take hours, in which the other node trims its journals.
     for (state, checked) in states.iter().zip(&mut checked) {
         let mut settled = Settled::open(state, &catalog, &mut stopped.source());
-        checked.settled = Blocks::read(&mut settled, None, &mut stopped.source());
+        checked.settled = Blocks::read(&mut settled, None, source);
         let group = checked.group;
         let loss = state.loss.map(|it| BadPlace::of_group(group, format!("group {group}: {it}")));
         checked.bad = checked.bad.take().or(loss).or(checked.settled.bad.take());
@@ -153,6 +156,7 @@ struct Checked {
 fn check_group(
     stopped: &Stopped,
     files: &GroupFiles,
+    source: &mut Watched,
     remote: Option<&mut JournalClient>,
 ) -> anyhow::Result<Checked> {
     let segment_bytes = stopped.dir.facts().segment_bytes;
@@ -165,7 +169,7 @@ fn check_group(
     let committed = checkpoint.as_ref().map_or(Position(0), |checkpoint| checkpoint.applied.end);
     let mut against = remote.map(|remote| Against::new(remote, files.group, committed));
     let mut asked = Ok(());
-    let walked = walk(stopped.node(), segment_bytes, files, &mut stopped.source(), |entry| {
+    let walked = walk(stopped.node(), segment_bytes, files, source, |entry| {
         checked.entry(entry);
         if let (Some(against), Ok(())) = (&mut against, &asked) {
             let (position, term) = (entry.header.position, entry.header.term);

@@ -6,13 +6,15 @@ use anyhow::{Result, ensure};
 use super::ProduceArgs;
 use hutong_client::cluster::Cluster;
 use hutong_client::records::now_ms;
+use hutong_client::settings::value_of;
 use hutong_client::topic::settings::settings;
 use hutong_protocol::kafka::queue_headers::{DELIVER_AT, PRIORITY};
 use hutong_protocol::kafka::record_batch::NewHeader;
 
 /// The headers for a record that is read now.
 pub fn headers(args: &ProduceArgs) -> impl Iterator<Item = NewHeader> {
-    let due = args.delay.map(|delay| (DELIVER_AT, now_ms() + delay.as_millis() as i64));
+    let due =
+        args.delay.map(|delay| (DELIVER_AT, now_ms().saturating_add(delay.as_millis() as i64)));
     let priority = args.priority.map(|priority| (PRIORITY, priority.into()));
     let header = |(name, number): (&str, i64)| (name.into(), Some(number.to_string().into()));
     due.into_iter().chain(priority).map(header)
@@ -27,15 +29,14 @@ pub fn check_topic(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
         ("--priority", "hutong.priorities", priorities),
     ];
     for (option, name, needed) in needs.into_iter().filter(|(.., needed)| *needed > 0) {
-        let topics = cluster.metadata(Some(std::slice::from_ref(&args.topic)))?.topics;
-        let (verb, set) = match settings(cluster, &topics)?.into_values().next() {
-            Some(None) => return Ok(()),
-            Some(Some(set)) => ("alter", set),
-            None => ("create", Vec::new()),
-        };
-        let value = set.iter().find(|it| it.name.as_str() == name).and_then(|it| it.value.as_ref());
+        let (verb, set) =
+            match settings(cluster, std::slice::from_ref(&args.topic))?.into_values().next() {
+                Some(None) => return Ok(()),
+                Some(Some(set)) => ("alter", set),
+                None => ("create", Vec::new()),
+            };
         ensure!(
-            value.and_then(|value| value.parse().ok()) >= Some(needed),
+            value_of(&set, name).and_then(|value| value.parse().ok()) >= Some(needed),
             "{option} needs a setting: 'hutong topic {verb} {} --config {name}={needed}', or more",
             args.topic
         );

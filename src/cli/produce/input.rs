@@ -5,11 +5,14 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use serde::de::IgnoredAny;
 
 use super::split::{Cut, Pieces};
 use super::{ProduceArgs, json};
+use crate::cli::complain;
 use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
+use crate::cli::progress::{Progress, part_of};
 
 /// A record with its place in the input.
 pub type Entry = hutong_client::produce::Entry<Origin>;
@@ -52,12 +55,29 @@ pub fn check_files(args: &ProduceArgs) -> Result<()> {
 
 /// Hands out the records of all files, up to the first one that can't be read.
 pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
+    let sizes = args
+        .files
+        .iter()
+        .map(|path| Some(path.metadata().ok().filter(|it| it.is_file() && !is_stdin(path))?.len()));
+    let mut meter = Meter { all: sizes.sum(), read: 0, progress: Progress::new() };
     for (file, path) in args.files.iter().enumerate() {
-        let mut pieces = open(args, path).with_context(|| format!("can't read {}", name(path)))?;
-        for line in 1.. {
-            let origin = Origin { file, line };
+        let mut pieces =
+            open(args, path, &mut meter).with_context(|| format!("can't read {}", name(path)))?;
+        let mut first_line = Vec::new();
+        loop {
+            let piece = pieces.take();
+            let origin = Origin { file, line: pieces.number };
             let place = || origin.describe(args);
-            let Some(piece) = pieces.take().with_context(place)? else { break };
+            let Some(piece) = piece.with_context(place)? else { break };
+            match origin.line {
+                1 if cut(args) == Cut::Lines => first_line.clone_from(&piece),
+                2 if goes_on_as_json(&first_line, &piece) => complain(&format!(
+                    "{} looks like one JSON document, but each of its lines becomes a record: give \
+                     --whole for one record, or pass it through jq -c '.[]' for one of each item",
+                    name(path)
+                )),
+                _ => {}
+            }
             if !is_skipped(args, &piece) {
                 each(Entry { origin, ..entry(args, piece).with_context(place)? });
             }
@@ -66,16 +86,54 @@ pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
     Ok(())
 }
 
-fn open<'a>(args: &'a ProduceArgs, path: &Path) -> std::io::Result<Pieces<'a>> {
-    let input: Box<dyn Read> =
-        if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(File::open(path)?) };
-    let cut = match &args.delimiter {
+/// Whether a line begins a JSON document, and the next one continues it.
+fn goes_on_as_json(first: &[u8], second: &[u8]) -> bool {
+    let is_open =
+        |text: &[u8]| serde_json::from_slice::<IgnoredAny>(text).map_err(|it| it.is_eof());
+    matches!(first.trim_ascii_start(), [b'{' | b'[', ..])
+        && is_open(first).err() == Some(true)
+        && is_open(&[first, b"\n", second].concat()).err() != Some(false)
+}
+
+/// Shows how much of the files is read. The sender is at most its queue behind that.
+struct Meter {
+    /// `None` if an input is a pipe or a terminal.
+    all: Option<u64>,
+    read: u64,
+    progress: Progress,
+}
+
+struct Metered<'a>(Box<dyn Read>, &'a mut Meter);
+
+impl Read for Metered<'_> {
+    fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
+        let (count, meter) = (self.0.read(into)?, &mut *self.1);
+        meter.read += count as u64;
+        if let Some(all) = meter.all {
+            meter.progress.show(|| format!("read {}", part_of(meter.read, all)));
+        }
+        Ok(count)
+    }
+}
+
+fn cut(args: &ProduceArgs) -> Cut<'_> {
+    match &args.delimiter {
         Some(delimiter) => Cut::At(&delimiter.0),
         None if args.whole => Cut::Nowhere,
+        None if args.json => Cut::Objects,
         None => Cut::Lines,
-    };
+    }
+}
+
+fn open<'a>(
+    args: &'a ProduceArgs,
+    path: &Path,
+    meter: &'a mut Meter,
+) -> std::io::Result<Pieces<'a>> {
+    let input: Box<dyn Read> =
+        if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(File::open(path)?) };
     let bytes_max = if args.json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX };
-    Pieces::new(input, cut, bytes_max)
+    Pieces::new(Box::new(Metered(input, meter)), cut(args), bytes_max)
 }
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {

@@ -1,90 +1,166 @@
-//! Reads a record from a line of JSON, as `hutong consume --json` prints it.
+//! Reads a record from a JSON object, as `hutong consume --json`, `kcat -J` or a person writes it.
+
+use std::fmt;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::de::IgnoredAny;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
 use super::input::Entry;
+use super::objects::Nesting;
+use crate::cli::moment::calendar;
+use hutong_protocol::kafka::record_batch::NewHeader;
+use hutong_protocol::model::words::plain;
 
-const CURE: &str = "--json takes one object a line, such as {\"key\":\"a\",\"value\":\"b\"}, as \
-                    'jq -c' writes them; without --json each line is a value";
+pub const CURE: &str = "--json takes objects such as {\"key\":\"a\",\"value\":\"b\"}; without \
+                        --json each line is a value, as 'jq -c' writes them";
 
 /// The parser quotes the input, which may be huge.
 const QUOTED_CHARS_MAX: usize = 200;
 
+/// A field as it is written. Large numbers and the order of an object's fields stay as they are.
+type Raw<'a> = Option<&'a RawValue>;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
-    key: Option<String>,
+struct Object<'a> {
+    #[serde(borrow)]
+    key: Raw<'a>,
     key_base64: Option<String>,
     /// A forgotten value must not become a tombstone, so missing and null are told apart.
-    #[serde(default, deserialize_with = "present")]
-    value: Option<Option<String>>,
+    #[serde(borrow, default, deserialize_with = "present", alias = "payload")]
+    value: Option<Raw<'a>>,
     value_base64: Option<String>,
-    headers: Option<Vec<Header>>,
-    timestamp: Option<i64>,
+    #[serde(borrow)]
+    headers: Raw<'a>,
+    #[serde(borrow, alias = "ts")]
+    timestamp: Raw<'a>,
     partition: Option<i32>,
     #[serde(default, rename = "topic")]
     _topic: IgnoredAny,
     #[serde(default, rename = "offset")]
     _offset: IgnoredAny,
+    #[serde(default, rename = "tstype")]
+    _kind_of_timestamp: IgnoredAny,
+    #[serde(default, rename = "broker")]
+    _broker: IgnoredAny,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with key and value")]
-struct Header {
-    key: Option<String>,
+struct Header<'a> {
+    #[serde(borrow)]
+    key: Raw<'a>,
     key_base64: Option<String>,
-    value: Option<String>,
+    #[serde(borrow)]
+    value: Raw<'a>,
     value_base64: Option<String>,
 }
 
-fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+/// Reads an object's fields in their order, also those whose names repeat.
+struct Fields;
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Vec<(String, Raw<'de>)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("headers as an object or an array")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        std::iter::from_fn(|| map.next_entry().transpose()).collect()
+    }
+}
+
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Raw<'de>>, D::Error> {
     Option::deserialize(field).map(Some)
 }
 
-/// The record that a line describes.
-pub fn entry(line: &[u8]) -> Result<Entry> {
-    let line = str::from_utf8(line).ok().context("it isn't UTF-8: save the text as UTF-8")?;
-    ensure!(line.trim_start().starts_with('{'), "it is no JSON object: {CURE}");
-    let line: Line = serde_json::from_str(line).map_err(|error| unreadable(&error))?;
+/// The record that an object describes.
+pub fn entry(text: &[u8]) -> Result<Entry> {
+    let text = str::from_utf8(text).ok().context("it isn't UTF-8: save the text as UTF-8")?;
+    let object: Object<'_> = serde_json::from_str(text).map_err(unreadable)?;
     ensure!(
-        line.value.is_some() || line.value_base64.is_some(),
+        object.value.is_some() || object.value_base64.is_some(),
         "it has no value: give one, or \"value\":null for a tombstone"
     );
-    let header = |header: Header| {
-        let name = bytes("key", header.key, header.key_base64)?.context("a header needs a key")?;
-        Ok((name, bytes("value", header.value, header.value_base64)?))
-    };
-    // Kafka writes -1 for a record without a timestamp.
-    let timestamp = line.timestamp.filter(|ms| *ms != -1);
-    ensure!(timestamp.is_none_or(|ms| ms >= 0), "the timestamp must be milliseconds since 1970");
     Ok(Entry {
-        key: bytes("key", line.key, line.key_base64)?,
-        value: bytes("value", line.value.flatten(), line.value_base64)?,
-        headers: line.headers.into_iter().flatten().map(header).collect::<Result<_>>()?,
-        timestamp,
-        partition: line.partition,
+        key: bytes("key", object.key, object.key_base64)?,
+        value: bytes("value", object.value.flatten(), object.value_base64)?,
+        headers: object.headers.map(|it| headers(it.get())).transpose()?.unwrap_or_default(),
+        timestamp: object.timestamp.map(timestamp).transpose()?.flatten(),
+        partition: object.partition,
         ..Entry::default()
     })
 }
 
-fn bytes(field: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>> {
-    match (text, base64) {
-        (text, None) => Ok(text.map(String::into_bytes)),
-        (None, Some(base64)) => STANDARD
-            .decode(base64)
-            .map(Some)
-            .with_context(|| format!("{field}_base64 isn't base64")),
-        (Some(_), Some(_)) => bail!("it has both {field} and {field}_base64: leave one out"),
+/// Headers are an object, an array of objects, or kcat's array of names and values in turn.
+fn headers(text: &str) -> Result<Vec<NewHeader>> {
+    let named = |name: Option<Vec<u8>>| name.context("a header needs a key");
+    if !text.starts_with('[') {
+        let fields = serde_json::Deserializer::from_str(text).deserialize_map(Fields);
+        let header = |(name, value): (String, _)| Ok((name.into(), bytes("value", value, None)?));
+        return fields.map_err(unreadable)?.into_iter().map(header).collect();
+    }
+    if text[1..].trim_start().starts_with('"') {
+        let all: Vec<Raw<'_>> = serde_json::from_str(text).map_err(unreadable)?;
+        let (pairs, []) = all.as_chunks() else { bail!("the last header has no value") };
+        let header = |&[name, value]: &[Raw<'_>; 2]| {
+            Ok((named(bytes("key", name, None)?)?, bytes("value", value, None)?))
+        };
+        return pairs.iter().map(header).collect();
+    }
+    let header = |it: Header<'_>| {
+        Ok((
+            named(bytes("key", it.key, it.key_base64)?)?,
+            bytes("value", it.value, it.value_base64)?,
+        ))
+    };
+    serde_json::from_str::<Vec<_>>(text).map_err(unreadable)?.into_iter().map(header).collect()
+}
+
+/// A number counts milliseconds, however small it is, so that a copy of a topic is exact.
+fn timestamp(field: &RawValue) -> Result<Option<i64>> {
+    let text = field.get().trim_matches('"');
+    match text.parse().ok().or_else(|| calendar(text)) {
+        // Kafka writes this for a record without a timestamp.
+        Some(-1) => Ok(None),
+        Some(ms @ 0..) => Ok(Some(ms)),
+        _ => {
+            bail!("the timestamp must be milliseconds since 1970, or a time like 2026-11-22T08:30Z")
+        }
     }
 }
 
-fn unreadable(error: &serde_json::Error) -> Error {
-    // The parser sees one line, so its line number would mislead.
-    let said = error.to_string();
+fn bytes(name: &str, field: Raw<'_>, base64: Option<String>) -> Result<Option<Vec<u8>>> {
+    match (field.map(RawValue::get), base64) {
+        (Some(text), None) if text.starts_with('"') => {
+            Ok(Some(serde_json::from_str::<String>(text).map_err(unreadable)?.into()))
+        }
+        (text, None) => Ok(text.map(without_spaces)),
+        (None, Some(base64)) => {
+            STANDARD.decode(base64).map(Some).with_context(|| format!("{name}_base64 isn't base64"))
+        }
+        (Some(_), Some(_)) => bail!("it has both {name} and {name}_base64: leave one out"),
+    }
+}
+
+/// JSON in one line.
+fn without_spaces(json: &str) -> Vec<u8> {
+    let mut nesting = Nesting::default();
+    let counts = |byte: &u8| {
+        nesting.step(*byte);
+        nesting.is_in_string || !byte.is_ascii_whitespace()
+    };
+    json.bytes().filter(counts).collect()
+}
+
+fn unreadable(error: serde_json::Error) -> Error {
+    // The parser sees a part of the input, so the place that it names would mislead.
+    let said = plain(&error.to_string());
     let cause = said.rsplit_once(" at line ").map_or(&*said, |(cause, _)| cause);
-    anyhow!("{cause:.QUOTED_CHARS_MAX$} at column {}: {CURE}", error.column())
+    anyhow!("{cause:.QUOTED_CHARS_MAX$}: {CURE}")
 }

@@ -3,14 +3,17 @@
 //! One thread reads the input into a bounded queue. The main thread sends whatever the queue holds.
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
 //!
-//! - `input`, `split`, `utf16`, `json`: turn files into records
+//! - `input`, `split`, `utf16`, `objects`, `json`: turn files into records
+//! - `expired`: warns of records that are older than the retention
 //! - `for_queues`: the headers of `--delay` and `--priority`
 //! - `queue`: hands the records from one thread to the other
 //! - `receipts`: prints their offsets
 
+mod expired;
 mod for_queues;
 mod input;
 mod json;
+mod objects;
 mod queue;
 mod receipts;
 mod split;
@@ -24,14 +27,16 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
-use super::complain;
 use super::escapes::Separator;
-use super::group::target::age;
 use super::output::plural;
 use super::retry::RetryArgs;
+use super::{complain, nearest};
+use expired::Expired;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
+use hutong_client::records::leaders::Leaders;
 use hutong_protocol::kafka::record_batch::NewHeader;
+use hutong_protocol::model::units::duration;
 use queue::Queue;
 use receipts::Printer;
 
@@ -65,7 +70,7 @@ pub struct ProduceArgs {
     headers: Vec<NewHeader>,
     /// Let share groups get each record only after this time, such as 30s, 10m or 2h; the topic's
     /// hutong.delay.max.ms must allow it
-    #[arg(long, value_name = "TIME", value_parser = age)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     delay: Option<Duration>,
     /// Let share groups get the records before those with a lower number; the topic's
     /// hutong.priorities must allow it
@@ -77,7 +82,7 @@ pub struct ProduceArgs {
     /// Send empty lines as well
     #[arg(long, conflicts_with_all = ["key_separator", "json"])]
     keep_empty: bool,
-    /// Each line describes a record, as 'hutong consume --json' prints it
+    /// Each JSON object describes a record, as 'hutong consume --json' or 'kcat -J' prints it
     #[arg(long, group = "form")]
     json: bool,
     /// Each file is one record, byte for byte
@@ -132,7 +137,12 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
     let mut cluster = args.connect.connect()?;
     for_queues::check_topic(&args, &mut cluster).with_context(failed)?;
-    let mut sender = Sender::new(cluster, options, patience, printer).with_context(failed)?;
+    let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
+    let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
+    if let Some(question) = question.filter(|it| !it.is_empty()) {
+        complain(&format!("topic {topic} doesn't exist yet{question}"));
+    }
+    let mut sender = Sender::new(&mut cluster, options, patience, printer).with_context(failed)?;
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }
@@ -141,8 +151,10 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     std::thread::Builder::new()
         .spawn(move || filled.end(input::read(&options, |entry| filled.push(entry))))
         .context("can't start a thread")?;
+    let mut expired = Expired::default();
     let mut send_all = || -> Result<()> {
         while let Some(entries) = queue.take()? {
+            expired.check(&args, sender.cluster, &entries);
             sender.send(entries).with_context(failed)?;
         }
         Ok(())

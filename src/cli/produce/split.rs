@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Result, ensure};
 
+use super::objects::Objects;
 use super::utf16;
 use crate::cli::output::human_bytes;
 
@@ -15,6 +16,8 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 pub enum Cut<'a> {
     /// At the line ends of a text as editors save it.
     Lines,
+    /// At the end of each JSON object. The objects may stand in arrays.
+    Objects,
     /// At these bytes.
     At(&'a [u8]),
     /// The whole stream is one piece, even if it is empty.
@@ -23,20 +26,36 @@ pub enum Cut<'a> {
 
 /// The pieces of a stream.
 pub struct Pieces<'a> {
-    input: BufReader<Box<dyn Read>>,
+    input: BufReader<Box<dyn Read + 'a>>,
     cut: Cut<'a>,
     bytes_max: usize,
     /// A terminal would wait for more if it were read again after its end.
     has_ended: bool,
     is_first: bool,
+    objects: Objects,
+    /// The number of the last piece, or of the line in which an object begins.
+    pub number: u64,
 }
 
 impl<'a> Pieces<'a> {
     /// A piece of more than `bytes_max` will be an error.
-    pub fn new(input: Box<dyn Read>, cut: Cut<'a>, bytes_max: usize) -> io::Result<Pieces<'a>> {
-        let input = if cut == Cut::Lines { utf16::decoded_if_marked(input)? } else { input };
+    pub fn new(
+        input: Box<dyn Read + 'a>,
+        cut: Cut<'a>,
+        bytes_max: usize,
+    ) -> io::Result<Pieces<'a>> {
+        let is_text = matches!(cut, Cut::Lines | Cut::Objects);
+        let input = if is_text { utf16::decoded_if_marked(input)? } else { input };
         let input = BufReader::with_capacity(READ_BYTES, input);
-        Ok(Pieces { input, cut, bytes_max, has_ended: false, is_first: true })
+        Ok(Pieces {
+            input,
+            cut,
+            bytes_max,
+            has_ended: false,
+            is_first: true,
+            objects: Objects::default(),
+            number: 0,
+        })
     }
 
     /// The next piece, without what ends it.
@@ -44,7 +63,13 @@ impl<'a> Pieces<'a> {
         if self.has_ended {
             return Ok(None);
         }
+        self.number += 1;
         let piece = match self.cut {
+            Cut::Objects => {
+                let object = self.objects.take(&mut self.input, self.bytes_max);
+                self.number = self.objects.line();
+                return object;
+            }
             Cut::Lines => self.line()?,
             Cut::At(delimiter) => self.until(delimiter)?,
             Cut::Nowhere => return self.until(b"").map(Some),

@@ -7,7 +7,7 @@ use encoding_rs::{Decoder, DecoderResult, Encoding};
 const DECODED_BYTES: usize = 16 << 10;
 
 /// Decodes a stream that begins with a byte-order mark of UTF-16. Any other stays as it is.
-pub fn decoded_if_marked(mut input: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+pub fn decoded_if_marked<'a>(mut input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
     // A typed line may have one byte, so a second one is only waited for inside a mark.
     let mut front = Vec::new();
     input.by_ref().take(1).read_to_end(&mut front)?;
@@ -28,8 +28,8 @@ pub fn decoded_if_marked(mut input: Box<dyn Read>) -> io::Result<Box<dyn Read>> 
     }))
 }
 
-struct Decoded {
-    input: BufReader<Box<dyn Read>>,
+struct Decoded<'a> {
+    input: BufReader<Box<dyn Read + 'a>>,
     decoder: Decoder,
     ready: Cursor<Vec<u8>>,
     has_ended: bool,
@@ -37,7 +37,7 @@ struct Decoded {
     is_malformed: bool,
 }
 
-impl Read for Decoded {
+impl Read for Decoded<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.ready.fill_buf()?.is_empty() {
             if self.is_malformed {

@@ -11,6 +11,7 @@ mod transactions;
 mod view;
 
 use std::io::IsTerminal;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use clap::Args;
@@ -18,8 +19,13 @@ use clap::Args;
 use super::output::{print, print_json};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
+use hutong_node::config::PAGE_PORT_DEFAULT;
+use hutong_protocol::model::units::duration;
 use page::Page;
 use rates::Rates;
+
+/// The port that the manual gives to `--metrics`.
+const METRICS_PORT: u16 = 9644;
 
 /// The arguments of `hutong top`.
 #[derive(Debug, Args)]
@@ -27,20 +33,22 @@ use rates::Rates;
     about = "Show what a broker does right now: rates, queues, and the time of each stage",
     long_about = "Show what a broker does right now: rates, queues, journals, and how long produce \
                   requests take in each stage, from the queue to the socket.\n\n\
-                  The broker must have been started with --metrics 127.0.0.1:9644. Each report \
-                  covers the interval before it. When standard output is not a terminal, reports \
-                  follow one another as plain text.\n\n  \
+                  It asks the broker's address of --metrics, or its page if that needs no login. \
+                  Each report covers the interval before it. When standard output is not a \
+                  terminal, reports follow one another as plain text.\n\n\
+                  Examples:\n\n  \
                   hutong top\n  \
                   hutong top --once\n  \
                   hutong top --once --json --interval 5"
 )]
 pub struct TopArgs {
-    /// The broker's metrics address
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:9644")]
-    at: Endpoint,
+    /// The address of the broker's metrics or of its page [default: 127.0.0.1:9644, or else
+    /// 127.0.0.1:9088]
+    #[arg(value_name = "HOST:PORT")]
+    at: Option<Endpoint>,
 
     /// Seconds between two reports, 0.1 to 3600
-    #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = interval)]
     interval: f64,
 
     /// Print one report and end
@@ -50,6 +58,10 @@ pub struct TopArgs {
     /// Print JSON, one object for each report
     #[arg(long)]
     json: bool,
+}
+
+fn interval(text: &str) -> Result<f64, String> {
+    text.parse().or_else(|_| duration(text).map(|it| it.as_secs_f64()))
 }
 
 /// Shows one report, or reports until it is interrupted.
@@ -63,17 +75,22 @@ pub fn run(args: &TopArgs) -> anyhow::Result<()> {
     }
     let interval = Duration::from_secs_f64(args.interval);
     let live = std::io::stdout().is_terminal() && !args.once && !args.json;
-    let mut before = Page::ask(&args.at)?;
+    let usual = |port| Endpoint { host: "127.0.0.1".into(), port };
+    let at = args.at.clone().unwrap_or_else(|| {
+        let has_metrics = TcpStream::connect(("127.0.0.1", METRICS_PORT)).is_ok();
+        usual(if has_metrics { METRICS_PORT } else { PAGE_PORT_DEFAULT })
+    });
+    let mut before = Page::ask(&at)?;
     loop {
         std::thread::sleep(interval.saturating_sub(before.taken.elapsed()));
-        let now = Page::ask(&args.at)?;
+        let now = Page::ask(&at)?;
         let rates = Rates::between(&before, &now);
         if args.json && args.once {
             print_json(&view::json(&rates))?;
         } else if args.json {
             print(&format!("{}\n", view::json(&rates)))?;
         } else {
-            let text = view::text(&rates, &args.at.to_string());
+            let text = view::text(&rates, &at.to_string());
             print(&if live { screen::frame(&text) } else { text })?;
         }
         if args.once {

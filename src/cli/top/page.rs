@@ -122,8 +122,15 @@ fn get(at: &Endpoint, path: &str) -> Result<Vec<u8>> {
     // Plain HTTP needs no CAs, and an agent for loopback uses no proxy.
     let agent = https::agent(Some(Vec::new()), true, TIMEOUT);
     let request = agent.get(format!("http://{at}{path}")).header("Connection", "close");
+    // The page wants this of all requests for data.
+    let request = request.header("Hutong-Session", "none");
     let request = request.config().timeout_connect(Some(CONNECT_TIMEOUT)).build();
     let mut response = request.call().map_err(|error| explain(at, error))?;
+    ensure!(
+        ![400, 401, 403].contains(&response.status().as_u16()),
+        "{at} is no open metrics endpoint; if it is a page with TLS or a login, start the broker \
+         with --metrics 127.0.0.1:9644"
+    );
     ensure!(response.status() == 200 && response.body().content_length().is_some(), foreign(at));
     let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
     body.read_to_vec().map_err(|error| explain(at, error))
@@ -155,7 +162,7 @@ fn explain(at: &Endpoint, error: ureq::Error) -> Error {
         error => Error::new(error),
     };
     cause.context(format!(
-        "can't reach {at}: was the broker started with --metrics, and is this its address"
+        "can't reach {at}: does the broker run, and is this the address of its page or of --metrics"
     ))
 }
 

@@ -2,14 +2,12 @@
 
 use anyhow::Context;
 use clap::Args;
-use kafka_protocol::messages::CreatePartitionsRequest;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 use crate::cli::output::{plural, print};
 use crate::cli::settings::{Setting, changes};
-use hutong_client::cluster::{Cluster, topic};
-use hutong_client::connection::check;
+use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, alter};
+use hutong_client::topic::change::add_partitions;
 
 #[derive(Debug, Args)]
 #[command(
@@ -20,21 +18,21 @@ use hutong_client::settings::{Of, alter};
                   and records with a key may then go to another partition than before. With \
                   cleanup.policy=compact, records without a key will vanish.\n\n\
                   Examples:\n\n  \
-                  hutong topic alter orders --config retention.ms=3600000\n  \
+                  hutong topic alter orders --config retention.ms=1h\n  \
                   hutong topic alter orders --delete-config retention.ms\n  \
                   hutong topic alter orders --partitions 16"
 )]
 pub struct AlterArgs {
     /// The topic's name
-    name: String,
+    pub name: String,
     /// A setting to set; may be given again for others
-    #[arg(long, value_name = "KEY=VALUE", group = "change")]
+    #[arg(short, long, value_name = "KEY=VALUE", group = "change")]
     config: Vec<Setting>,
     /// A setting to put back to its default; may be given again for others
     #[arg(long, value_name = "KEY", group = "change")]
     delete_config: Vec<String>,
     /// How many partitions the topic shall have
-    #[arg(long, value_name = "N", group = "change",
+    #[arg(short, long, value_name = "N", group = "change",
           value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 }
@@ -54,29 +52,14 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
         }
     }
     if let Some(count) = args.partitions {
-        add_partitions(cluster, &args.name, count)?;
-        print(&format!("topic {} has {} now\n", args.name, plural(count as usize, "partition")))?;
+        let (name, partitions) = (&args.name, plural(count as usize, "partition"));
+        add_partitions(cluster, name, count)
+            .with_context(|| format!("can't give topic {name} {partitions}"))?;
+        print(&format!("topic {name} has {partitions} now\n"))?;
     }
     Ok(())
 }
 
 fn asks_for_compaction(setting: &Setting) -> bool {
     setting.key == "cleanup.policy" && setting.value.split(',').any(|it| it.trim() == "compact")
-}
-
-fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> anyhow::Result<()> {
-    // Without assignments, the cluster places the new partitions itself.
-    let wanted = CreatePartitionsTopic::default()
-        .with_name(topic(name))
-        .with_count(count)
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![wanted])
-        .with_timeout_ms(cluster.timeout_ms());
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.results.iter().map(|topic| topic.error_code).collect()
-    })?;
-    let result = answer.results.first().context("the answer names no topic")?;
-    check(result.error_code, result.error_message.as_ref())
-        .with_context(|| format!("can't give topic {name} {}", plural(count as usize, "partition")))
 }

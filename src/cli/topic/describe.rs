@@ -1,5 +1,7 @@
 //! The `hutong topic describe` command.
 
+use std::collections::BTreeMap;
+
 use anyhow::bail;
 use clap::Args;
 use kafka_protocol::messages::BrokerId;
@@ -8,11 +10,14 @@ use kafka_protocol::messages::metadata_response::{
 };
 use serde_json::{Value, json};
 
-use super::server_error;
-use crate::cli::output::{human_bytes, plural, print, print_each, table};
+use crate::cli::complain;
+use crate::cli::output::{human_bytes, or_dash, plural, print, print_each, table};
 use crate::cli::settings;
 use hutong_client::cluster::Cluster;
-use hutong_client::connection::error_name;
+use hutong_client::connection::{error_name, server_error};
+use hutong_client::group::list::{Filter, groups_of_all};
+use hutong_client::group::standing::{Standing, standings};
+use hutong_client::settings::{Described, is_set};
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_client::topic::settings::{Settings, settings};
@@ -21,9 +26,10 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show topics: their partitions, leaders, replicas, offsets, sizes and settings",
-    long_about = "Show topics: their partitions, leaders, replicas, offsets, sizes, and the \
-                  settings that are not the default.\n\n\
+    about = "Show topics: their partitions, offsets, sizes, settings and consumers",
+    long_about = "Show topics: their partitions, leaders, replicas, offsets, sizes, the settings \
+                  in effect with their origins, and the groups that read them. Without a name, \
+                  the text leaves out the settings that are the default.\n\n\
                   EARLIEST is the first offset that can be read, LATEST the one after the last. \
                   SIZE is that of one replica, and needs the right DESCRIBE on the cluster.\n\n\
                   Examples:\n\n  \
@@ -33,7 +39,7 @@ use hutong_protocol::model::text::printable;
 pub struct DescribeArgs {
     /// The topics' names; all topics if none is given
     #[arg(value_name = "NAME")]
-    names: Vec<String>,
+    pub names: Vec<String>,
     /// Print JSON: an array with an object for each topic
     #[arg(long)]
     json: bool,
@@ -51,9 +57,16 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }
     let offsets = offsets(cluster, &topics);
-    let settings = settings(cluster, &topics)?;
+    let settings = settings(cluster, &Vec::from_iter(topics.iter().map(name)))?;
     let sizes = Sizes::ask(cluster, &topics, &offsets);
-    let told = Told { offsets, sizes, settings };
+    let listed = groups_of_all(cluster, Filter::default());
+    let listed = listed.inspect_err(|why| complain(&format!("consumers are left out: {why:#}")));
+    let groups = standings(cluster, listed.unwrap_or_default(), |_| true);
+    let mut consumers = BTreeMap::<_, Vec<_>>::new();
+    for group in &groups {
+        group.topics().into_iter().for_each(|it| consumers.entry(it).or_default().push(group));
+    }
+    let told = Told { offsets, sizes, settings, consumers, has_defaults: asked.is_some() };
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
@@ -61,13 +74,38 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
 }
 
 /// The answers about the topics, besides their metadata.
-struct Told {
+struct Told<'a> {
     offsets: Offsets,
     sizes: Sizes,
     settings: Settings,
+    consumers: BTreeMap<&'a str, Vec<&'a Standing>>,
+    /// Whether the text shows the settings that nobody has set.
+    has_defaults: bool,
 }
 
-fn to_text(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &Told) -> String {
+impl Told<'_> {
+    /// A topic's settings, those that are set first. `None` if the user may not see them.
+    fn settings(
+        &self,
+        topic: &MetadataResponseTopic,
+        has_defaults: bool,
+    ) -> Option<Vec<Described>> {
+        let mut all = self.settings.get(&name(topic)).cloned().unwrap_or(Some(Vec::new()))?;
+        all.retain(|it| has_defaults || is_set(it));
+        all.sort_by_key(|it| !is_set(it));
+        Some(all)
+    }
+
+    /// The groups that read a topic, each with its lag there.
+    fn consumers(&self, topic: &MetadataResponseTopic) -> Vec<(&Standing, Option<i64>)> {
+        let name = name(topic);
+        let groups = self.consumers.get(name.as_str()).into_iter().flatten();
+        groups.map(|group| (*group, group.lag(&self.offsets, Some(&name)))).collect()
+    }
+}
+
+fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
+    let Told { offsets, sizes, .. } = told;
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
     text.push_str(&format!("  {partitions} of {}", plural(replicas(topic), "replica")));
@@ -81,15 +119,23 @@ fn to_text(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
         text.push_str(&format!("  {}", error_name(topic.error_code)));
     }
     text.push('\n');
-    let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
     let headings =
         ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", "SIZE", ""];
     let rows = topic.partitions.iter().map(|it| {
         partition_row(it, ends(topic, it, offsets), sizes.of_partition(topic, it.partition_index))
     });
     text += &table(2, &headings, rows);
-    let Some(set) = set else { return text + "  its settings need the right DESCRIBE_CONFIGS\n" };
-    text + &settings::to_text(set)
+    let consumers = told.consumers(topic);
+    let rows = consumers.iter().map(|(it, lag)| {
+        [printable(&it.id), printable(&it.state), printable(&it.kind), or_dash(*lag)]
+    });
+    text.extend(
+        (!consumers.is_empty()).then(|| table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows)),
+    );
+    match told.settings(topic, told.has_defaults) {
+        Some(settings) => text + &settings::to_text(&settings),
+        None => text + "  its settings need the right DESCRIBE_CONFIGS\n",
+    }
 }
 
 fn ends<'a>(
@@ -132,7 +178,8 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &Told) -> Value {
+fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
+    let Told { offsets, sizes, .. } = told;
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());
@@ -149,7 +196,10 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
             "error": error(partition, ends),
         })
     });
-    let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
+    let consumers = told
+        .consumers(topic)
+        .into_iter()
+        .map(|(it, lag)| json!({ "group": it.id, "state": it.state, "type": it.kind, "lag": lag }));
     json!({
         "name": name(topic),
         "id": topic.topic_id.to_string(),
@@ -157,7 +207,9 @@ fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &To
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
         "bytes": sizes.of_topic(topic),
         "partitions": partitions.collect::<Vec<_>>(),
-        "configs": set.map(settings::to_json),
+        "configs": told.settings(topic, false).as_deref().map(settings::to_json),
+        "configs_in_effect": told.settings(topic, true).as_deref().map(settings::to_json),
+        "consumers": consumers.collect::<Value>(),
     })
 }
 

@@ -3,15 +3,20 @@
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::output::{print, print_json, table};
+use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
+use hutong_client::topic::sizes::Sizes;
 
 #[derive(Debug, Args)]
-#[command(long_about = "List all topics.\n\n\
+#[command(
+    about = "List all topics, with their sizes",
+    long_about = "List all topics. SIZE is that of one replica, and needs the right DESCRIBE on \
+                  the cluster.\n\n\
                   Examples:\n\n  \
                   hutong topic list\n  \
-                  hutong topic list --json | jq -r '.[].name'")]
+                  hutong topic list --json | jq -r '.[].name'"
+)]
 pub struct ListArgs {
     /// Print JSON: an array with an object for each topic
     #[arg(long)]
@@ -22,6 +27,7 @@ pub struct ListArgs {
 pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let mut topics = cluster.metadata(None)?.topics;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let sizes = Sizes::of_all(cluster, &topics);
     if args.json {
         let items = topics.iter().map(|topic| {
             json!({
@@ -30,6 +36,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
                 "internal": topic.is_internal,
                 "partitions": topic.partitions.len(),
                 "replication_factor": replicas(topic),
+                "bytes": sizes.of_topic(topic),
             })
         });
         return print_json(&items.collect());
@@ -39,7 +46,8 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     }
     let rows = topics.iter().map(|it| {
         let internal = if it.is_internal { "internal" } else { "" };
-        [name(it), it.partitions.len().to_string(), replicas(it).to_string(), internal.to_owned()]
+        let (count, size) = (it.partitions.len(), or_dash(sizes.of_topic(it).map(human_bytes)));
+        [name(it), count.to_string(), replicas(it).to_string(), size, internal.to_owned()]
     });
-    print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", ""], rows))
+    print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""], rows))
 }

@@ -1,5 +1,5 @@
-//! The `hutong topic` command: creates, lists, describes, changes and deletes topics over the Kafka
-//! protocol.
+//! The `hutong topic` command: creates, lists, describes, changes, trims and deletes topics over
+//! the Kafka protocol.
 //!
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
@@ -8,18 +8,19 @@ mod create;
 mod delete;
 mod describe;
 mod list;
+mod trim;
 
 use clap::{Args, Subcommand};
 
+use super::nearest;
 use hutong_client::cluster::ConnectArgs;
-use hutong_client::connection::server_error;
 
 #[derive(Debug, Args)]
 #[command(
     about = "Make, show, change and delete topics",
     long_about = "Make, show, change and delete topics, here or in any Kafka cluster.\n\n\
                   Examples:\n\n  \
-                  hutong topic create orders --partitions 8 --config retention.ms=86400000\n  \
+                  hutong topic create orders -p 8 --config retention.ms=1d\n  \
                   hutong topic list\n  \
                   hutong topic describe orders --bootstrap 10.0.0.7:9092\n  \
                   hutong topic alter orders --partitions 16\n  \
@@ -38,17 +39,20 @@ enum TopicCommand {
     List(list::ListArgs),
     Describe(describe::DescribeArgs),
     Alter(alter::AlterArgs),
+    Trim(trim::TrimArgs),
     Delete(delete::DeleteArgs),
 }
 
 /// Runs one of the topic commands.
 pub fn run(args: TopicArgs) -> anyhow::Result<()> {
-    let mut cluster = args.connect.connect()?;
-    match args.command {
-        TopicCommand::Create(args) => create::run(&mut cluster, &args),
-        TopicCommand::List(args) => list::run(&mut cluster, &args),
-        TopicCommand::Describe(args) => describe::run(&mut cluster, &args),
-        TopicCommand::Alter(args) => alter::run(&mut cluster, &args),
-        TopicCommand::Delete(args) => delete::run(&mut cluster, &args),
-    }
+    let cluster = &mut args.connect.connect()?;
+    let (outcome, names) = match args.command {
+        TopicCommand::Create(args) => return create::run(cluster, &args),
+        TopicCommand::List(args) => return list::run(cluster, &args),
+        TopicCommand::Describe(args) => (describe::run(cluster, &args), args.names),
+        TopicCommand::Alter(args) => (alter::run(cluster, &args), vec![args.name]),
+        TopicCommand::Trim(args) => (trim::run(cluster, &args), vec![args.name]),
+        TopicCommand::Delete(args) => (delete::run(cluster, &args), args.names),
+    };
+    nearest::ask_after(outcome, || nearest::topic(cluster, &names))
 }

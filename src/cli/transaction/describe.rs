@@ -10,12 +10,12 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use serde_json::{Value, json};
 
-use super::ids;
-use super::partitions::{Open, open_in};
 use crate::cli::complain;
 use crate::cli::output::{human_age, or_dash, print, print_each, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::coordinator::Subject;
+use hutong_client::transaction::ids;
+use hutong_client::transaction::partitions::{Open, open_in};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]

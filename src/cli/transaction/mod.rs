@@ -1,14 +1,9 @@
 //! The `hutong transaction` command: lists, describes and aborts transactions over the Kafka
 //! protocol.
-//!
-//! `ids` asks coordinators about transactional ids. `partitions` asks leaders about the
-//! transactions that are open in their partitions.
 
 mod abort;
 mod describe;
-pub(super) mod ids;
 mod list;
-mod partitions;
 
 use clap::{Args, Subcommand};
 

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
-use super::credentials::{self, Mechanisms};
+use super::credentials;
 use super::name;
 use crate::cli::access_settings::AccessSettings;
 use crate::cli::acl::count_of;
 use crate::cli::output::{plural, print};
+use hutong_client::access::Mechanisms;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_protocol::security::names::{Mechanism, principal_of};

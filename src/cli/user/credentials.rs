@@ -1,49 +1,22 @@
-//! The requests that read and change SCRAM credentials. The password never leaves this process.
-
-use std::collections::BTreeMap;
+//! The requests that change SCRAM credentials. The password never leaves this process.
 
 use anyhow::{Context, Error, Result};
+use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
-use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
-};
 
+use hutong_client::access::{Mechanisms, users};
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
 use hutong_client::login::random;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::security::scram::{Hash, SALT_BYTES};
+use hutong_protocol::security::scram::SALT_BYTES;
 use hutong_protocol::security::secret::Secret;
-
-/// The mechanisms of a user, each with its iterations.
-pub type Mechanisms = BTreeMap<Hash, u32>;
-
-/// The user with this name, or all users.
-pub fn read(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<String, Mechanisms>> {
-    const FAILED: &str = "can't read the users (DESCRIBE)";
-    let named = name.map(|name| vec![UserName::default().with_name(text(name))]);
-    let request = DescribeUserScramCredentialsRequest::default().with_users(named);
-    // The controller is the first to know of a change.
-    let answer = cluster.controller()?.send(&request)?;
-    check(answer.error_code, answer.error_message.as_ref()).context(FAILED)?;
-    let mut users = BTreeMap::new();
-    let results = answer.results.iter();
-    for user in results.filter(|it| ErrorCode(it.error_code) != ErrorCode::RESOURCE_NOT_FOUND) {
-        check(user.error_code, user.error_message.as_ref()).context(FAILED)?;
-        let mechanisms = user.credential_infos.iter().filter_map(|info| {
-            Some((Hash::from_code(info.mechanism)?, u32::try_from(info.iterations).ok()?))
-        });
-        users.insert(user.user.to_string(), mechanisms.collect());
-    }
-    Ok(users)
-}
 
 /// The mechanisms of a user, if it exists.
 pub fn of(cluster: &mut Cluster, name: &str) -> Result<Option<Mechanisms>> {
-    Ok(read(cluster, Some(name))?.remove(name))
+    Ok(users(cluster, Some(name))?.remove(name))
 }
 
 /// Gives a user the credentials `after`, and deletes its others.

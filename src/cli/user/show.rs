@@ -4,10 +4,10 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::credentials::{self, Mechanisms};
 use super::name;
 use crate::cli::access_settings::AccessSettings;
 use crate::cli::output::{print, print_json, table};
+use hutong_client::access::{self, Mechanisms};
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::{Mechanism, principal_of};
@@ -67,7 +67,7 @@ pub fn describe(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
 }
 
 fn users(cluster: &mut Cluster, name: Option<&str>) -> Result<Vec<User>> {
-    let found = credentials::read(cluster, name)?;
+    let found = access::users(cluster, name)?;
     // The settings need another right than the users do.
     let settings = AccessSettings::read(cluster).unwrap_or_default();
     let users = found.into_iter().map(|(name, mechanisms)| {

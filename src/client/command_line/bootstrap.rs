@@ -4,17 +4,21 @@
 //! A file of client properties can name the cluster, too. The command line counts before the
 //! environment, and within each of them an address counts before a file.
 
+use std::any::TypeId;
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::PathBuf;
 
-use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Parser};
 
+use super::help::with_examples_last;
 use crate::connection::Endpoint;
 use crate::login::PropertiesFile;
 use hutong_protocol::model::text::printable;
+use hutong_tls::secret_file::meant;
 
 /// Other names of the option. Some commands had them before, and Kafka's own tools have them.
 const OTHER_NAMES: [&str; 3] = ["bootstrap-server", "brokers", "broker"];
@@ -36,7 +40,7 @@ struct Source {
 /// The command line `P`, in which all commands also take `--bootstrap` by its other names and from
 /// the environment.
 pub fn command<P: Parser>() -> Command {
-    in_all(P::command(), &|argument| match argument.get_id() == ADDRESSES {
+    in_all(plain::<P>(), &|argument| match argument.get_id() == ADDRESSES {
         true => argument.aliases(OTHER_NAMES).env(VARIABLE),
         false => argument,
     })
@@ -113,7 +117,7 @@ fn disagreement(name: &str, servers: &[Endpoint], others: &[Source]) -> Option<S
 fn with_defaults<P: Parser>(servers: &[Endpoint], file: Option<PropertiesFile>) -> Command {
     // clap's defaults must be static. A process parses its command line once.
     let servers: &'static str = listed(servers).leak();
-    in_all(P::command(), &|argument| match (argument.get_id().as_str(), file.clone()) {
+    in_all(plain::<P>(), &|argument| match (argument.get_id().as_str(), file.clone()) {
         (ADDRESSES, _) => argument.aliases(OTHER_NAMES).default_value(servers),
         (FILE, Some(file)) => {
             let as_read = OsStringValueParser::new().map(move |_| file.clone());
@@ -121,6 +125,17 @@ fn with_defaults<P: Parser>(servers: &[Endpoint], file: Option<PropertiesFile>) 
         }
         _ => argument,
     })
+}
+
+/// The command line `P` with its examples last, and with paths that may begin with `~`.
+fn plain<P: Parser>() -> Command {
+    in_all(
+        with_examples_last(P::command()),
+        &|argument| match argument.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
+            true => argument.value_parser(PathBufValueParser::new().try_map(|it| meant(&it))),
+            false => argument,
+        },
+    )
 }
 
 fn listed(servers: &[Endpoint]) -> String {

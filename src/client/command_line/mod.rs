@@ -1,10 +1,14 @@
 //! The parts of a command line that `hutong` and `hutong-load` share.
 //!
 //! - `bootstrap`: the option `--bootstrap`, with which all commands name the cluster
+//! - `help`: the order of the parts of a help text
 //! - `signals`: an orderly stop after Ctrl-C
 
 pub mod bootstrap;
+mod help;
 pub mod signals;
+
+use hutong_protocol::model::words::plain;
 
 /// The command can't do what it was asked for. A flag or a setting must change.
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +23,7 @@ pub fn sentence(rendered: &str) -> String {
         .filter_map(|mark| text.find(mark))
         .min()
         .unwrap_or(text.len());
-    let said = text[..end].split_whitespace().collect::<Vec<_>>().join(" ");
-    format!("{said} (--help tells more)")
+    let text = text[..end].replace("\n\n  tip:", ";");
+    let said = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    format!("{} (--help tells more)", plain(&said))
 }

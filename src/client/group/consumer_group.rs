@@ -16,7 +16,7 @@ use crate::queue::describe::share_group;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The protocol type of consumers. Other clients may use any other word.
-const CONSUMER: &str = "consumer";
+pub(super) const CONSUMER: &str = "consumer";
 const CLASSIC: &str = "classic";
 
 /// The state of a group that doesn't exist. Older brokers respond with it instead of an error.
@@ -96,7 +96,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     Ok(of_classic(group))
 }
 
-fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
+pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
     let members = group.members.into_iter().map(|member| Member {
         id: member.member_id.to_string(),
         instance: member.instance_id.map(|instance| instance.to_string()),
@@ -121,7 +121,7 @@ fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
     }
 }
 
-fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
+pub(super) fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
     let consumers = group.protocol_type.as_str() == CONSUMER;
     let members = group.members.into_iter().map(|member| Member {
         id: member.member_id.to_string(),

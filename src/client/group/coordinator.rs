@@ -18,7 +18,7 @@ use hutong_protocol::model::text::printable;
 
 /// The first version of FindCoordinator that names many groups. For OffsetFetch that is version 8.
 const MANY_KEYS_FROM: i16 = 4;
-const MANY_GROUPS_FROM: i16 = 8;
+pub(super) const MANY_GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can wait for transactions.
 const STABLE_FROM: i16 = 7;
 

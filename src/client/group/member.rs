@@ -13,12 +13,12 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    SyncGroupRequest, TopicName,
+    SyncGroupRequest,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::assignor::{ASSIGNORS, Counts, assign};
-use crate::cluster::{Cluster, text, topic};
+use crate::cluster::{Cluster, Key, text};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
@@ -42,14 +42,16 @@ const HANDOVER: Duration = Duration::from_secs(7);
 const MANY_MEMBERS_FROM: i16 = 3;
 
 /// Partitions with their committed offsets.
-pub type Assigned = Vec<(i32, Option<i64>)>;
+pub type Assigned = Vec<(Key, Option<i64>)>;
 /// An offset for each of some partitions.
-pub type Offsets = BTreeMap<i32, i64>;
+pub type Offsets = BTreeMap<Key, i64>;
 
 /// This process in its group.
 pub struct Member<'a> {
     group: &'a str,
-    topic: &'a str,
+    /// The topics that it wants, and those with which it has joined.
+    pub topics: Vec<String>,
+    subscribed: Vec<String>,
     patience: Patience,
     coordinator: Option<i32>,
     id: StrBytes,
@@ -64,10 +66,11 @@ pub struct Member<'a> {
 
 impl<'a> Member<'a> {
     /// A member that hasn't joined yet.
-    pub fn new(group: &'a str, topic: &'a str, patience: Patience) -> Member<'a> {
+    pub fn new(group: &'a str, patience: Patience) -> Member<'a> {
         Member {
             group,
-            topic,
+            topics: Vec::new(),
+            subscribed: Vec::new(),
             patience,
             coordinator: None,
             id: StrBytes::default(),
@@ -99,7 +102,7 @@ impl<'a> Member<'a> {
                 || self
                     .retry(|member| member.beat(cluster, &offsets()))
                     .with_context(|| format!("can't stay in group {group}"))?;
-            if stays {
+            if stays && self.topics == self.subscribed {
                 return Ok(Assigned::new());
             }
             if let Err(error) = self.commit_last(cluster, &release()) {
@@ -170,22 +173,24 @@ impl<'a> Member<'a> {
 
     fn commit(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
         let moved = offsets.iter().filter(|(it, offset)| self.committed.get(it) != Some(offset));
-        let partitions = moved.map(|(partition, offset)| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(*partition)
-                .with_committed_offset(*offset)
+        let moved = Vec::from_iter(moved);
+        let topics = moved.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
+            let partitions = own.iter().map(|((_, partition), offset)| {
+                let asked =
+                    OffsetCommitRequestPartition::default().with_partition_index(*partition);
+                asked.with_committed_offset(**offset)
+            });
+            let topic = OffsetCommitRequestTopic::default().with_name(own[0].0.0.clone());
+            topic.with_partitions(partitions.collect())
         });
-        let of_topic = OffsetCommitRequestTopic::default()
-            .with_name(topic(self.topic))
-            .with_partitions(partitions.collect());
-        if of_topic.partitions.is_empty() {
+        if moved.is_empty() {
             return Ok(());
         }
         let request = OffsetCommitRequest::default()
             .with_group_id(group_id(self.group))
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
-            .with_topics(vec![of_topic]);
+            .with_topics(topics.collect());
         for answer in self.send(cluster, &request)?.topics.iter().flat_map(|it| &it.partitions) {
             check(answer.error_code, None)?;
         }
@@ -207,25 +212,26 @@ impl<'a> Member<'a> {
             .with_assignments(shares);
         let synced = self.send_and_wait(cluster, request)?;
         check(synced.error_code, None)?;
-        let own = assigned(&synced.assignment).into_iter().filter(|it| it.0.as_str() == self.topic);
+        let is_wanted = |key: &Key| self.subscribed.iter().any(|topic| topic == key.0.as_str());
+        let own = assigned(&synced.assignment).into_iter().filter(is_wanted);
         let own = self.stable_offsets(cluster, own.collect())?;
-        self.committed = own.iter().filter_map(|&(it, offset)| Some((it, offset?))).collect();
+        self.committed =
+            own.iter().filter_map(|(it, offset)| Some((it.clone(), (*offset)?))).collect();
         self.joined = Some(Instant::now());
         Ok(own)
     }
 
     /// The group's offsets in these partitions. If a former member has left offsets in an open
     /// transaction, this waits for its end. Otherwise the group would get those records twice.
-    fn stable_offsets(
-        &mut self,
-        cluster: &mut Cluster,
-        own: BTreeSet<(TopicName, i32)>,
-    ) -> Result<Assigned> {
+    fn stable_offsets(&mut self, cluster: &mut Cluster, own: BTreeSet<Key>) -> Result<Assigned> {
         let (group, mut has_waited) = (self.group, false);
         loop {
             let (offsets, unstable) = fetch_offsets(cluster, group, true)?;
             if !unstable.iter().any(|key| own.contains(key)) {
-                return Ok(own.iter().map(|key| (key.1, offsets.get(key).copied())).collect());
+                return Ok(own
+                    .iter()
+                    .map(|key| (key.clone(), offsets.get(key).copied()))
+                    .collect());
             }
             if !std::mem::replace(&mut has_waited, true) {
                 self.patience
@@ -238,8 +244,9 @@ impl<'a> Member<'a> {
     }
 
     fn send_join(&mut self, cluster: &mut Cluster) -> Result<JoinGroupResponse> {
+        self.subscribed.clone_from(&self.topics);
         let offer =
-            JoinGroupRequestProtocol::default().with_metadata(subscription_bytes(self.topic)?);
+            JoinGroupRequestProtocol::default().with_metadata(subscription_bytes(&self.topics)?);
         let request = JoinGroupRequest::default()
             .with_group_id(group_id(self.group))
             .with_session_timeout_ms(SESSION_TIMEOUT_MS)

@@ -47,9 +47,10 @@ pub fn assigned(assignment: &[u8]) -> Vec<(TopicName, i32)> {
     share.into_iter().flatten().flat_map(keys).collect()
 }
 
-/// The subscription of a member that wants one topic and holds no partitions.
-pub fn subscription_bytes(topic: &str) -> anyhow::Result<Bytes> {
-    let subscription = ConsumerProtocolSubscription::default().with_topics(vec![text(topic)]);
+/// The subscription of a member that wants these topics and holds no partitions.
+pub fn subscription_bytes(topics: &[String]) -> anyhow::Result<Bytes> {
+    let topics = topics.iter().map(|topic| text(topic)).collect();
+    let subscription = ConsumerProtocolSubscription::default().with_topics(topics);
     with_version(&subscription, SUBSCRIPTION_VERSION)
 }
 

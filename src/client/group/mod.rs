@@ -6,6 +6,8 @@
 //! - `member_data`: the subscriptions and assignments of the classic protocol
 //! - `member`: joins a group, sends heartbeats, commits and leaves
 //! - `assignor`: shares out partitions when the member leads its group
+//! - `standing`: how far many groups have come, asked for all together
+//! - `reset`: sets the offsets of a group without members
 //! - `settings`: the settings that a group has of its own
 
 mod assignor;
@@ -14,4 +16,6 @@ pub mod coordinator;
 pub mod list;
 pub mod member;
 pub mod member_data;
+pub mod reset;
 pub mod settings;
+pub mod standing;

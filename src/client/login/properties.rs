@@ -16,6 +16,7 @@ use hutong_protocol::security::names::Protocol;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::ClientSettings;
 use hutong_tls::pem::Pem;
+use hutong_tls::secret_file::meant;
 
 /// Only librdkafka has these properties. In its files, a backslash is a character like any other.
 const WITHOUT_ESCAPES: [&str; 3] =
@@ -146,7 +147,10 @@ impl Properties {
             Some((name, text)) if !name.ends_with(".location") || text.contains("-----BEGIN") => {
                 Pem::new(name, text.as_bytes()).map(Some)
             }
-            Some((name, path)) => Pem::read(Path::new(path)).context(name).map(Some),
+            Some((name, path)) => {
+                let path = meant(Path::new(path)).map_err(anyhow::Error::msg).context(name)?;
+                Pem::read(&path).context(name).map(Some)
+            }
         }
     }
 

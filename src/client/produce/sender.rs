@@ -54,7 +54,7 @@ pub trait Receipts {
 pub struct Sender<'a, R: Receipts> {
     options: SendOptions<'a>,
     receipts: R,
-    cluster: Cluster,
+    pub cluster: &'a mut Cluster,
     patience: Patience,
     leaders: Leaders,
     producer: Producer,
@@ -69,14 +69,14 @@ pub struct Sender<'a, R: Receipts> {
 impl<'a, R: Receipts> Sender<'a, R> {
     /// Finds or makes the topic, and gets a producer id.
     pub fn new(
-        mut cluster: Cluster,
+        cluster: &'a mut Cluster,
         options: SendOptions<'a>,
         patience: Patience,
         receipts: R,
     ) -> Result<Self> {
-        let leaders = find_or_create(&mut cluster, options.topic, &patience)?;
+        let leaders = find_or_create(cluster, options.topic, &patience)?;
         options.needed_partition.map_or(Ok(()), |partition| leaders.check_partition(partition))?;
-        let producer = patience.retry(|| new_producer(&mut cluster, &patience))?;
+        let producer = patience.retry(|| new_producer(cluster, &patience))?;
         Ok(Sender {
             options,
             receipts,
@@ -116,7 +116,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
 
     fn refresh(&mut self) -> Result<()> {
         loop {
-            match Leaders::ask(&mut self.cluster, self.options.topic, false) {
+            match Leaders::ask(self.cluster, self.options.topic, false) {
                 Ok(leaders) => {
                     self.leaders = leaders;
                     return Ok(());
@@ -185,7 +185,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
             }
             // The broker has forgotten this producer, as it does after a long silence.
             ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-                lane.restart(new_producer(&mut self.cluster, &self.patience)?);
+                lane.restart(new_producer(self.cluster, &self.patience)?);
                 bail!("partition {} answers {}", answer.index, error_name(code.0))
             }
             // Halving finds the size that the topic takes, or else the record that it refuses.

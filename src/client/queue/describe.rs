@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, TopicName,
     alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe,
+    describe_share_group_offsets_response as described,
 };
 
 use crate::cluster::Cluster;
@@ -77,13 +78,23 @@ pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGro
 
 /// The queues of all topics that a share group reads.
 pub fn queues(cluster: &mut Cluster, id: &str) -> Result<Queues> {
-    let group = describe::DescribeShareGroupOffsetsRequestGroup::default();
-    let group = group.with_group_id(group_id(id)).with_topics(None);
-    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
+    let answer = Subject::Group(id).ask(cluster, &queues_request(&[id]), |answer| {
         answer.groups.iter().map(|group| group.error_code).collect()
     })?;
-    let group = answer.groups.into_iter().next().context("the answer names no group")?;
+    queues_of(answer.groups.first().context("the answer names no group")?)
+}
+
+/// The request for all queues of these groups.
+pub(crate) fn queues_request(ids: &[&str]) -> DescribeShareGroupOffsetsRequest {
+    let all = describe::DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
+    let groups = ids.iter().map(|id| all.clone().with_group_id(group_id(id)));
+    DescribeShareGroupOffsetsRequest::default().with_groups(groups.collect())
+}
+
+/// The queues in its response.
+pub(crate) fn queues_of(
+    group: &described::DescribeShareGroupOffsetsResponseGroup,
+) -> Result<Queues> {
     check(group.error_code, group.error_message.as_ref())?;
     let all = group.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| {

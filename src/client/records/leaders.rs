@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use crate::cluster::Cluster;
 use crate::connection::{check, code_of};
@@ -22,7 +23,11 @@ impl Leaders {
     /// Asks the cluster. With `create`, it makes a missing topic if its settings allow that.
     pub fn ask(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Leaders> {
         let answer = cluster.ask_metadata(Some(&[topic.to_owned()]), create)?;
-        let mut found = answer.topics.into_iter().next().context("the answer names no topic")?;
+        Leaders::new(answer.topics.into_iter().next().context("the answer names no topic")?)
+    }
+
+    /// Takes a topic's metadata.
+    pub fn new(mut found: MetadataResponseTopic) -> Result<Leaders> {
         check(found.error_code, None).context(match ErrorCode(found.error_code) {
             ErrorCode::INVALID_TOPIC_EXCEPTION => "a name has up to 249 of a-z A-Z 0-9 . _ -",
             _ => "the topic isn't available",

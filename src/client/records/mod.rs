@@ -7,17 +7,17 @@ pub mod retry;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use bytes::Bytes;
-use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, TopicName};
 
-use super::cluster;
+use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{batches, has_old_format};
@@ -41,6 +41,7 @@ pub struct FetchOptions {
 /// What a broker has sent of one partition.
 #[derive(Debug)]
 pub struct Fetched {
+    pub topic: TopicName,
     pub partition: i32,
     /// With an error, the other fields mean nothing.
     pub code: ErrorCode,
@@ -65,26 +66,45 @@ pub fn fetch(
     from: &[(i32, i64)],
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
-    let partitions = from.iter().map(|&(partition, offset)| {
-        FetchPartition::default()
-            .with_partition(partition)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(options.bytes)
+    let topic = cluster::topic(topic);
+    let from = from.iter().map(|&(partition, offset)| ((topic.clone(), partition), offset));
+    fetch_all(leader, &Vec::from_iter(from), options)
+}
+
+/// The same for partitions of any topics. The broker fills its response in their order.
+pub fn fetch_all(
+    leader: &mut Connection,
+    from: &[(Key, i64)],
+    options: FetchOptions,
+) -> anyhow::Result<Vec<Fetched>> {
+    let topics = from.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
+        let partitions = own.iter().map(|((_, partition), offset)| {
+            FetchPartition::default()
+                .with_partition(*partition)
+                .with_fetch_offset(*offset)
+                .with_partition_max_bytes(options.bytes)
+        });
+        FetchTopic::default().with_topic(own[0].0.0.clone()).with_partitions(partitions.collect())
     });
-    let topic = FetchTopic::default().with_topic(cluster::topic(topic));
     let request = FetchRequest::default()
         .with_max_wait_ms(i32::try_from(options.wait.as_millis())?)
         .with_min_bytes(1)
         .with_max_bytes(options.bytes)
         .with_isolation_level(i8::from(options.committed_only))
-        .with_topics(vec![topic.with_partitions(partitions.collect())]);
+        .with_topics(topics.collect());
     let answer = leader.send_up_to(&request, FETCH_BY_NAME)?;
     check(answer.error_code, None)?;
-    let fetched = |data: PartitionData| {
-        let (_, offset) = from.iter().find(|asked| asked.0 == data.partition_index)?;
-        Some(Fetched::new(data, *offset, options.committed_only))
-    };
-    Ok(answer.responses.into_iter().flat_map(|it| it.partitions).filter_map(fetched).collect())
+    let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
+    for told in answer.responses {
+        all.extend(told.partitions.into_iter().filter_map(|data| {
+            let offset = asked.get(&(told.topic.clone(), data.partition_index))?;
+            Some(Fetched {
+                topic: told.topic.clone(),
+                ..Fetched::new(data, *offset, options.committed_only)
+            })
+        }));
+    }
+    Ok(all)
 }
 
 impl Fetched {
@@ -94,6 +114,7 @@ impl Fetched {
         aborted.sort_unstable();
         let stable = Some(data.last_stable_offset).filter(|end| committed_only && *end >= 0);
         Fetched {
+            topic: TopicName::default(),
             partition: data.partition_index,
             code: ErrorCode(data.error_code),
             end: stable.unwrap_or(data.high_watermark),
@@ -101,6 +122,11 @@ impl Fetched {
             batches: data.records.unwrap_or_default(),
             aborted,
         }
+    }
+
+    /// The partition with its topic.
+    pub fn key(&self) -> Key {
+        (self.topic.clone(), self.partition)
     }
 
     /// Calls `each` with the records until it breaks, and returns the offset to fetch next. The

@@ -25,7 +25,8 @@ fn batch(offset: i64, id: i64, codec: u8, change: impl Fn(&mut [u8])) -> Vec<u8>
 /// The offsets of the records and the next offset, with room for one compressed batch.
 fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Vec<i64>, i64)> {
     let (batches, aborted) = (Bytes::copy_from_slice(batches), aborted.to_vec());
-    let fetched = Fetched { partition: 0, code: ErrorCode::NONE, end: 99, from, batches, aborted };
+    let (topic, code) = Default::default();
+    let fetched = Fetched { topic, partition: 0, code, end: 99, from, batches, aborted };
     let mut offsets = Vec::new();
     let next = fetched.read(&mut 3000, |record| {
         offsets.push(record.offset);

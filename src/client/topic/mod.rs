@@ -1,10 +1,12 @@
-//! Questions about topics.
+//! Questions about topics, and changes of them.
 //!
 //! - `metadata`: their names and replicas
-//! - `settings`: the settings that somebody has set
+//! - `settings`: the settings that are in effect
 //! - `offsets`: where partitions begin and end
 //! - `sizes`: how many bytes they have
+//! - `change`: creates, grows, trims and deletes them
 
+pub mod change;
 pub mod metadata;
 pub mod offsets;
 pub mod settings;

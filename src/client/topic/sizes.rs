@@ -22,9 +22,22 @@ impl Sizes {
         topics: &[MetadataResponseTopic],
         offsets: &Offsets,
     ) -> Sizes {
+        Sizes::ask_if(cluster, topics, |key| offsets.get(key).is_some_and(Result::is_ok))
+    }
+
+    /// Asks every leader.
+    pub fn of_all(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> Sizes {
+        Sizes::ask_if(cluster, topics, |_| true)
+    }
+
+    fn ask_if(
+        cluster: &mut Cluster,
+        topics: &[MetadataResponseTopic],
+        answers: impl Fn(&(TopicName, i32)) -> bool,
+    ) -> Sizes {
         let mut sizes = BTreeMap::new();
         for (leader, keys) in by_leader(topics) {
-            if !keys.iter().any(|key| offsets.get(key).is_some_and(Result::is_ok)) {
+            if !keys.iter().any(&answers) {
                 continue;
             }
             let asked = keys.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {

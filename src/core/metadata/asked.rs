@@ -9,6 +9,7 @@ use std::slice;
 
 use super::broker_config::{self, FETCH_SESSION_SLOTS};
 use super::group_config::GROUP_SETTINGS;
+use super::other_names;
 use super::setting::{
     ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
     change_settings, find,
@@ -139,7 +140,10 @@ impl Asked {
                 }
                 (Err(_), _) if change == ConfigChange::Delete => continue,
                 (Err(_), Some(setting)) => setting,
-                (Err(unknown), None) => return Err(unknown),
+                (Err(unknown), None) => {
+                    let cure = other_names::cure(kept, &name).map(|cure| format!("; {cure}"));
+                    return Err(ConfigError(unknown.0 + &cure.unwrap_or_default()));
+                }
             };
             let changes = [(name, change)];
             let changed =

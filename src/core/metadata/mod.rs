@@ -32,6 +32,8 @@
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
+//! - `other_names`: what a user may have meant by an unknown setting
+//! - `first_settings`: the settings of the cluster that a node is started with
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `words`: commands in words, for the audit log
@@ -44,9 +46,11 @@ mod catalog;
 mod codec;
 pub mod command;
 mod error;
+pub mod first_settings;
 mod group_config;
 pub mod layout;
 pub mod name;
+mod other_names;
 pub mod placement;
 pub mod setting;
 mod share_config;

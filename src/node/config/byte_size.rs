@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
+use hutong_protocol::model::units;
+
 /// A number of bytes, written as `134217728`, `128MiB`, `128M` or `128MB` (all powers of 1024).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
@@ -13,22 +15,7 @@ impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ByteSize, String> {
-        let text = text.trim();
-        let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-        let wrong = || format!("{text:?} is not a size; write it as 128MiB or 1GiB");
-        let shift = match text[digits..].trim().to_ascii_lowercase().as_str() {
-            "" | "b" => 0,
-            "k" | "kb" | "kib" => 10,
-            "m" | "mb" | "mib" => 20,
-            "g" | "gb" | "gib" => 30,
-            "t" | "tb" | "tib" => 40,
-            _ => return Err(wrong()),
-        };
-        let number: u64 = text[..digits].parse().map_err(|_| wrong())?;
-        number
-            .checked_mul(1 << shift)
-            .map(ByteSize)
-            .ok_or_else(|| format!("{text} is more than any disk holds"))
+        units::size(text).map(ByteSize)
     }
 }
 

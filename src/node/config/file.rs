@@ -1,7 +1,8 @@
 //! Reads the file that `--config` names. It is TOML, with the names of the options.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::de::DeserializeOwned;
@@ -9,9 +10,13 @@ use toml::de::DeTable;
 use toml::{Table, Value};
 
 use super::checks::ConfigError;
+use super::first_settings::{self, FirstSettings, dotted};
 use super::options::RawConfig;
 use super::security::{LoginOptions, SecurityOptions};
 use super::text_file::{self, line_at};
+use hutong_protocol::model::units;
+use hutong_protocol::model::words::{nearest, plain};
+use hutong_tls::secret_file::meant;
 
 /// The prefix of a single listener's settings, as in Kafka.
 const LISTENER_PREFIX: &str = "listener.name.";
@@ -25,15 +30,6 @@ const LISTS: [(&str, &str); 5] = [
     ("super-users", ";"),
 ];
 
-/// Parts of the names of Kafka's settings, each with what to do here instead.
-const INSTEAD: [(&str, &str); 5] = [
-    ("ssl-keystore-", "name PEM files with ssl-certificate and ssl-key"),
-    ("ssl-truststore-", "name a PEM file with ssl-ca"),
-    ("sasl-jaas-config", "make users with bootstrap-user and 'hutong user create'"),
-    ("authorizer-class-name", "turn ACLs on with 'hutong acl enable'"),
-    ("inter-broker-", "secure nodes with peer-certificate, peer-key and peer-ca"),
-];
-
 /// The settings of a file, sorted by the type that reads them.
 #[derive(Default)]
 struct Sorted {
@@ -41,6 +37,7 @@ struct Sorted {
     security: Table,
     all_listeners: Table,
     by_listener: BTreeMap<String, Table>,
+    of_cluster: FirstSettings,
 }
 
 impl RawConfig {
@@ -52,15 +49,22 @@ impl RawConfig {
         let text = text_file::read(path).map_err(|why| ConfigError(format!("{why}.")))?;
         RawConfig::from_text(&text).map_err(|(at, why)| {
             let (file, line) = (path.display(), line_at(&text, at));
-            ConfigError(format!("{file}, line {line}: {why}."))
+            let end = if why.ends_with('?') { "" } else { "." };
+            ConfigError(format!("{file}, line {line}: {why}{end}"))
         })
     }
 
     /// Reads the settings in a text. An error has the place in the text and the reason.
     pub(super) fn from_text(text: &str) -> Result<RawConfig, (usize, String)> {
         let invalid = |error: toml::de::Error| {
+            let at = error.span().map_or(0, |span| span.start);
             let why = format!("this is not valid TOML: {}", one_line(error.message()));
-            (error.span().map_or(0, |span| span.start), why)
+            // A line of Kafka's server.properties has no quotes.
+            let line = text.lines().nth(line_at(text, at) - 1).unwrap_or_default();
+            let name = dotted(line.split_once('=').unwrap_or_default().0.trim());
+            let cure =
+                first_settings::instead(&name).map(|cure| format!("; as for {name}, {cure}"));
+            (at, why + &cure.unwrap_or_default())
         };
         let places = DeTable::parse(text).map_err(invalid)?;
         let mut typed = flatten("", places.get_ref(), &toml::from_str(text).map_err(invalid)?);
@@ -110,8 +114,20 @@ impl Sorted {
             insert::<SecurityOptions>(&mut self.security, key, name, value)
         } else if all.contains(&name) {
             insert::<RawConfig>(&mut self.general, key, name, value)
+        } else if first_settings::is_known(&dotted(key)) {
+            self.add_of_cluster(key, &value)
         } else {
             Err(unknown(key, "there are", &all))
+        }
+    }
+
+    fn add_of_cluster(&mut self, key: &str, value: &Value) -> Result<(), String> {
+        let wrong = |why: &str| format!("{key} can't be used: {why}");
+        let text = text_of(value).ok_or_else(|| wrong("write a number, true, false or a text"))?;
+        let text = units::setting(key, &text).map_err(|why| wrong(&why))?;
+        match self.of_cluster.insert(dotted(key), text) {
+            Some(_) => Err(twice(key)),
+            None => Ok(()),
         }
     }
 
@@ -121,12 +137,12 @@ impl Sorted {
         for (listener, table) in self.by_listener {
             security.by_listener.insert(listener, table.try_into()?);
         }
-        Ok(RawConfig { security, ..self.general.try_into()? })
+        Ok(RawConfig { security, first_settings: self.of_cluster, ..self.general.try_into()? })
     }
 }
 
 /// Adds a setting of `T` to its table. `key` is its name as it was written.
-fn insert<T: DeserializeOwned>(
+fn insert<T: Args + DeserializeOwned>(
     table: &mut Table,
     key: &str,
     name: String,
@@ -138,14 +154,42 @@ fn insert<T: DeserializeOwned>(
     if needs_value && value.as_str() == Some("") {
         return Err(format!("{key} is empty: give it a value, or remove it"));
     }
+    let value = as_meant::<T>(&name, value).map_err(|why| format!("{key} can't be used: {why}"))?;
     // Each setting is read alone, so that an error can name it.
     if let Err(error) = Table::from_iter([(name.clone(), value.clone())]).try_into::<T>() {
         return Err(format!("{key} can't be used: {}", one_line(error.message())));
     }
     match table.insert(name, value) {
-        Some(_) => Err(format!("{key} is there twice, in two spellings: remove one")),
+        Some(_) => Err(twice(key)),
         None => Ok(()),
     }
+}
+
+fn twice(key: impl std::fmt::Display) -> String {
+    format!("{key} is there twice, in two spellings: remove one")
+}
+
+/// Turns a duration into the number of its setting's unit, and `~` into the home directory.
+fn as_meant<T: Args>(name: &str, value: Value) -> Result<Value, String> {
+    let Value::String(text) = &value else { return Ok(value) };
+    let command = T::augment_args(clap::Command::new("serve"));
+    let mut own = command.get_arguments().filter(|it| dashed(it.get_id().as_str()) == name);
+    if own.any(|it| it.get_value_parser().type_id() == TypeId::of::<PathBuf>()) {
+        return Ok(meant(Path::new(text))?.to_string_lossy().as_ref().into());
+    }
+    Ok(units::number_of_setting(name, text)?.map_or(value, Value::Integer))
+}
+
+/// A value as Kafka writes it.
+fn text_of(value: &Value) -> Option<String> {
+    Some(match value {
+        Value::String(text) => text.clone(),
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number) => number.to_string(),
+        Value::Boolean(is_on) => is_on.to_string(),
+        Value::Array(items) => items.iter().map(text_of).collect::<Option<Vec<_>>>()?.join(","),
+        Value::Datetime(_) | Value::Table(_) => return None,
+    })
 }
 
 /// The text of a list that was written as an array.
@@ -156,8 +200,9 @@ fn joined(name: &str, value: &Value) -> Option<Value> {
 }
 
 fn unknown(key: &str, before_known: &str, known: &[String]) -> String {
-    match INSTEAD.iter().find(|(part, _)| dashed(key).contains(part)) {
-        Some((_, cure)) => format!("there is no setting {key:?}: {cure}"),
+    let near = nearest(&dashed(key), known.iter().map(String::as_str));
+    match first_settings::cure_for(&dotted(key)).or(near.map(|it| format!("did you mean {it}?"))) {
+        Some(cure) => format!("there is no setting {key:?}: {cure}"),
         None => format!("there is no setting {key:?}; {before_known}: {}", known.join(", ")),
     }
 }
@@ -173,13 +218,11 @@ fn dashed(name: &str) -> String {
 }
 
 fn one_line(text: &str) -> String {
-    text.trim().trim_end_matches('.').replace('\n', " ")
+    plain(text.trim().trim_end_matches('.')).replace('\n', " ")
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::super::Config;
     use super::*;
     use hutong_testkit::TempDir;
@@ -192,6 +235,17 @@ mod tests {
         let config = Config::new(flags.over(file), &[0, 1]).unwrap();
         assert_eq!(config.data_dir, PathBuf::from("/d"));
         assert_eq!((config.shards, config.segment_bytes), (2, Some(64 << 20)));
+    }
+
+    #[test]
+    fn durations_paths_and_settings_of_the_cluster_are_read() {
+        let text = "data-dir = '~/d'\nconnections.max.idle.ms = '2m'\nlog-retention-ms = '1d'\n\
+                    auto.create.topics.enable = false\nlog.cleanup.policy = ['compact', 'delete']";
+        let config = Config::new(RawConfig::from_text(text).unwrap(), &[0]).unwrap();
+        assert_eq!(config.data_dir, std::env::home_dir().unwrap().join("d"));
+        assert_eq!(config.connections_max_idle.unwrap().as_secs(), 120);
+        let values = Vec::from_iter(config.first_settings.into_values());
+        assert_eq!(values, ["false", "compact,delete", "86400000"]);
     }
 
     #[test]
@@ -228,6 +282,14 @@ mod tests {
             ("listener.name.a.shards = 1", ["a single listener", "ssl-key"]),
             ("listener.name.a.ssl.key = 1", ["listener.name.a.ssl.key", "can't be used"]),
             ("ssl.key = ''", ["ssl.key", "is empty"]),
+            ("log.dirs = \"/d\"", ["log.dirs", "data-dir"]),
+            ("log.dirs=/d", ["TOML", "data-dir"]),
+            ("log.retention.hours = 1", ["log.retention.hours", "log.retention.ms"]),
+            ("retention.ms = 1", ["retention.ms", "log.retention.ms"]),
+            ("transaction.max.timout.ms = 1", ["timout", "did you mean transaction.max.timeout"]),
+            ("log.retention.ms = '3M'", ["log.retention.ms", "minutes or months"]),
+            ("shards = 'two'", ["the text \"two\"", "a whole number"]),
+            ("data-dir = '$HOME/d'", ["$HOME", "whole path"]),
             ("[section]", ["section", "there is no setting"]),
         ] {
             std::fs::write(&path, format!("# settings\r\nnode-id = 1\r\n{line}\r\n")).unwrap();

@@ -6,11 +6,12 @@
 //! again.
 //!
 //! `options` has the command line, `presets` the defaults of `--dev` and of the image, and `page`
-//! the page's options. `file` reads the configuration file. `listeners` reads the listeners of a
-//! node. `reach` says where one of them listens, and which address its clients are told. `peers`
-//! reads the list of the cluster's nodes. `text_file` reads text in the encodings in which people
-//! save it, also for the tools. `security/` has the options about TLS, logins and the audit log,
-//! and finds what they leave open. `checks` has the error, and the checks that they all share.
+//! the page's options. `file` reads the configuration file, and `first_settings` the settings of
+//! the cluster. `listeners` reads the listeners of a node. `reach` says where one of them listens,
+//! and which address its clients are told. `peers` reads the list of the cluster's nodes.
+//! `text_file` reads text in the encodings in which people save it, also for the tools. `security/`
+//! has the options about TLS, logins and the audit log, and finds what they leave open. `checks`
+//! has the error, and the checks that they all share.
 //!
 //! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
@@ -41,6 +42,7 @@ mod cgroups;
 mod checks;
 mod cpus;
 mod file;
+mod first_settings;
 mod fit;
 pub mod listeners;
 mod memory;
@@ -59,7 +61,7 @@ pub use checks::ConfigError;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
 pub use fit::Given;
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
-pub use page::PageConfig;
+pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig};
 
 /// The default for the most clients of a shard.
 const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
@@ -110,6 +112,8 @@ pub struct Config {
     /// How long an empty consumer group waits for more members.
     pub initial_rebalance_delay_ms: u32,
     pub connections_max: u32,
+    /// Settings for a cluster that has no values for them.
+    pub first_settings: first_settings::FirstSettings,
     /// How long a client may be silent. `None` means for ever.
     pub connections_max_idle: Option<Duration>,
     /// The address of the metrics over HTTP. With port 0 the system chooses the port.
@@ -128,6 +132,7 @@ impl Config {
     pub fn from_args(args: &ServeArgs) -> Result<Config, ConfigError> {
         let file = args.config.as_deref().map(RawConfig::from_file).transpose()?;
         let mut raw = args.settings.clone().over(file.unwrap_or_default());
+        first_settings::add(&mut raw.first_settings, std::env::vars_os(), &args.set)?;
         if let Some(password) = std::env::var_os(PASSWORD_VARIABLE) {
             raw.security.bootstrap_password = Some(Secret::new(password.into_encoded_bytes()));
         }
@@ -160,11 +165,13 @@ impl Config {
             protocols: raw.listener_security_protocol_map,
         };
         let listeners = listeners(options, own, shards)?;
+        let mut security = Security::new(&raw.security, &listeners, peers.len() < 2)?;
+        security.page = page.as_ref().map_or(Ok(None), |page| page.tls(&security))?;
         Ok(Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
-            security: Security::new(&raw.security, &listeners, peers.len() < 2)?,
+            security,
             peers,
             data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
             ephemeral,
@@ -186,13 +193,7 @@ impl Config {
             io: raw.io.unwrap_or_default(),
             journal_sync: raw.journal_sync.unwrap_or_default(),
             auto_create_topics: raw.no_auto_create_topics != Some(true),
-            default_partitions: within(
-                "--default-partitions",
-                raw.default_partitions,
-                1,
-                1,
-                TOPIC_PARTITIONS_MAX,
-            )?,
+            default_partitions: default_partitions(raw.default_partitions)?,
             initial_rebalance_delay_ms: rebalance_delay(raw.group_initial_rebalance_delay_ms)?,
             connections_max: within(
                 "--connections-max",
@@ -201,6 +202,7 @@ impl Config {
                 1,
                 1_000_000,
             )?,
+            first_settings: first_settings::checked(raw.first_settings)?,
             connections_max_idle: max_idle(raw.connections_max_idle_ms)?,
             metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
             page,
@@ -253,6 +255,10 @@ fn data_dir_default(ephemeral: bool) -> PathBuf {
 
 fn rebalance_delay(ms: Option<u32>) -> Result<u32, ConfigError> {
     within("--group-initial-rebalance-delay-ms", ms, REBALANCE_DELAY_MS_DEFAULT, 0, i32::MAX as u32)
+}
+
+fn default_partitions(count: Option<i32>) -> Result<i32, ConfigError> {
+    within("--default-partitions", count, 1, 1, TOPIC_PARTITIONS_MAX)
 }
 
 fn groups(groups: Option<u32>) -> Result<Option<u32>, ConfigError> {

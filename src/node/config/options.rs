@@ -6,17 +6,24 @@ use clap::{Args, ValueEnum};
 use serde::Deserialize;
 
 use super::byte_size::ByteSize;
+use super::first_settings::FirstSettings;
 use super::peers::PeerList;
 use super::security::SecurityOptions;
+use hutong_protocol::model::units::milliseconds;
 
 /// The arguments of `hutong serve`.
 #[derive(Args, Debug, Default)]
 #[command(about = "Run a node until a signal stops it", long_about = None)]
 pub struct ServeArgs {
     /// Read settings from this TOML file. It takes the names of the options below (`data-dir =
-    /// "/var/lib/hutong"`); an option given on the command line beats the file
+    /// "/var/lib/hutong"`) and those of --set; an option given on the command line beats the file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+
+    /// A setting of the cluster, such as transaction.max.timeout.ms=1h; may be given again for
+    /// others. It counts if the cluster has no value for it yet
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
 
     #[command(flatten)]
     pub settings: RawConfig,
@@ -26,8 +33,9 @@ pub struct ServeArgs {
 #[derive(Args, Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct RawConfig {
-    /// Take defaults for tests and development: one shard that isn't pinned, little memory, and
-    /// consumer groups that begin at once. Other options beat them
+    /// Take defaults for tests and development: one shard that isn't pinned, little memory,
+    /// consumer groups that begin at once, and a page that can change things. Other options beat
+    /// them
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub dev: Option<bool>,
@@ -168,7 +176,7 @@ pub struct RawConfig {
 
     /// How many milliseconds an empty consumer group waits for more members before its first
     /// assignment [default: 3000]
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "MS", value_parser = milliseconds::<u32>)]
     pub group_initial_rebalance_delay_ms: Option<u32>,
 
     /// How many clients each shard serves at the same time; it refuses more [default: 20000]
@@ -178,6 +186,7 @@ pub struct RawConfig {
     /// Close the connection of a client that has sent nothing for this many milliseconds and waits
     /// for no response; -1: never [default: 600000]
     #[arg(long, value_name = "MS", allow_negative_numbers = true)]
+    #[arg(value_parser = milliseconds::<i64>)]
     pub connections_max_idle_ms: Option<i64>,
 
     /// Serve metrics over HTTP at this address, such as 127.0.0.1:9644, for Prometheus and 'hutong
@@ -199,6 +208,26 @@ pub struct RawConfig {
     #[arg(long, value_name = "LIST")]
     pub page_hosts: Option<String>,
 
+    /// Whether the page can change topics, records, offsets and transactions, with the rights of
+    /// its visitor [default: only after a login, or with --dev]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub page_changes: Option<bool>,
+
+    /// Serve the page with TLS, by the certificate of the first listener that has one
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub page_tls: Option<bool>,
+
+    /// Serve the page with TLS, by this certificate with its chain, as PEM. It is read again when
+    /// it changes
+    #[arg(long, value_name = "FILE")]
+    pub page_certificate: Option<PathBuf>,
+
+    /// Private key of that certificate, as PEM
+    #[arg(long, value_name = "FILE")]
+    pub page_key: Option<PathBuf>,
+
     /// Log lines as text or as json, on standard error [default: text]
     #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
     pub log_format: Option<LogFormat>,
@@ -210,6 +239,11 @@ pub struct RawConfig {
     #[command(flatten)]
     #[serde(skip)]
     pub security: SecurityOptions,
+
+    /// Values for a cluster that has none of its own.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub first_settings: FirstSettings,
 }
 
 /// How log lines look.
@@ -318,9 +352,14 @@ impl RawConfig {
             page: self.page.or(below.page),
             no_page: if decides_page { self.no_page } else { below.no_page },
             page_hosts: self.page_hosts.or(below.page_hosts),
+            page_changes: self.page_changes.or(below.page_changes),
+            page_tls: self.page_tls.or(below.page_tls),
+            page_certificate: self.page_certificate.or(below.page_certificate),
+            page_key: self.page_key.or(below.page_key),
             log_format: self.log_format.or(below.log_format),
             log_level: self.log_level.or(below.log_level),
             security: self.security.over(below.security),
+            first_settings: below.first_settings.into_iter().chain(self.first_settings).collect(),
         }
     }
 }

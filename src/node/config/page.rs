@@ -1,11 +1,14 @@
 //! The settings of the page for browsers.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 
 use super::checks::{ConfigError, http_address};
 use super::options::RawConfig;
+use super::security::{ListenerTls, Security};
 
-pub(super) const PORT_DEFAULT: u16 = 9088;
+/// The port of the page, unless `--page` names another.
+pub const PORT_DEFAULT: u16 = 9088;
 
 /// Where the page is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +18,18 @@ pub struct PageConfig {
     /// Further names that a `Host` header may have: those of `--page-hosts`, and the name in
     /// `--page` if it has one. They are in lower case, without port and brackets.
     pub hosts: Vec<String>,
+    /// Whether visitors can change things. `None` means that those with a login can.
+    pub changes: Option<bool>,
+    pub certificate: Certificate,
+}
+
+/// Which certificate the page shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Certificate {
+    None,
+    OfListener,
+    /// The files of the certificate and of its key.
+    Own(PathBuf, PathBuf),
 }
 
 impl PageConfig {
@@ -33,7 +48,33 @@ impl PageConfig {
                 hosts.extend(text.rsplit_once(':').map(|(name, _)| name.to_ascii_lowercase()));
             }
         }
-        Ok(Some(PageConfig { address, hosts }))
+        let certificate = match (raw.page_certificate.clone(), raw.page_key.clone(), raw.page_tls) {
+            (None, None, Some(true)) => Certificate::OfListener,
+            (None, None, _) | (.., Some(false)) => Certificate::None,
+            (Some(certificate), Some(key), _) => Certificate::Own(certificate, key),
+            _ => {
+                return Err(ConfigError(
+                    "--page-certificate and --page-key need each other.".into(),
+                ));
+            }
+        };
+        Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate }))
+    }
+
+    /// The page's TLS on a node with these listeners. It never asks a browser for a certificate.
+    pub(super) fn tls(&self, security: &Security) -> Result<Option<ListenerTls>, ConfigError> {
+        let (certificate, key) = match &self.certificate {
+            Certificate::None => return Ok(None),
+            Certificate::Own(certificate, key) => (certificate.clone(), key.clone()),
+            Certificate::OfListener => {
+                let why =
+                    "--page-tls needs a listener with TLS, or --page-certificate and --page-key.";
+                let tls = security.listeners.iter().find_map(|listener| listener.tls.clone());
+                tls.map(|tls| (tls.certificate, tls.key)).ok_or(ConfigError(why.into()))?
+            }
+        };
+        let (client_auth, mapping) = Default::default();
+        Ok(Some(ListenerTls { certificate, key, ca: None, client_auth, mapping }))
     }
 }
 

@@ -20,6 +20,7 @@ impl RawConfig {
             // Measuring the disk would be most of the start.
             journal_sync: Some(JournalSync::Dsync),
             group_initial_rebalance_delay_ms: Some(0),
+            page_changes: Some(true),
             ..RawConfig::default()
         })
     }

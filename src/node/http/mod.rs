@@ -8,17 +8,20 @@
 
 mod jobs;
 mod message;
+mod stream;
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{self, ErrorKind, Read};
+use std::net::TcpListener;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use hutong_tls::server::Handshake;
 use jobs::{Job, Jobs, Lane};
 pub use message::{Request, Response, Route};
+use stream::Stream;
 
 /// How long to wait for the client to close after its response, so that the response isn't cut off.
 const LINGER: Duration = Duration::from_secs(1);
@@ -35,6 +38,11 @@ pub trait Site {
     const CLIENT_TIMEOUT: Duration;
     /// Lines for the head of every response.
     const HEADERS: &'static str = "";
+
+    /// Begins TLS for a new client, if the site has TLS.
+    fn handshake(&mut self) -> Option<Handshake> {
+        None
+    }
 
     /// Answers a request. All other clients wait meanwhile.
     fn answer(&mut self, request: Request) -> Answer;
@@ -54,7 +62,7 @@ pub enum Answer {
 }
 
 struct Client {
-    stream: TcpStream,
+    stream: Stream,
     route: Route,
     state: State,
     deadline: Instant,
@@ -106,7 +114,7 @@ fn serve<S: Site>(listener: &TcpListener, mut site: S, mut jobs: Jobs) {
         let now = Instant::now();
         clients.retain(|client| !matches!(client.state, State::Done) && client.deadline > now);
         if accept {
-            take_clients::<S>(listener, &mut clients);
+            take_clients(listener, &mut site, &mut clients);
         }
     }
 }
@@ -125,10 +133,11 @@ fn wait(
     polled.extend(clients.iter().map(|client| {
         let flags = match client.state {
             State::Writing { .. } => PollFlags::POLLOUT,
+            State::Reading(_) if client.stream.must_write() => PollFlags::POLLOUT,
             State::Queued(..) | State::Working(_) => PollFlags::empty(),
             _ => PollFlags::POLLIN,
         };
-        PollFd::new(client.stream.as_fd(), flags)
+        PollFd::new(client.stream.socket.as_fd(), flags)
     }));
     let timeout = match clients.iter().map(|client| client.deadline).chain(until).min() {
         None => PollTimeout::NONE,
@@ -149,7 +158,7 @@ fn wait(
     (ready.next().unwrap_or(false), ready.collect())
 }
 
-fn take_clients<S: Site>(listener: &TcpListener, clients: &mut Vec<Client>) {
+fn take_clients<S: Site>(listener: &TcpListener, site: &mut S, clients: &mut Vec<Client>) {
     // The number is limited, so that a flood of connections can't prevent responses.
     for _ in 0..S::CLIENTS_MAX {
         match listener.accept() {
@@ -164,7 +173,7 @@ fn take_clients<S: Site>(listener: &TcpListener, clients: &mut Vec<Client>) {
                     clients.remove(idle.unwrap_or(0));
                 }
                 clients.push(Client {
-                    stream,
+                    stream: Stream::new(stream, site.handshake()),
                     route: Route {
                         client: from.ip().to_canonical(),
                         server: to.ip().to_canonical(),
@@ -188,13 +197,17 @@ impl Client {
     fn go_on<S: Site>(&mut self, site: &mut S) {
         match &mut self.state {
             State::Reading(received) => {
-                let mut piece = [0; 4096];
-                match self.stream.read(&mut piece) {
-                    Ok(read @ 1..) => received.extend_from_slice(&piece[..read]),
+                match self.stream.receive(received) {
+                    Ok(1..) => {}
                     Err(error) if is_later(&error) => return,
                     Ok(_) | Err(_) => return self.close(),
                 }
-                let request = Request::parse(received, self.route);
+                let request = match Request::parse(received, self.route) {
+                    Ok(Some(_)) if self.stream.lacks_tls => {
+                        Err(Response::error(400, "this port has TLS: write https://\n"))
+                    }
+                    request => request,
+                };
                 match request.map(|whole| whole.map(|request| site.answer(request))) {
                     Ok(None) => {}
                     Ok(Some(Answer::Later(job))) => self.state = State::Queued(Lane::Slow, job),
@@ -205,7 +218,7 @@ impl Client {
             // Only a broken connection is reported in these states.
             State::Queued(..) | State::Working(_) | State::Done => self.close(),
             State::Writing { .. } => self.write(),
-            State::Lingering => match self.stream.read(&mut [0; 4096]) {
+            State::Lingering => match self.stream.socket.read(&mut [0; 4096]) {
                 Ok(1..) => {}
                 Err(error) if is_later(&error) => {}
                 Ok(_) | Err(_) => self.close(),
@@ -237,15 +250,13 @@ impl Client {
 
     fn write(&mut self) {
         let State::Writing { bytes, sent } = &mut self.state else { return };
-        match self.stream.write(&bytes[*sent..]) {
-            Ok(more @ 1..) => *sent += more,
-            Err(error) if is_later(&error) => return,
-            Ok(_) | Err(_) => return self.close(),
-        }
-        if *sent == bytes.len() {
-            let closed = self.stream.shutdown(Shutdown::Write);
-            self.state = if closed.is_ok() { State::Lingering } else { State::Done };
-            self.deadline = self.deadline.min(Instant::now() + LINGER);
+        match self.stream.send_last(bytes, sent) {
+            Ok(()) => {
+                self.state = State::Lingering;
+                self.deadline = self.deadline.min(Instant::now() + LINGER);
+            }
+            Err(error) if is_later(&error) => {}
+            Err(_) => self.close(),
         }
     }
 

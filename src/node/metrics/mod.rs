@@ -71,15 +71,12 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// # Errors
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
-    let consumers = LastSeen::new(facts.security.tls.dialer());
-    let scraped =
-        Mutex::new(Scraped { consumers, topics: Topics::default(), queues: Queues::default() });
-    let asked = Arc::new(Asked { facts, at: Mutex::default(), scraped });
-    http::start("metrics", listener, asked).context("can't start the metrics thread")
+    http::start("metrics", listener, Arc::new(Asked::new(facts)))
+        .context("can't start the metrics thread")
 }
 
 /// The node, and when its shards were last asked.
-struct Asked {
+pub struct Asked {
     facts: NodeFacts,
     at: Mutex<Option<Instant>>,
     scraped: Mutex<Scraped>,
@@ -93,6 +90,18 @@ struct Scraped {
 }
 
 impl Asked {
+    /// A node that wasn't asked yet.
+    pub fn new(facts: NodeFacts) -> Asked {
+        let consumers = LastSeen::new(facts.security.tls.dialer());
+        let scraped = Scraped { consumers, topics: Topics::default(), queues: Queues::default() };
+        Asked { facts, at: Mutex::default(), scraped: Mutex::new(scraped) }
+    }
+
+    /// All metrics as `hutong top` reads them.
+    pub fn snapshot(&self) -> Response {
+        Response::ok("application/json", json::render(&self.page()))
+    }
+
     /// Asks all shards at the same time, and waits no longer than one shard may take.
     fn ask_shards<T>(&self, question: fn(flume::Sender<T>) -> Question) -> Vec<Option<T>> {
         let mut at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
@@ -134,9 +143,7 @@ impl Site for Arc<Asked> {
             "/metrics" => Answer::Later(Box::new(move || {
                 Response::ok(text::CONTENT_TYPE, text::render(&asked.page()))
             })),
-            "/snapshot.json" => Answer::Later(Box::new(move || {
-                Response::ok("application/json", json::render(&asked.page()))
-            })),
+            "/snapshot.json" => Answer::Later(Box::new(move || asked.snapshot())),
             "/ready" => Answer::Soon(Box::new(move || {
                 ready::answer(&asked.ask_shards(Question::Readiness))
             })),

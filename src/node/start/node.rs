@@ -40,7 +40,7 @@ use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
-use hutong_protocol::model::ids::{ListenerId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{CATALOG_SHARD, ListenerId, ShardId, shard_of_group};
 use hutong_protocol::security::names::Protocol;
 
 /// How long the shards may take after a signal until everything is on disk.
@@ -348,6 +348,10 @@ fn shard_config(
         journal_cache_bytes: config.journal_cache_bytes,
         memory: config.memory,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
+        first_settings: match shard {
+            CATALOG_SHARD => config.first_settings.clone(),
+            _ => Default::default(),
+        },
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),

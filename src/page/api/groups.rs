@@ -3,77 +3,84 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
-use super::{Form, Problem, Result, Visitor, cut, fitting};
-use crate::page::limits::{PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME};
+use super::{Form, Result, Visitor, cut, fitting};
+use crate::page::limits::{PAGE_MEMBERS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME};
+use hutong_client::cluster::Key;
 use hutong_client::group::consumer_group::group;
-use hutong_client::group::coordinator::{Committed, committed};
+use hutong_client::group::coordinator::committed;
 use hutong_client::group::list::{Filter, groups_of_all};
+use hutong_client::group::standing::{Standing, first_unread, standings};
 use hutong_client::queue::describe::{Queue, Queues, SHARE, queues, sum};
-use hutong_client::topic::offsets::{Ends, Offsets, offsets};
+use hutong_client::topic::offsets::{Offsets, held_back, offsets};
+use hutong_client::transaction::partitions::holders;
 use hutong_protocol::kafka::share_offsets::QueueState;
 
 /// How many of its topics a group names in the list.
 const TOPICS_NAMED: usize = 3;
 
-type Partition = (TopicName, i32);
+/// Some groups, and the topics that they read.
+pub struct Survey {
+    pub groups: Vec<Standing>,
+    pub topics: Vec<MetadataResponseTopic>,
+    pub ends: Offsets,
+    /// How many more groups there are.
+    omitted: usize,
+    /// Whether there was time and room for the offsets of all.
+    is_whole: bool,
+}
 
-/// The groups that fit the filter. The lag is null for those that there was no time for.
+impl Survey {
+    /// Asks about the groups that are wanted.
+    pub fn ask(
+        visitor: &mut Visitor<'_>,
+        is_wanted: impl Fn(&ListedGroup) -> bool,
+    ) -> Result<Survey> {
+        visitor.check_majority()?;
+        let mut listed = groups_of_all(&mut visitor.cluster, Filter::default())?;
+        listed.retain(|(_, group)| is_wanted(group));
+        listed.sort_by(|(_, a), (_, b)| a.group_id.cmp(&b.group_id));
+        let (omitted, began, mut is_whole) =
+            (cut(&mut listed, PAGE_ROWS_MAX), Instant::now(), true);
+        let groups = standings(&mut visitor.cluster, listed, |partitions| {
+            is_whole &= partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME;
+            is_whole
+        });
+        let (topics, ends) = ends(visitor, groups.iter().flat_map(|group| group.places.keys()))?;
+        Ok(Survey { groups, topics, ends, omitted, is_whole })
+    }
+}
+
+/// The groups that fit the filter, or those of them that read a `topic`. The lag is null for those
+/// that there was no time for.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    // Without a majority, brokers that are down are named too, and each would be waited for.
-    let named = visitor.cluster.metadata(Some(&[]))?.brokers;
-    let up = visitor.brokers_up();
-    if named.iter().any(|broker| !up.contains(&broker.node_id)) {
-        return Err(Problem::Unavailable("this node reaches no majority of its cluster".into()));
-    }
-    let (cluster, fits) = (&mut visitor.cluster, form.filter());
-    let listed = groups_of_all(cluster, Filter::default())?.into_iter();
-    let states: BTreeMap<_, _> = listed
-        .map(|(_, it)| (it.group_id.0, (it.group_state, it.group_type.as_str() == SHARE)))
-        .collect();
-    let mut groups: Vec<_> = states.into_iter().filter(|(id, _)| fits(id)).collect();
-    let omitted = cut(&mut groups, PAGE_GROUPS_MAX);
-    let (began, mut count, mut all) = (Instant::now(), 0, Vec::new());
-    let mut shared = BTreeMap::new();
-    for (id, (_, is_share)) in &groups {
-        let (offsets, own) = match is_share {
-            true => (Committed::new(), queues(cluster, id).unwrap_or_default()),
-            false => (committed(cluster, id).unwrap_or_default(), Queues::new()),
-        };
-        count += offsets.len() + own.len();
-        all.push(offsets);
-        shared.insert(id, own);
-        if count > PAGE_PARTITIONS_MAX || began.elapsed() > PAGE_WORK_TIME {
-            break;
-        }
-    }
-    let problem =
-        (all.len() < groups.len()).then_some("there are too many offsets: use the filter");
-    all.resize_with(groups.len(), Committed::new);
-    let ends = ends(visitor, all.iter().flat_map(Committed::keys))?;
-    let rows = groups.iter().zip(&all).map(|((id, (state, _)), committed)| {
-        let own = shared.get(id).into_iter().flatten();
-        let lag = sum(own.clone().map(|(_, queue)| queue)).map(|state| state.lag);
-        let partitions = committed.keys().chain(own.map(|(key, _)| key));
-        let topics: BTreeSet<&str> = partitions.map(|(topic, _)| topic.as_str()).collect();
-        json!({
-            "name": id.as_str(),
-            "state": state.as_str(),
+    let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|it| !it.is_empty()));
+    let Survey { groups, ends, omitted, is_whole, .. } =
+        Survey::ask(visitor, |it| fits(&it.group_id))?;
+    let rows = groups.iter().filter_map(|group| {
+        let topics = Some(group.topics()).filter(|all| only.is_none_or(|it| all.contains(it)))?;
+        Some(json!({
+            "name": group.id,
+            "state": group.state,
             "topics": topics.iter().take(TOPICS_NAMED).collect::<Vec<_>>(),
             "moreTopics": topics.len().saturating_sub(TOPICS_NAMED),
-            "lag": lag.or(total_lag(committed, &ends)),
-        })
+            "lag": group.lag(&ends, only),
+        }))
     });
-    Ok(json!({ "rows": rows.collect::<Value>(), "omitted": omitted, "problem": problem }))
+    let problem = (!is_whole).then_some("there are too many offsets: use the filter");
+    let mut answer = json!({ "omitted": omitted, "problem": problem });
+    answer["rows"] = rows.collect();
+    Ok(answer)
 }
 
 /// A group's members, and its partitions whose topic and number fit the filter.
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (cluster, id, fits) = (&mut visitor.cluster, form.text("group"), form.filter());
     let mut group = group(cluster, id)?;
-    let members_omitted = cut(&mut group.members, PAGE_GROUPS_MAX);
+    let members_omitted = cut(&mut group.members, PAGE_MEMBERS_MAX);
     let members = group.members.iter().map(|it| {
         let partitions = it.partitions.len();
         json!({ "id": it.id, "client": it.client, "host": it.host, "partitions": partitions })
@@ -90,24 +97,32 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let owned = owned.flat_map(|(at, it)| it.partitions.iter().map(move |key| (key, Some(at))));
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
     owners.extend(owned.take(PAGE_PARTITIONS_MAX));
-    let ends = ends(visitor, owners.keys().copied())?;
+    let (topics, ends) = ends(visitor, owners.keys().copied())?;
+    let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
+    let standing = Standing { places, ..Standing::default() };
+    let open = held_back(&mut visitor.cluster, &topics, &ends);
+    let held = standing.unread(&ends).filter(|(key, first, _)| open.get(key) == Some(first));
+    let held = BTreeSet::from_iter(held.map(|(key, ..)| key));
+    let holders = holders(&mut visitor.cluster, held.iter().copied());
     let mut owners: Vec<_> = owners.into_iter().collect();
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     let omitted = cut(&mut owners, PAGE_ROWS_MAX);
     let rows = owners.into_iter().map(|(key, member)| {
+        let (ends, committed) = (ends.get(key).and_then(|it| it.as_ref().ok()), committed.get(key));
         json!({
             "topic": key.0.as_str(),
             "partition": key.1,
-            "committed": committed.get(key),
-            "latest": known(&ends, key).map(|it| it.latest),
-            "lag": committed.get(key).and_then(|offset| lag(&ends, key, *offset)),
+            "committed": committed,
+            "latest": ends.map(|it| it.latest),
+            "lag": ends.map(|it| it.latest - first_unread(*it, committed.copied())),
+            "held": held.contains(key).then(|| holders.get(key).map_or("", String::as_str)),
             "member": member,
         })
     });
     Ok(json!({
         "state": group.state,
         "protocol": group.kind,
-        "lag": total_lag(&committed, &ends),
+        "lag": standing.lag(&ends, None),
         "members": members,
         "rows": rows.collect::<Value>(),
         "omitted": omitted,
@@ -141,24 +156,15 @@ fn counts(state: Option<QueueState>) -> Value {
     })
 }
 
-fn ends<'a>(visitor: &mut Visitor<'_>, of: impl Iterator<Item = &'a Partition>) -> Result<Offsets> {
+/// The topics of these partitions, and their ends.
+fn ends<'a>(
+    visitor: &mut Visitor<'_>,
+    of: impl Iterator<Item = &'a Key>,
+) -> Result<(Vec<MetadataResponseTopic>, Offsets)> {
     let names: BTreeSet<&str> = of.map(|(topic, _)| topic.as_str()).collect();
     let names: Vec<String> = names.into_iter().take(PAGE_ROWS_MAX).map(str::to_owned).collect();
-    let topics = visitor.topics(Some(&names))?;
-    Ok(offsets(&mut visitor.cluster, &topics[..fitting(&topics)]))
-}
-
-fn known<'a>(ends: &'a Offsets, partition: &Partition) -> Option<&'a Ends> {
-    ends.get(partition)?.as_ref().ok()
-}
-
-/// Deleted records don't count, as in `hutong group describe`.
-fn lag(ends: &Offsets, partition: &Partition, committed: i64) -> Option<i64> {
-    known(ends, partition).map(|it| it.latest.saturating_sub(committed.max(it.earliest)).max(0))
-}
-
-/// `None` if nothing is committed, or if an end is unknown. Part of a sum would look like progress.
-fn total_lag(committed: &Committed, ends: &Offsets) -> Option<i64> {
-    let sum: Option<i64> = committed.iter().map(|(key, offset)| lag(ends, key, *offset)).sum();
-    sum.filter(|_| !committed.is_empty())
+    let mut topics = visitor.topics(Some(&names))?;
+    topics.truncate(fitting(&topics));
+    let ends = offsets(&mut visitor.cluster, &topics);
+    Ok((topics, ends))
 }

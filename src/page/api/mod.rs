@@ -1,20 +1,25 @@
 //! The answers in JSON that the browser asks for. They are made for this page, and may change.
 
+mod access;
+pub mod changes;
 mod groups;
 mod nodes;
 mod records;
 mod topics;
+mod transactions;
+mod trouble;
+mod wanted;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::form::Form;
 use super::problem::{Problem, Result};
-use crate::page::limits::PAGE_PARTITIONS_MAX;
+use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_node::metrics::pulses::ByNode;
@@ -36,8 +41,26 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/record" => records::one,
         "/api/groups" => groups::list,
         "/api/group" => groups::one,
-        _ => return Err(Problem::Missing("the node doesn't know this request: reload".into())),
+        "/api/reset" => changes::preview_reset,
+        "/api/transactions" => transactions::list,
+        "/api/users" => access::users,
+        "/api/acls" => access::acls,
+        "/api/quotas" => access::quotas,
+        "/api/trouble" => trouble::of_nodes,
+        "/api/lagging" => trouble::lagging,
+        _ => return Err(unknown()),
     })
+}
+
+fn unknown() -> Problem {
+    Problem::Missing("the node doesn't know this request: reload".into())
+}
+
+/// The metrics name all topics and groups. So they are for those who could give themselves any
+/// right.
+pub fn may_see_all(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
+    let why = || Problem::Forbidden("this needs the right ALTER on the cluster".into());
+    visitor.may(Operation::Alter).then_some(Value::Null).ok_or_else(why)
 }
 
 type AskPulses<'a> = &'a dyn Fn() -> anyhow::Result<ByNode>;
@@ -61,8 +84,25 @@ impl<'a> Visitor<'a> {
         Ok(Visitor { cluster, described, pulses, epoch })
     }
 
+    /// Whether the visitor has a right on the cluster.
+    fn may(&self, operation: Operation) -> bool {
+        self.described.cluster_authorized_operations & (1 << operation.code()) != 0
+    }
+
     fn may_describe_cluster(&self) -> bool {
-        self.described.cluster_authorized_operations & (1 << Operation::Describe.code()) != 0
+        self.may(Operation::Describe)
+    }
+
+    /// For requests to all brokers. Without a majority, brokers that are down are named too, and
+    /// each would be waited for.
+    fn check_majority(&mut self) -> Result<()> {
+        let (named, up) = (self.cluster.metadata(Some(&[]))?.brokers, self.brokers_up());
+        match named.iter().all(|broker| up.contains(&broker.node_id)) {
+            true => Ok(()),
+            false => {
+                Err(Problem::Unavailable("this node reaches no majority of its cluster".into()))
+            }
+        }
     }
 
     /// Only these don't come over the visitor's connections, so the right is checked here.
@@ -118,6 +158,18 @@ fn lacks(operation: Operation) -> Problem {
 /// Shortens a list. Returns how many entries are gone.
 fn cut<T>(list: &mut Vec<T>, max: usize) -> usize {
     list.drain(max.min(list.len())..).count()
+}
+
+/// The rows that have the filter's text in one of their fields, as many as a list may have.
+fn table(form: &Form, rows: impl Iterator<Item = Value>) -> Value {
+    let fits = form.filter();
+    let has_it = |row: &Value| {
+        row.as_object().is_some_and(|row| row.values().filter_map(Value::as_str).any(&fits))
+    };
+    let mut rows = Vec::from_iter(rows.filter(has_it));
+    let mut answer = json!({ "omitted": cut(&mut rows, PAGE_ROWS_MAX) });
+    answer["rows"] = rows.into();
+    answer
 }
 
 /// How many of the first topics can be asked for their offsets together.

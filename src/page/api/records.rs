@@ -9,15 +9,15 @@ use anyhow::{Context, anyhow};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use regex::bytes::{Regex, RegexBuilder};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::wanted::Wanted;
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::page::limits::{
     PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
-    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
-    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RANGES_MAX,
+    PAGE_RECORD_BYTES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
 };
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
@@ -57,8 +57,8 @@ impl Shown {
 }
 
 /// The number, first offset and end of each partition that has records. The query may name one
-/// `partition`, and a `time` before which records don't count. Partitions end before open
-/// transactions, unless `show` is `all`.
+/// `partition`, a `time` before which records don't count, and one `until` which they do.
+/// Partitions end before open transactions, unless `show` is `all`.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut topic = visitor.topic(form)?;
     if let Some(only) = form.optional("partition")? {
@@ -70,15 +70,19 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         leaderless.map(|it| format!("partition {} has no leader", it.partition_index));
     let (cluster, topics) = (&mut visitor.cluster, [topic]);
     // Negative times have other meanings in the protocol.
-    let time = form.optional::<i64>("time")?.map(|time| time.max(0));
-    let mut starts = time.map(|time| at_time(cluster, &topics, time)).unwrap_or_default();
+    let mut at = |field| -> Result<_> {
+        let time = form.optional::<i64>(field)?;
+        Ok(time.map(|time| at_time(cluster, &topics, time.max(0))).unwrap_or_default())
+    };
+    let (mut starts, mut stops) = (at("time")?, at("until")?);
     let mut ranges = Vec::new();
     let ends = offsets(cluster, &topics);
     let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
     for (key, ends) in ends {
         let range = ends.and_then(|ends| {
             let start = starts.remove(&key).unwrap_or(Ok(Some(ends.earliest)))?;
-            Ok(start.unwrap_or(ends.latest)..held.get(&key).copied().unwrap_or(ends.latest))
+            let stop = stops.remove(&key).unwrap_or(Ok(None))?.unwrap_or(ends.latest);
+            Ok(start.unwrap_or(ends.latest)..held.get(&key).map_or(stop, |held| stop.min(*held)))
         });
         match range {
             Ok(range) if range.is_empty() => {}
@@ -93,8 +97,8 @@ fn committed_only(form: &Form) -> bool {
     form.text("show") != "all"
 }
 
-/// One step of a search. Of each of the `ranges`, it returns the first `limit` records whose key
-/// contains `key`, or the last ones if `keep` is `last`. It also says how far it has read. The
+/// One step of a search. Of each of the `ranges`, it returns the first `limit` records that are
+/// [`Wanted`], or the last ones if `keep` is `last`. It also says how far it has read. The
 /// ranges that it had no time for are left out.
 pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
@@ -107,14 +111,14 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "a step takes a list of up to {PAGE_RANGES_MAX} ranges, and {PAGE_RECORDS_MAX} records"
         ))
     })?;
-    let (wanted, keeps_last) = (key_pattern(form.text("key"))?, form.text("keep") == "last");
+    let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
     let topic = visitor.topic(form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
     let (cluster, committed_only) = (&mut visitor.cluster, committed_only(form));
     for (partition, from, to) in ranges {
         let mut found = VecDeque::new();
         let next = read(cluster, &topic, partition, from..to, committed_only, until, |record| {
-            if wanted.as_ref().is_none_or(|it| it.is_match(record.key.unwrap_or_default())) {
+            if wanted.is_in(record) {
                 found.drain(..usize::from(found.len() == limit));
                 found.push_back(Shown::new(record, PAGE_PREVIEW_BYTES));
             }
@@ -131,32 +135,36 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(parts.into())
 }
 
-/// The record at an `offset` of a `partition`, with its headers.
+/// The record at an `offset` of a `partition`, with its headers. With `whole`, nothing of it is
+/// cut.
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (partition, offset) = (form.number("partition")?, form.number::<i64>("offset")?);
     let (topic, range) = (visitor.topic(form)?, offset..offset.saturating_add(1));
-    let mut found = None;
+    let is_whole = !form.text("whole").is_empty();
+    let mut found = Err(Problem::Missing("there is no record at this offset".into()));
     read(&mut visitor.cluster, &topic, partition, range, false, Instant::now(), |record| {
-        let field = |bytes| Field::new(bytes, PAGE_PREVIEW_BYTES);
-        let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
-        let shown = found.insert(json!(Shown::new(record, PAGE_FIELD_BYTES_MAX)));
-        shown["headers"] = headers.take(PAGE_HEADERS_MAX).collect();
-        shown["headerCount"] = record.headers.count().into();
+        found = opened(record, is_whole);
         false
     })?;
-    found.ok_or_else(|| Problem::Missing("there is no record at this offset".into()))
+    found
 }
 
-/// Finds the bytes that `hex` spells. A regex does that in linear time, whatever the keys are.
-fn key_pattern(hex: &str) -> Result<Option<Regex>> {
-    let bad = || Problem::Bad(format!("a key to look for has up to {PAGE_KEY_BYTES_MAX} bytes"));
-    if hex.len() > 2 * PAGE_KEY_BYTES_MAX || !hex.bytes().all(|it| it.is_ascii_hexdigit()) {
-        return Err(bad());
+fn opened(record: &Record<'_>, is_whole: bool) -> Result<Value> {
+    let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
+    let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
+    let count = record.headers.count();
+    if is_whole && (bytes > PAGE_RECORD_BYTES_MAX || count > PAGE_HEADERS_MAX) {
+        return Err(Problem::Bad(
+            "the record is too large for the page: use 'hutong consume'".into(),
+        ));
     }
-    let bytes = hex.as_bytes().chunks(2).flat_map(|pair| b"\\x".iter().chain(pair));
-    let pattern: String = bytes.copied().map(char::from).collect();
-    let build = || RegexBuilder::new(&pattern).unicode(false).build().map_err(|_| bad());
-    (!hex.is_empty()).then(build).transpose()
+    let most = |usual| if is_whole { usize::MAX } else { usual };
+    let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
+    let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
+    let mut shown = json!(Shown::new(record, most(PAGE_FIELD_BYTES_MAX)));
+    (shown["headers"], shown["headerCount"]) =
+        (headers.take(PAGE_HEADERS_MAX).collect(), count.into());
+    Ok(shown)
 }
 
 fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {

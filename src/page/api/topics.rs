@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting, lacks};
 use crate::page::limits::PAGE_ROWS_MAX;
+use hutong_client::settings::{is_set, source, value, with_unit};
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
-use hutong_client::topic::settings;
+use hutong_client::topic::settings::settings as topic_settings;
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
@@ -96,15 +97,16 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(measured.answer(rows.collect(), omitted))
 }
 
-/// The settings of a topic that aren't the default.
+/// The settings that are in effect for a topic, those that are set first.
 pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let topic = visitor.topic(form)?;
-    let mut rows = Vec::new();
-    for set in settings::settings(&mut visitor.cluster, &[topic])?.into_values() {
-        for setting in set.ok_or_else(|| lacks(Operation::DescribeConfigs))? {
-            let (value, source) = (settings::value(&setting), settings::source(&setting));
-            rows.push(json!({ "name": setting.name.as_str(), "value": value, "source": source }));
-        }
-    }
-    Ok(json!({ "rows": rows }))
+    let told = topic_settings(&mut visitor.cluster, &[name(&topic)])?.into_values().next();
+    let mut all =
+        told.unwrap_or(Some(Vec::new())).ok_or_else(|| lacks(Operation::DescribeConfigs))?;
+    all.sort_by_key(|setting| !is_set(setting));
+    let rows = all.iter().map(|it| {
+        let (name, unit) = (it.name.as_str(), with_unit(it));
+        json!({ "name": name, "value": value(it), "unit": unit, "source": source(it) })
+    });
+    Ok(json!({ "rows": rows.collect::<Value>() }))
 }

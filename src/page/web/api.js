@@ -20,7 +20,17 @@ async function send(path, options) {
 
 export const get = (name, query, signal) =>
   send(`${name}?${new URLSearchParams(query)}`, { signal });
-export const session = () => send("session");
+export const change = (name, fields) =>
+  send(`change/${name}`, { method: "POST", body: new URLSearchParams(fields) });
+
+/** Why nothing can be changed, or null. */
+export let readOnly = null;
+
+export async function session() {
+  const answer = await send("session");
+  readOnly = answer.readOnly;
+  return answer;
+}
 
 export async function logIn(fields) {
   const { token } = await send("session", { method: "POST", body: new URLSearchParams(fields) });
@@ -41,7 +51,7 @@ export const sleep = (millis) => new Promise((wake) => setTimeout(wake, millis))
  * Repeats `step` while the page is visible, until `signal` ends it. Returns an element that shows
  * the step's error, or the problem that the step returns.
  */
-export function poll(signal, step) {
+export function poll(signal, step, periodMs = PERIOD_MS) {
   const alert = alertBox();
   async function repeat() {
     while (!signal.aborted) {
@@ -54,7 +64,7 @@ export function poll(signal, step) {
         if (error.status === 403) return;
       }
       const took = performance.now() - began;
-      await sleep(Math.min(30_000, Math.max(PERIOD_MS - took, took * REST_FACTOR)));
+      await sleep(Math.min(30_000, Math.max(periodMs - took, took * REST_FACTOR)));
     }
   }
   repeat();

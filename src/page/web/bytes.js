@@ -1,4 +1,4 @@
-// Shows the bytes of a key or a value as text, JSON or hex.
+// Shows the bytes of a key or a value as text, JSON, a number or hex.
 
 import { visible } from "./format.js";
 
@@ -8,7 +8,7 @@ const INDENT_MAX = 16;
 export const decode = (field) => Uint8Array.from(atob(field.base64), (char) => char.charCodeAt(0));
 export const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0"));
 
-function utf8(field, fatal) {
+export function utf8(field, fatal) {
   const bytes = decode(field);
   // A field that was cut may end within a character.
   const stream = bytes.length < field.size;
@@ -35,6 +35,14 @@ export function isJson(field) {
 }
 
 export const asText = (field) => visible(utf8(field, false));
+
+/** Whether it has the size of a number that Java's serializers write. */
+export const isNumber = (field) => [2, 4, 8].includes(field.size);
+
+export function asNumber(field) {
+  const unsigned = BigInt(`0x${hex(decode(field)).join("")}`);
+  return String(BigInt.asIntN(8 * field.size, unsigned));
+}
 
 /** Indents JSON without parsing its values, which would round large numbers. */
 export function asJson(field) {

@@ -44,6 +44,17 @@ export const muted = (...text) => h("span", { class: "muted" }, ...text);
 export const alertBox = () => h("p", { class: "alert", role: "alert" });
 export const field = (label, control) => h("label", {}, muted(label), control);
 
+/** The name of the open tab among those of `all`, and the links to them. */
+export function tabs(label, all, wanted, view, query) {
+  const open = Object.hasOwn(all, wanted) ? wanted : Object.keys(all)[0];
+  const to = (name) => tab(name, href(view, { ...query, tab: name }), name === open);
+  return [open, h("nav", { class: "tabs", "aria-label": label }, Object.keys(all).map(to))];
+}
+
+/** A view's heading, with buttons beside it. */
+export const heading = (text, ...tools) =>
+  h("div", { class: "heading" }, h("h1", {}, text), h("div", { class: "tools" }, tools));
+
 /** `options` has the text of each value. */
 export function select(attributes, options, chosen) {
   const option = ([value, text]) => h("option", { value, selected: value === chosen }, text);

@@ -5,17 +5,22 @@
 import { logOut, poll, session } from "./api.js";
 import { button, href, muted, tab } from "./dom.js";
 import { visible } from "./format.js";
+import { access } from "./views/access.js";
 import { group, groups } from "./views/groups.js";
 import { login } from "./views/login.js";
 import { nodes } from "./views/nodes.js";
 import { overview } from "./views/overview.js";
 import { topic } from "./views/topic.js";
 import { topics } from "./views/topics.js";
+import { transactions } from "./views/transactions.js";
+import { trouble } from "./views/trouble.js";
 
 const SECTIONS = [
   ["Overview", { overview }],
   ["Topics", { topics, topic }],
   ["Consumers", { groups, group }],
+  ["Transactions", { transactions }],
+  ["Access", { access }],
   ["Nodes", { nodes }],
 ];
 const VIEWS = new Map(SECTIONS.flatMap(([, views]) => Object.entries(views)));
@@ -23,7 +28,9 @@ const VIEWS = new Map(SECTIONS.flatMap(([, views]) => Object.entries(views)));
 const main = document.querySelector("main");
 const sections = document.querySelector("#sections");
 const account = document.querySelector("#account");
+const troubles = document.querySelector("#trouble");
 let shown = new AbortController();
+let watched = new AbortController();
 let isAdmitted = false;
 
 function show(view) {
@@ -49,13 +56,15 @@ async function enter() {
   isAdmitted = user != null;
   if (!isAdmitted) return show(() => login(mechanisms));
   if (mechanisms.length) account.replaceChildren(muted(visible(user)), button("Log out", logOut));
+  watched = new AbortController();
+  troubles.replaceChildren(...trouble(watched.signal));
   route();
 }
 
 function begin() {
   isAdmitted = false;
-  sections.replaceChildren();
-  account.replaceChildren();
+  watched.abort();
+  for (const it of [sections, account, troubles]) it.replaceChildren();
   show((signal) => [poll(signal, enter)]);
 }
 

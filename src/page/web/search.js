@@ -54,8 +54,8 @@ class BackwardLane extends Lane {
 }
 
 export class Search {
-  /** How many offsets were read. */
-  read = 0;
+  /** How many offsets there are to read. */
+  all;
   /** Why a partition was given up. */
   problem = "";
   /** How many partitions end early, before an open transaction. */
@@ -64,15 +64,25 @@ export class Search {
   #query;
   #sign;
 
-  /** `key` is in hex, and empty for all records. */
-  constructor(ranges, { backward, key }) {
+  /** `wanted` has what a record must have, as the node takes it. */
+  constructor(ranges, backward, wanted) {
     this.#lanes = ranges.map((range) => (backward ? new BackwardLane(range) : new Lane(range)));
     const share = Math.floor(RECORDS_MAX / Math.min(ranges.length, RANGES_MAX));
-    this.#query = { key, keep: backward ? "last" : "first", limit: Math.min(PAGE_RECORDS, share) };
+    this.#query = {
+      ...wanted,
+      keep: backward ? "last" : "first",
+      limit: Math.min(PAGE_RECORDS, share),
+    };
     this.#sign = backward ? -1 : 1;
+    this.all = this.left;
     // The order of time needs the next record of every partition. That takes too long if there are
-    // thousands, or if most partitions don't have the key.
-    this.isOrdered = ranges.length <= (key ? 1 : RANGES_MAX);
+    // thousands, or if most partitions don't have what is wanted.
+    this.isOrdered = ranges.length <= (Object.values(wanted).some(Boolean) ? 1 : RANGES_MAX);
+  }
+
+  /** How many offsets aren't read yet. */
+  get left() {
+    return this.#lanes.reduce((sum, lane) => sum + Math.max(0, lane.to - lane.from), 0);
   }
 
   get isDone() {
@@ -92,7 +102,8 @@ export class Search {
 
   /** Reads on. `ask` sends a query to the node. Returns whether the search has come further. */
   async step(ask) {
-    const [{ limit }, before] = [this.#query, this.read];
+    const { limit } = this.#query;
+    let read = 0;
     const lanes = this.#lanes.filter((lane) => lane.isHungry).slice(0, RANGES_MAX);
     const ranges = lanes.map((lane) => lane.range(limit));
     const parts = await ask({ ...this.#query, ranges: JSON.stringify(ranges) });
@@ -103,12 +114,12 @@ export class Search {
         this.problem = `the rest of partition ${lane.partition} is left out: ${part.problem}`;
         lane.from = lane.to;
       } else {
-        this.read += part.next - ranges[at][1];
+        read += part.next - ranges[at][1];
       }
     });
     // Those that had their turn go last.
     const served = new Set(lanes.slice(0, parts.length));
     this.#lanes = [...this.#lanes.filter((lane) => !served.has(lane)), ...served];
-    return this.read > before;
+    return read > 0;
   }
 }

@@ -1,7 +1,8 @@
 // A table that sorts, and shows one page of its rows. So 10,000 rows cost little more than 50.
 
+import { get, poll } from "./api.js";
 import { button, card, h, muted, patch, say } from "./dom.js";
-import { count } from "./format.js";
+import { count, sentence } from "./format.js";
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -48,7 +49,7 @@ export class Table {
       return h("th", { scope: "col", class: column.style }, text);
     });
     const table = scroller(h("thead", {}, h("tr", {}, this.#headings)), this.#body);
-    this.element = card(title, nameOf ? this.#filter : tools, table, this.#empty, this.#pager);
+    this.element = card(title, [nameOf && this.#filter, tools], table, this.#empty, this.#pager);
   }
 
   /** The node gets it too, to find rows that it has omitted. */
@@ -91,7 +92,14 @@ export class Table {
       rows.slice(first, end).map((row) => h("tr", {}, cells(row))),
     );
 
-    say(this.#empty, rows.length ? "" : filter ? "Nothing fits the filter." : empty);
+    say(
+      this.#empty,
+      rows.length
+        ? ""
+        : filter
+          ? "Nothing fits the filter."
+          : sentence(this.#answer.empty) || empty,
+    );
     const more = omitted
       ? `, and ${count(omitted)} more${nameOf ? " that the filter finds" : ""}`
       : "";
@@ -100,4 +108,15 @@ export class Table {
     this.#back.disabled = first === 0;
     this.#on.disabled = end === rows.length;
   }
+}
+
+/** A table that shows the answer to a request again and again, below what goes wrong with that. */
+export function polledTable(options, request, query, signal) {
+  const table = new Table(options);
+  const alert = poll(signal, async () => {
+    const answer = await get(request, { ...query, filter: table.filter }, signal);
+    table.show(answer);
+    return answer.problem;
+  });
+  return [alert, table.element];
 }

@@ -8,6 +8,8 @@
 //! - `ack_level`: the levels of acknowledgement
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
+//! - `units`: durations and sizes as people write them
+//! - `words`: what is told about a mistake in such a text
 //! - `release`: what nodes of different releases must know about each other
 //! - `codec`, `fields`: write and read the fields of journals and checkpoints
 
@@ -20,6 +22,8 @@ pub mod position;
 pub mod release;
 pub mod text;
 pub mod time;
+pub mod units;
+pub mod words;
 
 #[doc(hidden)]
 pub use ack_level as qos;

@@ -14,13 +14,13 @@ use crate::nodes::Nodes;
 use crate::tls::Ca;
 use crate::waiting::{PATIENCE, wait_until};
 
-fn with_page(flags: &str) -> Vec<&str> {
+pub fn with_page(flags: &str) -> Vec<&str> {
     flags.split_whitespace().chain(PAGE).collect()
 }
 
 /// Makes the files for a listener with SASL_SSL. Returns its flags, the options of its admin, and
 /// its CA. Every password is `pw`, in the file of that name.
-fn secured(dir: &Scratch) -> (String, String, Ca) {
+pub fn secured(dir: &Scratch) -> (String, String, Ca) {
     let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
     let own = ca.issue("broker");
     fs::write(dir.path.join("pw"), "pw").unwrap();

@@ -18,7 +18,8 @@ pub struct Browser {
 impl Browser {
     pub fn at(broker: &Broker) -> Browser {
         let said = broker.said();
-        let (_, rest) = said.rsplit_once("page at http://").expect("it has a page");
+        let (_, rest) = said.rsplit_once("page at ").expect("it has a page");
+        let (_, rest) = rest.split_once("://").unwrap();
         Browser { address: rest.split('/').next().unwrap().to_owned(), token: "none".into() }
     }
 
@@ -48,6 +49,13 @@ impl Browser {
         let (status, body) = self.insist("GET", path, "");
         assert_eq!(status, 200, "{path}: {body}");
         serde_json::from_str(&body).unwrap()
+    }
+
+    /// Makes a change, and returns the status.
+    pub fn change(&self, name: &str, form: &str) -> u16 {
+        let (status, body) = self.insist("POST", &format!("change/{name}"), form);
+        eprintln!("{name}: {body}");
+        status
     }
 
     /// Returns the status.

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod browser;
+mod changes;
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -46,11 +47,16 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
     assert_eq!(column(&browser.get("partitions?topic=t")["rows"], "latest"), json!([10, 1]));
     let since = browser.get(&format!("ranges?topic=t&partition=0&time={}", began + 4));
     assert_eq!(since["ranges"], json!([[0, 4, 10]]));
+    let until = browser.get(&format!("ranges?topic=t&partition=0&until={}", began + 4));
+    assert_eq!(until["ranges"], json!([[0, 0, 4]]));
     for (query, offsets, next) in [
         ("[[0,3,10]]", json!([3, 4]), 5),
         ("[[0,0,10]]&key=ff01", json!([1, 4]), 5),
         ("[[0,0,9]]&key=002e&keep=last", json!([3, 6]), 9),
         ("[[0,0,10]]&key=ff2e", json!([]), 10),
+        ("[[0,0,10]]&value=76&key=ff02", json!([2, 5]), 6),
+        ("[[0,0,10]]&value=77", json!([]), 10),
+        ("[[0,0,10]]&header=3d", json!([]), 10),
         ("[[0,50,60]]", json!([]), 60),
     ] {
         let part = &browser.get(&format!("records?topic=t&limit=2&ranges={query}"))[0];
@@ -120,6 +126,9 @@ fn foreign_sites_are_refused_and_slow_browsers_hold_nobody_up() {
     }
     expect("GET /api/topics", "localhost", "403");
     expect("POST /api/session", "localhost", "403");
+    expect("POST /api/change/create-topic", "localhost", "403");
+    expect("OPTIONS /api/change/create-topic", "localhost", "405");
+    expect("GET /snapshot.json", "localhost", "403");
     expect("DELETE /api/topics", "localhost", "405");
     expect("GET /../mod.rs", "localhost", "404");
     expect("GET /metrics", "localhost", "404");

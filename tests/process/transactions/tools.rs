@@ -1,5 +1,6 @@
 //! Tests what the commands, the metrics and the page make of transactions.
 
+use rdkafka::consumer::Consumer;
 use rdkafka::producer::Producer;
 use serde_json::{Value, json};
 
@@ -114,7 +115,8 @@ fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
     assert_eq!(consume(at, "t -p 0 --uncommitted"), "0\n2\n4\n5\n");
     let row = &json_of(at, "group describe readers")[0]["partitions"][0];
     assert!(row["committed"] == 1 && row["open_transaction_at"] == 4, "{row}");
-    assert_shows(&run(at, "group describe readers"), "t-0: a transaction is open from offset 4");
+    let described = run(at, "group describe readers");
+    assert_shows(&described, "t-0: transaction writer is open from offset 4");
     check_page(&Browser::at(broker));
 
     let mut behind = Tool::start(at, "consume t -p 0 --from 5 --count 1");
@@ -127,6 +129,33 @@ fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
 
     broker.kill();
     check_journal(broker.data_dir().to_str().unwrap());
+}
+
+#[test]
+fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
+    let (broker, at) = &start(&["--page", "127.0.0.1:0", "--page-changes"]);
+    let (browser, writer) = (Browser::at(broker), Writer::new(at, "stuck"));
+    writer.begin("open");
+    produce(at, "t -p 0", "behind\n".repeat(677));
+    // This member has both partitions, and never commits.
+    let member = member(at, GROUP);
+    member.subscribe(&["t"]).unwrap();
+    wait_until("it has joined", PATIENCE, || {
+        member.poll(std::time::Duration::from_millis(50));
+        member.assignment().unwrap().count() == 2
+    });
+    let words = "lag 679, 2 partitions never committed, held back by transaction stuck";
+    assert_shows(&run(at, "group describe readers"), words);
+    assert_eq!(browser.get("groups")["rows"][0]["lag"], 679);
+    let group = browser.get("group?group=readers");
+    assert_eq!(column(&group["rows"], "held"), json!(["stuck", "stuck"]));
+    assert_eq!(column(&browser.get("lagging"), "held"), json!(["stuck"]));
+    assert_eq!(column(&browser.get("transactions")["rows"], "name"), json!(["stuck"]));
+
+    assert_eq!(browser.change("abort-transaction", "id=stuck&confirm=stuck"), 200);
+    wait_until("it is over", PATIENCE, || browser.get("transactions")["rows"] == json!([]));
+    assert_eq!(column(&browser.get("lagging"), "held"), json!([null]));
+    assert_eq!(consume(at, "t"), "behind\n".repeat(677));
 }
 
 fn check_page(browser: &Browser) {

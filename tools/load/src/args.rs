@@ -276,6 +276,5 @@ pub fn time(text: &str) -> Result<Duration, String> {
 
 /// Parses a time such as `30s`, `500ms` or `2m`.
 pub fn any_time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; write it as 30s, 500ms or 2m"))
+    hutong_protocol::model::units::duration(text)
 }

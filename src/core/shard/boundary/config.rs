@@ -1,5 +1,6 @@
 //! The settings of a shard.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::shard::boundary::access::AccessConfig;
@@ -64,6 +65,8 @@ pub struct ShardConfig {
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
+    /// Settings for a cluster that has no values for them. One shard of a node has them.
+    pub first_settings: BTreeMap<String, String>,
     /// The epoch after which a transactional producer gets a new producer id.
     pub producer_epoch_max: i16,
     /// The seed of all random numbers of this shard.
@@ -124,6 +127,7 @@ pub(crate) mod tests {
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,
             connections_max_idle: None,
+            first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             seed: 7,
             release: Release::this(),

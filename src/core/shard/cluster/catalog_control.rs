@@ -60,6 +60,8 @@ pub enum CommandWaiter {
     Visitor(ReplyTo),
     /// The user of `--bootstrap-user`, which was proposed at this time.
     FirstUser { at: Time },
+    /// The node's first settings, which were proposed at this time.
+    FirstSettings { at: Time },
     /// Nobody waits, as for a topic that is created automatically.
     Nobody,
 }

@@ -289,10 +289,22 @@ impl<P: Page> Shard<P> {
             let reason = format!("--bootstrap-user can't be created: {error}");
             return self.outputs.push_back(Output::Fatal { reason });
         }
-        let (principal, host) = ("--bootstrap-user".into(), String::new());
+        let waiter = CommandWaiter::FirstUser { at: now.time };
+        self.propose_for_option("--bootstrap-user", command, waiter, now);
+    }
+
+    /// Proposes what an option of the node asks for. The audit log names the option as its author.
+    pub(super) fn propose_for_option(
+        &mut self,
+        option: &str,
+        command: Command,
+        waiter: CommandWaiter,
+        now: Now,
+    ) {
+        let (principal, host) = (option.into(), String::new());
         let operator = Client { principal, host, listener: ListenerId(0) };
         self.with_author(self.config.access.audit.then_some(&operator), now, |shard| {
-            let (waiter, groups) = (CommandWaiter::FirstUser { at: now.time }, &mut shard.groups);
+            let groups = &mut shard.groups;
             shard.control.propose(command, waiter, &shard.cluster, groups, &mut shard.outputs);
         });
         self.again = true;

@@ -92,6 +92,7 @@ impl<P: Page> Shard<P> {
                 }
                 CommandWaiter::Visitor(reply) => self.answer_visitor(reply, &done),
                 CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
+                CommandWaiter::FirstSettings { at } => self.on_first_settings(at, &done.result),
                 CommandWaiter::Nobody => {}
             }
         }

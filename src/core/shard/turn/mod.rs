@@ -6,6 +6,7 @@
 //! - `inputs`: handles events from disks and from other shards
 //! - `requests`, `dispatch`: read the requests of clients, and pass each to its handler
 //! - `access`: lets clients in, follows changed users and ACLs, and creates the first user
+//! - `first_settings`: gives the cluster the settings that the node was started with
 //! - `handlers`: which parts of the shard each kind of work may change
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
 //! - `groups`: one group's part of the turn: append, commit, answer
@@ -31,6 +32,7 @@ use hutong_protocol::model::time::Now;
 pub mod access;
 mod applied;
 mod dispatch;
+mod first_settings;
 mod groups;
 mod handlers;
 mod inputs;

@@ -22,6 +22,8 @@ pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Serving {
     /// Until when a starting shard waits for things that it can also do without.
     pub(super) ready_by: Option<Time>,
+    /// The first settings aren't proposed before this time.
+    pub(super) first_settings_from: Time,
     /// Clients that sent requests before this shard could answer, with the times of these requests.
     early_clients: Vec<(ConnectionId, Time)>,
     /// Since when none of this shard's groups has had a known leader.
@@ -57,7 +59,7 @@ impl<P: Page> Shard<P> {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.
     pub(crate) fn change_state(&mut self, now: Now) {
         match self.state {
-            State::Starting => self.start(now.time),
+            State::Starting => self.start(now),
             State::Stopping => self.stop(),
             State::Serving | State::Stopped => {}
         }
@@ -70,7 +72,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn start(&mut self, now: Time) {
+    fn start(&mut self, now: Now) {
         let catalog = self.groups.iter().find(|group| group.log.id == CATALOG_GROUP);
         if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
@@ -80,14 +82,16 @@ impl<P: Page> Shard<P> {
         if !self.control.has_catalog() {
             return;
         }
-        let until = *self.serving.ready_by.get_or_insert(now + OTHERS_MAX);
+        self.propose_first_settings(now);
+        let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
         // A group that is being filled from a snapshot is served by its other members.
-        let mut groups = self.groups.iter();
-        let all_current = groups.all(|group| group.is_current() || group.is_filling())
+        let all_current = self.groups.iter().all(|group| group.is_current() || group.is_filling())
             && self.cluster.is_complete()
-            && !self.lacks_first_user();
+            && !self.lacks_first_user()
+            && self.config.first_settings.is_empty();
         // If a group has no majority now, the others must still be served.
-        if all_current || now >= until {
+        if all_current || now.time >= until {
+            self.give_up_first_settings("the cluster hasn't confirmed them in time");
             self.state = State::Serving;
             for (connection, _) in std::mem::take(&mut self.serving.early_clients) {
                 self.connections.run(connection);

@@ -10,6 +10,7 @@ use super::checks::{ConfigError, within};
 use crate::config::checks::{items, one_of};
 use crate::config::listeners::Listener;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
+use hutong_protocol::model::ids::ListenerId;
 use hutong_protocol::security::names::{
     ANONYMOUS, Mechanism, PeerSecurity, Protocol, USER_PREFIX, is_user_name,
 };
@@ -33,6 +34,8 @@ pub use settings::{ClientAuth, ListenerTls, PeerFiles};
 pub struct Security {
     /// In the order of `Config::listeners`.
     pub listeners: Vec<ListenerSecurity>,
+    /// The TLS of the page, if it has any.
+    pub page: Option<ListenerTls>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
     pub peer_files: Option<PeerFiles>,
@@ -63,6 +66,11 @@ pub enum AuditTarget {
 }
 
 impl Security {
+    /// The id under which [`Security::tls`] has the page's certificate.
+    pub fn page_id(&self) -> ListenerId {
+        ListenerId(self.listeners.len() as u8)
+    }
+
     /// The part that is about TLS.
     pub fn tls(&self) -> settings::Settings {
         let listeners = self.listeners.iter().map(|it| settings::Listener {
@@ -70,8 +78,13 @@ impl Security {
             protocol: it.protocol,
             tls: it.tls.clone(),
         });
+        let page = self.page.clone().map(|tls| settings::Listener {
+            name: "page".into(),
+            protocol: Protocol::Ssl,
+            tls: Some(tls),
+        });
         let (peers, peer_files) = (self.peers, self.peer_files.clone());
-        settings::Settings { listeners: listeners.collect(), peers, peer_files }
+        settings::Settings { listeners: listeners.chain(page).collect(), peers, peer_files }
     }
 
     /// Validates the options of a node with these listeners. `is_alone` says that `--peers` names
@@ -97,6 +110,7 @@ impl Security {
         let per_address = |max| within("--max-connections-per-ip", Some(max), 1, 1, u32::MAX);
         Ok(Security {
             listeners: secured,
+            page: None,
             peers,
             peer_files,
             oauth: Oauth::new(options, takes_tokens)?,

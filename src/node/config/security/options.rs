@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Deserialize;
 
+use hutong_protocol::model::units::{milliseconds, seconds};
 use hutong_protocol::security::secret::Secret;
 
 /// The environment variable that has the password of `--bootstrap-user`.
@@ -45,7 +46,7 @@ pub struct LoginOptions {
 
     /// A client must log in again within this many milliseconds; 0: only when its token expires
     /// [default: 0]
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "MS", value_parser = milliseconds::<u64>)]
     pub connections_max_reauth_ms: Option<u64>,
 }
 
@@ -80,7 +81,7 @@ pub struct SecurityOptions {
     pub sasl_oauthbearer_sub_claim_name: Option<String>,
 
     /// How far the clocks of the identity provider and of this node may differ [default: 30]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::<0, { u64::MAX }>)]
     pub sasl_oauthbearer_clock_skew_seconds: Option<u64>,
 
     /// Principals that may do everything on this node, whatever the ACLs say: 'User:a;User:b'

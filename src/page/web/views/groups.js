@@ -2,19 +2,16 @@
 
 import { get, poll } from "../api.js";
 import { sparkline } from "../charts.js";
-import { badge, h, link, muted, patch, tile } from "../dom.js";
+import { badge, h, heading, link, patch, tile } from "../dom.js";
 import { age, count, UNKNOWN, visible } from "../format.js";
 import { remember } from "../history.js";
-import { numbers, Table } from "../table.js";
-import { topicLink } from "./topics.js";
+import { numbers, polledTable, Table } from "../table.js";
+import { resetOffsets } from "./changes.js";
+import { topicLink, topicsOf } from "./topics.js";
+import { transactionLink } from "./trouble.js";
 
 const nameOf = (group) => visible(group) || "(no name)";
 const state = (row) => badge(row.state, { Stable: "good", Empty: "" }[row.state] ?? "warn");
-
-function topicsOf({ topics, moreTopics }) {
-  const links = topics.flatMap((topic) => [", ", topicLink(topic)]).slice(1);
-  return [...links, moreTopics > 0 && muted(` and ${count(moreTopics)} more`)];
-}
 
 export const GROUPS = {
   title: "Consumer groups",
@@ -33,15 +30,10 @@ export const GROUPS = {
   ],
 };
 
-export function groups(_, signal) {
-  const table = new Table(GROUPS);
-  const alert = poll(signal, async () => {
-    const answer = await get("groups", { filter: table.filter }, signal);
-    table.show(answer);
-    return answer.problem;
-  });
-  return [h("h1", { class: "unseen" }, "Consumer groups"), alert, table.element];
-}
+export const groups = (_, signal) => [
+  h("h1", { class: "unseen" }, "Consumer groups"),
+  ...polledTable(GROUPS, "groups", {}, signal),
+];
 
 /** Leads to the record that the group reads next. */
 function committed({ topic, partition, committed: offset }) {
@@ -49,6 +41,8 @@ function committed({ topic, partition, committed: offset }) {
     ? UNKNOWN
     : link(count(offset), "topic", { topic, partition, from: "offset", offset });
 }
+
+const lag = (row) => [count(row.lag), row.held != null && badge("held back", "warn")];
 
 const PARTITIONS = {
   title: "Partitions",
@@ -59,7 +53,7 @@ const PARTITIONS = {
     numbers("Partition", "partition", String),
     { ...numbers("Committed", "committed"), cell: committed },
     numbers("Next offset", "latest", count, "wide"),
-    numbers("Lag", "lag"),
+    { ...numbers("Lag", "lag"), cell: lag },
     { title: "Member", key: "owner", cell: (row) => visible(row.owner), style: "name wide" },
   ],
 };
@@ -97,6 +91,7 @@ export function group({ group = "" }, signal) {
   let shown = partitions;
   queues.element.hidden = true;
   const top = h("div", { class: "tiles" });
+  const held = h("p", { class: "alert warn" });
   const lags = [];
   const alert = poll(signal, async () => {
     const answer = await get("group", { group, filter: shown.filter }, signal);
@@ -106,6 +101,13 @@ export function group({ group = "" }, signal) {
     [partitions.element.hidden, queues.element.hidden] = [isQueue, !isQueue];
     shown.show(answer);
     members.show(answer.members);
+    const row = answer.rows.find((row) => row.held != null);
+    const words = row && [
+      "The group has read up to ",
+      transactionLink(row.held),
+      ", which is open.",
+    ];
+    patch(held, [...h("p", {}, words).childNodes]);
     patch(top, [
       tile("Lag in records", count(answer.lag), sparkline(remember(lags, answer.lag))),
       tile("Members", count(answer.members.rows.length + answer.members.omitted), state(answer)),
@@ -113,5 +115,5 @@ export function group({ group = "" }, signal) {
     ]);
   });
   const tables = [partitions, queues, members].map((table) => table.element);
-  return [h("h1", {}, nameOf(group)), alert, top, ...tables];
+  return [heading(nameOf(group), resetOffsets(group)), alert, held, top, ...tables];
 }

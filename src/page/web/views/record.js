@@ -1,11 +1,25 @@
 // One record in a dialog, with its key, value and headers.
 
 import { get } from "../api.js";
-import { asHex, asJson, asText, decode, hex, isJson, isText } from "../bytes.js";
+import {
+  asHex,
+  asJson,
+  asNumber,
+  asText,
+  decode,
+  hex,
+  isJson,
+  isNumber,
+  isText,
+  utf8,
+} from "../bytes.js";
+import { openDialog } from "../dialog.js";
 import { alertBox, badge, button, h, muted, say } from "../dom.js";
+import { copy, downloadField, jsonLine, wholeRecord } from "../export.js";
 import { count, sentence, size, time } from "../format.js";
 
-const FORMATS = { Text: asText, JSON: asJson, Hex: asHex };
+const FORMATS = { Text: asText, JSON: asJson, Number: asNumber, Hex: asHex };
+const FITS = { JSON: isJson, Number: isNumber };
 
 /** A key, a value or a header in one line. */
 export function preview(field) {
@@ -15,12 +29,17 @@ export function preview(field) {
   return isText(field) ? [asText(field), rest] : [badge("hex"), " ", hex(bytes).join(" "), rest];
 }
 
-function part(title, field) {
+/** Keys that are no text are mostly numbers. */
+export const previewKey = (key) =>
+  key && isNumber(key) && !isText(key) ? [badge("number"), " ", asNumber(key)] : preview(key);
+
+/** `tools` gets a function that returns the name of the chosen format. */
+function part(title, field, tools) {
   const section = (...children) => h("section", { "aria-label": title }, ...children);
   const bar = (...children) => h("div", { class: "bar" }, h("h3", {}, title), ...children);
   if (!field?.size) return section(bar(preview(field)));
   const text = h("pre", { tabindex: 0 });
-  const names = Object.keys(FORMATS).filter((name) => name !== "JSON" || isJson(field));
+  const names = Object.keys(FORMATS).filter((name) => FITS[name]?.(field) ?? true);
   const buttons = names.map((name) => button(name, () => choose(name)));
 
   function choose(name) {
@@ -29,11 +48,16 @@ function part(title, field) {
     say(text, FORMATS[name](field));
   }
 
-  choose(isJson(field) ? "JSON" : isText(field) ? "Text" : "Hex");
+  const binary = title === "Key" && isNumber(field) ? "Number" : "Hex";
+  choose(isJson(field) ? "JSON" : isText(field) ? "Text" : binary);
   const shown = decode(field).length;
-  const cut = `This is the first ${size(shown)}. 'hutong consume' prints all of it.`;
+  const cut = `This is the first ${size(shown)}. Copy and Download have all of it.`;
   return section(
-    bar(muted(size(field.size)), buttons),
+    bar(
+      muted(size(field.size)),
+      buttons,
+      tools(() => text.className),
+    ),
     text,
     shown < field.size && h("p", { class: "note" }, cut),
   );
@@ -63,23 +87,45 @@ function headerTable({ headers, headerCount }) {
   );
 }
 
-export async function openRecord(topic, { partition, offset, time: millis }, signal) {
-  const title = `Partition ${partition}, offset ${offset}`;
-  const alert = alertBox();
-  const close = button("Close", () => dialog.close());
-  const head = h("div", { class: "bar" }, h("h2", {}, title, h("br"), muted(time(millis))), close);
-  const dialog = h(
-    "dialog",
-    { class: "card", "aria-label": title, close: () => dialog.remove() },
-    head,
+export async function openRecord(topic, place, signal) {
+  const { partition, offset } = place;
+  const [alert, status] = [alertBox(), h("span", { class: "muted", role: "status" })];
+  const dialog = openDialog(
+    `Partition ${partition}, offset ${offset}`,
+    muted(time(place.time)),
     alert,
   );
-  document.querySelector("main").append(dialog);
-  dialog.showModal();
-  try {
+  const attempt = (work) => work().catch((error) => say(alert, sentence(error.message)));
+  const whole = async (name) => (await wholeRecord(topic, place, signal))[name];
+  const copier = (label, text) =>
+    button(label, () => attempt(async () => copy(await text()).then(() => say(status, "Copied."))));
+
+  /** Text and JSON are copied as the record has them, without the page's escapes and indents. */
+  const tools = (name) => (format) => [
+    copier("Copy", async () => {
+      const [field, shown] = [await whole(name), format()];
+      if (shown === "hex") return hex(decode(field)).join("");
+      return shown === "number" ? asNumber(field) : utf8(field, false);
+    }),
+    button("Download", () =>
+      attempt(async () =>
+        downloadField(`${topic}-${partition}-${offset}.${name}`, await whole(name)),
+      ),
+    ),
+  ];
+
+  await attempt(async () => {
     const record = await get("record", { topic, partition, offset }, signal);
-    dialog.append(part("Key", record.key), part("Value", record.value), headerTable(record));
-  } catch (error) {
-    say(alert, sentence(error.message));
-  }
+    dialog.append(
+      part("Key", record.key, tools("key")),
+      part("Value", record.value, tools("value")),
+      headerTable(record),
+      h(
+        "div",
+        { class: "bar" },
+        status,
+        copier("Copy as JSON", () => jsonLine(topic, place, signal)),
+      ),
+    );
+  });
 }

@@ -1,10 +1,12 @@
-// One topic: its records, its partitions or its settings.
+// One topic: its records, its partitions, its consumers or its settings.
 
 import { get, poll } from "../api.js";
-import { badge, h, href, link, muted, tab } from "../dom.js";
+import { badge, h, heading, link, muted, tabs } from "../dom.js";
 import { count, visible } from "../format.js";
 import { recordRates } from "../history.js";
-import { numbers, Table } from "../table.js";
+import { numbers, polledTable, Table } from "../table.js";
+import { alterTopic, deleteTopic, sendRecord } from "./changes.js";
+import { GROUPS } from "./groups.js";
 import { records } from "./records.js";
 import { GROWTH } from "./topics.js";
 
@@ -44,30 +46,45 @@ function partitions({ topic }, signal) {
   return [alert, table.element];
 }
 
-function settings({ topic }, signal) {
-  const table = new Table({
-    title: "Settings that aren't the default",
-    empty: "All settings have their defaults.",
-    columns: [
-      { title: "Setting", cell: (row) => row.name },
-      { title: "Value", cell: (row) => visible(row.value), style: "name" },
-      { title: "Set by", cell: (row) => row.source },
-    ],
-  });
-  const alert = poll(signal, async () => table.show(await get("settings", { topic }, signal)));
-  return [alert, table.element];
-}
+const CONSUMERS = {
+  ...GROUPS,
+  empty: "No group reads this topic.",
+  columns: GROUPS.columns.filter((column) => column.title !== "Topics"),
+};
 
-const TABS = { Records: records, Partitions: partitions, Settings: settings };
+const breaksAtDots = (name) => name.split(/(?<=\.)/).flatMap((part) => [part, h("wbr")]);
 
-export function topic({ topic = "", tab: wanted, ...query }, signal) {
-  const open = Object.hasOwn(TABS, wanted) ? wanted : "Records";
-  const tabs = Object.keys(TABS).map((name) =>
-    tab(name, href("topic", { topic, tab: name }), name === open),
-  );
+const SETTINGS = {
+  title: "Settings in effect",
+  empty: "The topic has no settings.",
+  nameOf: (row) => row.name,
+  columns: [
+    { title: "Setting", key: "name", cell: (row) => breaksAtDots(row.name), style: "name" },
+    {
+      title: "Value",
+      cell: (row) => [visible(row.value), row.unit && muted(` ${row.unit}`)],
+      style: "name",
+    },
+    {
+      title: "Set by",
+      key: "source",
+      cell: ({ source }) => badge(source, source === "default" ? "" : "good"),
+    },
+  ],
+};
+
+const TABS = {
+  Records: records,
+  Partitions: partitions,
+  Consumers: ({ topic }, signal) => polledTable(CONSUMERS, "groups", { topic }, signal),
+  Settings: ({ topic }, signal) => polledTable(SETTINGS, "settings", { topic }, signal),
+};
+
+export function topic({ topic = "", tab, ...query }, signal) {
+  const [open, bar] = tabs("Topic", TABS, tab, "topic", { topic });
   return [
-    h("h1", {}, visible(topic)),
-    h("nav", { class: "tabs", "aria-label": "Topic" }, tabs),
+    heading(visible(topic), sendRecord(topic), alterTopic(topic), deleteTopic(topic)),
+    bar,
     ...TABS[open]({ topic, ...query }, signal),
   ];
 }

@@ -2,12 +2,18 @@
 
 import { get, poll } from "../api.js";
 import { sparkline } from "../charts.js";
-import { badge, h, link } from "../dom.js";
+import { badge, h, link, muted } from "../dom.js";
 import { count, size, visible } from "../format.js";
 import { recordRates } from "../history.js";
 import { numbers, Table } from "../table.js";
+import { createTopic } from "./changes.js";
 
 export const topicLink = (topic) => link(visible(topic), "topic", { topic });
+
+export function topicsOf({ topics, moreTopics }) {
+  const links = topics.flatMap((topic) => [", ", topicLink(topic)]).slice(1);
+  return [...links, moreTopics > 0 && muted(` and ${count(moreTopics)} more`)];
+}
 
 function name(row) {
   return [
@@ -38,7 +44,7 @@ export const TOPICS = {
 };
 
 export function topics(_, signal) {
-  const table = new Table(TOPICS);
+  const table = new Table({ ...TOPICS, tools: createTopic() });
   const addRates = recordRates("name");
   const alert = poll(signal, async () => {
     const answer = await get("topics", { filter: table.filter }, signal);

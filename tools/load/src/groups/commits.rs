@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use humantime::parse_duration;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -18,6 +17,7 @@ use crate::net::links::Links;
 use hutong_client::connection::check;
 use hutong_client::login::LoginArgs;
 use hutong_protocol::kafka::text;
+use hutong_protocol::model::units::duration;
 
 /// The version of the requests. Old brokers know it, too.
 const VERSION: i16 = 8;
@@ -44,7 +44,7 @@ pub struct CommitsArgs {
     #[arg(long, value_name = "N", default_value = "64")]
     window: usize,
     /// How long
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration)]
     duration: Duration,
     /// The broker's process id, to tell what it uses of a core
     #[arg(long, value_name = "PID")]

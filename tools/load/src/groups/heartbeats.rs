@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
-use humantime::parse_duration;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest,
@@ -20,6 +19,7 @@ use crate::report::histogram;
 use hutong_client::connection::check;
 use hutong_client::login::LoginArgs;
 use hutong_protocol::kafka::text;
+use hutong_protocol::model::units::duration;
 
 /// The last version in which a member can join with a single request. In later ones, it gets an id
 /// first.
@@ -55,10 +55,10 @@ pub struct HeartbeatsArgs {
     #[arg(long, value_enum, default_value = "consumer")]
     protocol: Protocol,
     /// Between two heartbeats of a member
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     interval: Duration,
     /// How long, once all have joined
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     duration: Duration,
     /// The broker's process id, to tell what it uses of a core
     #[arg(long, value_name = "PID")]
@@ -177,7 +177,7 @@ fn stay(
          after {} us (p50), {} us (p99), {} us (max); {late} were due before the last was \
          answered\n{}",
         members.len(),
-        humantime::format_duration(args.interval),
+        format_args!("{:?}", args.interval),
         quantile(0.5),
         quantile(0.99),
         quantile(1.0),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::args::UsageError;
 use crate::e2e::check_record_bytes;
 use hutong_node::config::text_file;
+use hutong_protocol::model::words::plain;
 
 /// Which keys producers give to records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,9 +100,12 @@ impl Workload {
     }
 
     fn parse(text: &str) -> Result<Workload, String> {
+        if text.parse::<toml::Table>().is_ok_and(|settings| settings.is_empty()) {
+            return Err("it has no setting: write at least one, such as topics = 1".into());
+        }
         let workload: Workload = toml::from_str(text).map_err(|error| {
             let line = 1 + error.span().map_or(0, |at| text[..at.start].matches('\n').count());
-            format!("line {line}: {}", error.message().replace('\n', "; "))
+            format!("line {line}: {}", plain(error.message()).replace('\n', "; "))
         })?;
         workload.check()?;
         Ok(workload)

@@ -63,6 +63,7 @@ impl Cluster {
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
+            first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             auto_create_topics: false,
             default_partitions: 1,

@@ -9,16 +9,18 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId,
 };
 
-use hutong_client::cluster::{Cluster, text};
-use hutong_client::connection::check;
-use hutong_client::group::coordinator::{Subject, patiently};
-use hutong_client::records::now_ms;
+use crate::cluster::{Cluster, text};
+use crate::connection::check;
+use crate::group::coordinator::{Subject, patiently};
+use crate::records::now_ms;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The state of a transaction that nobody has decided yet.
 pub const ONGOING: &str = "Ongoing";
 /// The states in which a transaction may hold consumers back.
 pub const OPEN_STATES: [&str; 4] = [ONGOING, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+/// The number of ids in one request. They fit even if each has the greatest length.
+const IDS_PER_REQUEST: usize = 500;
 
 /// A transactional id in a broker's list.
 pub struct Listed {
@@ -52,7 +54,7 @@ pub fn list(
 }
 
 /// The request that asks a coordinator about these ids.
-pub fn describe_request(ids: &[&str]) -> DescribeTransactionsRequest {
+fn describe_request(ids: &[&str]) -> DescribeTransactionsRequest {
     let ids = ids.iter().map(|id| TransactionalId(text(id)));
     DescribeTransactionsRequest::default().with_transactional_ids(ids.collect())
 }
@@ -80,4 +82,31 @@ pub fn began(found: &TransactionState) -> Option<i64> {
 /// How long the transaction has been open, by this machine's clock.
 pub fn open_for(found: &TransactionState) -> Option<Duration> {
     began(found).map(|began| Duration::from_millis((now_ms() - began).max(0) as u64))
+}
+
+/// What a list doesn't tell of its open transactions, such as their ages.
+pub fn describe_open(
+    cluster: &mut Cluster,
+    listed: &BTreeMap<String, Listed>,
+) -> Result<BTreeMap<String, TransactionState>> {
+    let mut open: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
+    for (id, it) in listed.iter().filter(|(_, it)| OPEN_STATES.contains(&it.state.as_str())) {
+        open.entry(it.coordinator).or_default().push(id);
+    }
+    let mut described = BTreeMap::new();
+    for (broker, open) in open {
+        for some in open.chunks(IDS_PER_REQUEST) {
+            let answer = cluster.broker(broker)?.send(&describe_request(some))?;
+            for mut found in answer.transaction_states {
+                let id = found.transactional_id.to_string();
+                // The coordinator may have moved since the list was made.
+                if found.error_code != 0 {
+                    found = describe(cluster, &id)
+                        .with_context(|| format!("can't describe transaction {id}"))?;
+                }
+                described.insert(id, found);
+            }
+        }
+    }
+    Ok(described)
 }

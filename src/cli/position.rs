@@ -1,16 +1,14 @@
-//! The values of `--from` and `--until`, and the offsets that they stand for.
+//! The values of `--from`, `--until` and `--before`, and the offsets that they stand for.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use anyhow::{Context, Result};
 
-use crate::cli::group::target::{Moment, age};
+use super::moment::Moment;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::check;
-pub use hutong_client::group::member::Offsets;
 use hutong_client::records::leaders::Leaders;
-use hutong_client::records::now_ms;
 use hutong_client::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
 /// A place in a partition.
@@ -23,31 +21,20 @@ pub enum Position {
 }
 
 impl FromStr for Position {
-    type Err = &'static str;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Position, &'static str> {
+    fn from_str(text: &str) -> Result<Position, String> {
         match (text, text.parse::<i64>()) {
             ("beginning" | "start" | "earliest", _) => Ok(Position::BEGINNING),
             ("end" | "latest" | "-0", _) => Ok(Position::END),
             (_, Ok(offset @ 0..)) => Ok(Position::Offset(offset)),
             (_, Ok(back)) => Ok(Position::BeforeEnd(back.saturating_neg())),
-            _ => ago(text).or_else(|| moment(text)).map(Position::Time).ok_or(
-                "give beginning, end, an offset, -N, a time like 2026-11-22T08:30Z, or an age like \
-                 15m",
-            ),
+            _ => match text.parse() {
+                Ok(Moment(ms)) => Ok(Position::Time(ms)),
+                Err(why) => Err(format!("{why}; beginning, end, an offset and -N work too")),
+            },
         }
     }
-}
-
-fn ago(text: &str) -> Option<i64> {
-    let age = age(text.strip_prefix('-').unwrap_or(text)).ok()?;
-    Some((now_ms() - age.as_millis() as i64).max(0))
-}
-
-fn moment(text: &str) -> Option<i64> {
-    let text = text.strip_prefix('@').unwrap_or(text).replacen(' ', "T", 1);
-    let Moment(ms) = text.parse().or_else(|_| format!("{text}T00:00").parse()).ok()?;
-    Some(ms)
 }
 
 impl Position {
@@ -64,13 +51,13 @@ impl Position {
         name: &str,
         partitions: &[i32],
         committed_only: bool,
-    ) -> Result<Offsets> {
+    ) -> Result<BTreeMap<i32, i64>> {
         let leaders = Leaders::ask(cluster, name, false)?;
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for &partition in partitions {
             by_leader.entry(leaders.of(partition)?).or_default().push((topic(name), partition));
         }
-        let mut found = Offsets::new();
+        let mut found = BTreeMap::new();
         for (leader, keys) in by_leader {
             let mut ask = |time| -> Result<Vec<i64>> {
                 let answers = list_offsets(cluster, leader, &keys, time, committed_only)?;

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
+use kafka_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 
-use hutong_client::cluster::{Cluster, topic};
-use hutong_client::connection::{check, code_of};
-use hutong_client::group::coordinator::patiently;
-use hutong_client::records::leaders::Leaders;
+use super::ids::{self, OPEN_STATES};
+use crate::cluster::{Cluster, Key, text, topic};
+use crate::connection::{check, code_of};
+use crate::group::coordinator::patiently;
+use crate::records::leaders::Leaders;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// An answer has all producers of each partition, so a request names only so many.
@@ -64,4 +65,27 @@ fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Re
         found.extend(open.map(|producer| Open { partition, leader, producer }));
     }
     Ok(found)
+}
+
+/// The ids of the oldest open transactions in these partitions, as far as the user may know them.
+pub fn holders<'a>(
+    cluster: &mut Cluster,
+    keys: impl Iterator<Item = &'a Key>,
+) -> BTreeMap<Key, String> {
+    let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+    keys.for_each(|(name, number)| by_topic.entry(name).or_default().push(*number));
+    let mut producers = BTreeMap::new();
+    for (name, numbers) in by_topic {
+        for open in open_in(cluster, name, &numbers).unwrap_or_default() {
+            producers.entry((name.clone(), open.partition)).or_insert(open.producer.producer_id);
+        }
+    }
+    if producers.is_empty() {
+        return BTreeMap::new();
+    }
+    let request =
+        ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
+    let listed = ids::list(cluster, &request).unwrap_or_default();
+    let named = BTreeMap::from_iter(listed.into_iter().map(|(id, it)| (it.producer_id, id)));
+    producers.into_iter().filter_map(|(key, it)| Some((key, named.get(&*it)?.clone()))).collect()
 }

@@ -1,0 +1,103 @@
+//! `hutong cluster config`: the settings that all brokers share. It works with any Kafka.
+
+use anyhow::{Context, Result, bail};
+use clap::{Args, Subcommand};
+
+use crate::cli::output::{plural, print, print_as};
+use crate::cli::settings::{self, Setting, changes};
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_client::settings::{Described, Of, alter, describe};
+use hutong_protocol::model::words::nearest;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Show and change the settings of the cluster",
+    long_about = "Show and change the settings of the cluster. They count for all nodes.\n\n\
+                  Examples:\n\n  \
+                  hutong cluster config list\n  \
+                  hutong cluster config set transaction.max.timeout.ms=1h\n  \
+                  hutong cluster config unset transaction.max.timeout.ms"
+)]
+pub struct ConfigArgs {
+    #[command(subcommand)]
+    command: ConfigCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    #[command(
+        about = "List the settings in effect, and where each comes from",
+        long_about = "List the settings in effect, and where each comes from.\n\n\
+                      Examples:\n\n  \
+                      hutong cluster config list\n  \
+                      hutong cluster config list retention --json"
+    )]
+    List {
+        /// Only the settings whose names contain this
+        #[arg(value_name = "TEXT", default_value = "", hide_default_value = true)]
+        part: String,
+        /// Print JSON: an object with a field for each setting
+        #[arg(long)]
+        json: bool,
+    },
+    #[command(
+        about = "Set settings, all or none",
+        long_about = "Set settings, all or none.\n\n\
+                      Example:\n\n  \
+                      hutong cluster config set log.retention.ms=3d message.max.bytes=4MiB"
+    )]
+    Set {
+        /// The settings with their values
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        settings: Vec<Setting>,
+    },
+    #[command(
+        about = "Put settings back to their defaults",
+        long_about = "Put settings back to their defaults, or to the options of the nodes.\n\n\
+                      Example:\n\n  \
+                      hutong cluster config unset log.retention.ms"
+    )]
+    Unset {
+        /// The names of the settings
+        #[arg(required = true, value_name = "KEY")]
+        names: Vec<String>,
+    },
+}
+
+/// Runs one of the three commands.
+pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
+    let (set, unset) = match &args.command {
+        ConfigCommand::List { part, json } => {
+            let mut all = read(cluster)?;
+            all.retain(|setting| setting.name.contains(part));
+            let none = || format!("no setting has '{part}' in its name\n");
+            let text = || if all.is_empty() { none() } else { settings::to_text(&all) };
+            return print_as(*json, || settings::to_json(&all), text);
+        }
+        ConfigCommand::Set { settings } => (&settings[..], &[][..]),
+        ConfigCommand::Unset { names } => (&[][..], check_names(cluster, names)?),
+    };
+    alter(cluster, Of::Cluster, changes(set, unset))
+        .context("can't change the settings of the cluster")?;
+    print(&format!("{} of the cluster changed\n", plural(set.len() + unset.len(), "setting")))
+}
+
+/// The settings as the controller has them, which is the first to know of a change.
+fn read(cluster: &mut Cluster) -> Result<Vec<Described>> {
+    let id = cluster.controller_id()?.to_string();
+    let (_, told) = describe(cluster, &[Of::Broker(&id)])?.pop().context("the answer is empty")?;
+    told.context("can't read the settings of the cluster")
+}
+
+/// A broker accepts the deletion of any name, so a misspelt one would seem to have worked.
+fn check_names<'a>(cluster: &mut Cluster, names: &'a [String]) -> Result<&'a [String]> {
+    let Ok(all) = read(cluster) else { return Ok(names) };
+    let known = || all.iter().map(|setting| setting.name.as_str());
+    if let Some(name) = names.iter().find(|name| known().all(|known| known != *name)) {
+        let near = nearest(name, known()).map(|near| format!("did you mean {near}?"));
+        let cure = near.unwrap_or("'hutong cluster config list' shows those that are".into());
+        bail!(UsageError(format!("no setting {name} is in effect; {cure}")));
+    }
+    Ok(names)
+}

@@ -1,0 +1,115 @@
+//! The topics that a consumer reads: those with its names, or those that match its patterns.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use kafka_protocol::messages::TopicName;
+use regex::RegexSet;
+
+use super::ConsumeArgs;
+use crate::cli::{complain, nearest};
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_client::records::leaders::{Leaders, REFRESH};
+use hutong_client::records::retry::Patience;
+use hutong_protocol::kafka::error_code::ErrorCode;
+
+/// How often topics that don't exist yet are asked for.
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// The wanted topics that exist, with their leaders.
+pub struct Topics<'a> {
+    pub found: BTreeMap<TopicName, Leaders>,
+    names: &'a [String],
+    patterns: Option<RegexSet>,
+    asked: Instant,
+}
+
+impl<'a> Topics<'a> {
+    /// Returns when at least one of them exists, and says whether it had to wait for that.
+    pub fn wait_for(
+        args: &'a ConsumeArgs,
+        cluster: &mut Cluster,
+        patience: &Patience,
+    ) -> Result<(Topics<'a>, bool)> {
+        let (names, patterns) = (&args.topics[..], patterns(args)?);
+        let mut topics = Topics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
+        patience.retry(|| topics.refresh(cluster))?;
+        let is_missing = |name: &&String| topics.found.keys().all(|it| it.as_str() != *name);
+        let missing = match args.regex {
+            true => topics.found.is_empty().then(|| ("no topic matches".to_owned(), String::new())),
+            false => names.iter().find(is_missing).map(|name| {
+                (format!("topic {name} doesn't exist"), nearest::topic(cluster, names))
+            }),
+        };
+        if let Some((why, question)) = missing {
+            let cure =
+                if question.is_empty() { "; 'hutong topic list' shows all" } else { &question };
+            ensure!(args.stop().is_none(), "{why}{cure}");
+            complain(&format!("{why} yet; waiting for it{question}"));
+        }
+        let has_waited = topics.found.is_empty();
+        while topics.found.is_empty() {
+            std::thread::sleep(PAUSE);
+            patience.check_stop()?;
+            patience.retry(|| topics.refresh(cluster))?;
+        }
+        Ok((topics, has_waited))
+    }
+
+    /// Asks the cluster again. A named topic that has existed must still be there.
+    pub fn refresh(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let mut found = BTreeMap::new();
+        for topic in cluster.metadata(self.patterns.is_none().then_some(self.names))?.topics {
+            let name = topic.name.clone().context("a topic without a name")?;
+            let is_missing = ErrorCode(topic.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            let is_wanted = match &self.patterns {
+                Some(patterns) => !topic.is_internal && !is_missing && patterns.is_match(&name),
+                None => !is_missing || self.found.contains_key(&name),
+            };
+            if is_wanted {
+                found.insert(name, Leaders::new(topic)?);
+            }
+        }
+        (self.found, self.asked) = (found, Instant::now());
+        Ok(())
+    }
+
+    /// Whether it is time to ask again.
+    pub fn is_old(&self) -> bool {
+        self.asked.elapsed() >= REFRESH
+    }
+
+    /// The topics that a member of a group asks for.
+    pub fn subscription(&self) -> Vec<String> {
+        match self.patterns {
+            Some(_) => self.found.keys().map(|name| name.to_string()).collect(),
+            None => self.names.to_vec(),
+        }
+    }
+
+    /// A partition as a message names it.
+    pub fn name(&self, topic: &str, partition: i32) -> String {
+        match self.patterns.is_some() || self.names.len() > 1 {
+            true => format!("partition {partition} of topic {topic}"),
+            false => format!("partition {partition}"),
+        }
+    }
+}
+
+/// As in Kafka, a pattern must match the whole name.
+fn patterns(args: &ConsumeArgs) -> Result<Option<RegexSet>> {
+    if !args.regex {
+        if let Some(name) = args.topics.iter().find(|it| it.contains(['*', '^', '|', '['])) {
+            bail!(UsageError(format!("{name} is no name of a topic: give --regex for a pattern")));
+        }
+        return Ok(None);
+    }
+    let whole = args.topics.iter().map(|pattern| format!("^(?:{pattern})$"));
+    let wrong = |error: regex::Error| {
+        let why = error.to_string().lines().last().unwrap_or_default().replace("error: ", "");
+        UsageError(format!("the pattern can't be read ({why}): write it like 'shop[.].*'"))
+    };
+    Ok(Some(RegexSet::new(whole).map_err(wrong)?))
+}

@@ -1,0 +1,77 @@
+//! How far consumer groups are behind in time. That takes a look at the first unread records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+
+use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
+use hutong_client::cluster::{Cluster, Key};
+use hutong_client::connection::check;
+use hutong_client::records::{FetchOptions, fetch, now_ms};
+use hutong_client::topic::offsets::by_leader;
+
+/// After this time no more records are looked at, so that a long list still comes soon.
+const LOOK_TIME: Duration = Duration::from_secs(3);
+
+/// A broker sends one whole batch, however few bytes are asked for.
+const ONE_BATCH: FetchOptions =
+    FetchOptions { wait: Duration::ZERO, bytes: 1, committed_only: false };
+
+/// The ages of records, each of which is fetched once.
+pub struct Ages {
+    leaders: BTreeMap<Key, i32>,
+    known: BTreeMap<(Key, i64), Duration>,
+    /// The topics that can't be read, as without the right.
+    failed: BTreeSet<String>,
+    until: Instant,
+}
+
+impl Ages {
+    /// The ages of the records of these topics.
+    pub fn new(topics: &[MetadataResponseTopic]) -> Ages {
+        let led = by_leader(topics).into_iter();
+        let leaders = led.flat_map(|(leader, keys)| keys.into_iter().map(move |key| (key, leader)));
+        let (known, failed) = Default::default();
+        Ages { leaders: leaders.collect(), known, failed, until: Instant::now() + LOOK_TIME }
+    }
+
+    /// The age of the oldest of the first records in these ranges of offsets, if all can be read.
+    pub fn oldest<'a>(
+        &mut self,
+        cluster: &mut Cluster,
+        mut unread: impl Iterator<Item = (&'a Key, i64, i64)>,
+    ) -> Option<Duration> {
+        unread.try_fold(Duration::ZERO, |oldest, (key, first, end)| {
+            let place = (key.clone(), first);
+            if !self.known.contains_key(&place) {
+                if Instant::now() >= self.until || self.failed.contains(key.0.as_str()) {
+                    return None;
+                }
+                let age = self.look(cluster, key, first, end);
+                let age = age.map_err(|_| self.failed.insert(key.0.to_string())).ok()?;
+                self.known.insert(place.clone(), age);
+            }
+            Some(oldest.max(self.known[&place]))
+        })
+    }
+
+    /// It is zero if the offsets have only the markers of transactions.
+    fn look(&self, cluster: &mut Cluster, key: &Key, mut next: i64, end: i64) -> Result<Duration> {
+        let leader = cluster.broker(*self.leaders.get(key).context("it has no leader")?)?;
+        let mut timestamp = None;
+        while timestamp.is_none() && next < end && Instant::now() < self.until {
+            let fetched = fetch(leader, &key.0, &[(key.1, next)], ONE_BATCH)?.pop();
+            let fetched = fetched.context("the client is over its quota")?;
+            check(fetched.code.0, None)?;
+            next = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {
+                timestamp = Some(record.timestamp);
+                ControlFlow::Break(())
+            })?;
+        }
+        let timestamp = timestamp.or((next >= end).then(now_ms)).filter(|ms| *ms >= 0);
+        Ok(Duration::from_millis((now_ms() - timestamp.context("it has no time")?).max(0) as u64))
+    }
+}

@@ -1,0 +1,92 @@
+//! Finds the JSON objects in a stream: one in each line, spread over many lines, or in arrays. Only
+//! one object is in memory at a time, however long the array is.
+
+use std::io::BufRead;
+
+use anyhow::{Result, bail, ensure};
+
+use super::json::CURE;
+use crate::cli::output::human_bytes;
+
+/// How far a stream is read.
+#[derive(Default)]
+pub struct Objects {
+    /// How many line feeds there were so far, and before the last object.
+    feeds: u64,
+    feeds_before: u64,
+    is_in_array: bool,
+}
+
+/// Tells the brackets of a JSON text from those in its strings.
+#[derive(Default)]
+pub struct Nesting {
+    depth: usize,
+    pub is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl Nesting {
+    /// Takes the next byte.
+    pub fn step(&mut self, byte: u8) {
+        match (byte, self.is_in_string) {
+            _ if std::mem::take(&mut self.is_escaped) => {}
+            (b'\\', true) => self.is_escaped = true,
+            (b'"', _) => self.is_in_string = !self.is_in_string,
+            (b'{' | b'[', false) => self.depth += 1,
+            (b'}' | b']', false) => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+}
+
+impl Objects {
+    /// The line in which the last object or mistake begins.
+    pub fn line(&self) -> u64 {
+        self.feeds_before + 1
+    }
+
+    /// The next object. It doesn't wait for a byte behind it.
+    pub fn take(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Option<Vec<u8>>> {
+        let (mut object, mut nesting) = (Vec::new(), Nesting::default());
+        loop {
+            let bytes = input.fill_buf()?;
+            if bytes.is_empty() {
+                ensure!(object.is_empty(), "the object never ends: is the text cut off?");
+                ensure!(!self.is_in_array, "the array never ends: is the text cut off?");
+                return Ok(None);
+            }
+            for (at, &byte) in bytes.iter().enumerate() {
+                if object.is_empty() && self.passes(byte)? {
+                    continue;
+                }
+                object.push(byte);
+                nesting.step(byte);
+                self.feeds += u64::from(byte == b'\n');
+                ensure!(!(byte == b'\n' && nesting.is_in_string), "a quote isn't closed: {CURE}");
+                if nesting.depth == 0 {
+                    input.consume(at + 1);
+                    return Ok(Some(object));
+                }
+            }
+            let read = bytes.len();
+            input.consume(read);
+            let most = || human_bytes(bytes_max as u64);
+            ensure!(object.len() <= bytes_max, "it has more than {}: split it", most());
+        }
+    }
+
+    /// Whether a byte between two objects isn't the start of the next one.
+    fn passes(&mut self, byte: u8) -> Result<bool> {
+        self.feeds_before = self.feeds;
+        match byte {
+            b'{' => return Ok(false),
+            b'\n' => self.feeds += 1,
+            b'[' if !self.is_in_array => self.is_in_array = true,
+            b']' if self.is_in_array => self.is_in_array = false,
+            // The last three are a byte-order mark. Files that were joined have it in their middle.
+            b' ' | b'\t' | b'\r' | b',' | 0xef | 0xbb | 0xbf => {}
+            _ => bail!("it is no JSON object: {CURE}"),
+        }
+        Ok(true)
+    }
+}

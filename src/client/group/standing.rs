@@ -1,0 +1,171 @@
+//! How far groups have come. Each coordinator is asked about many groups at once, so that a list of
+//! ten thousand takes few requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest,
+};
+
+use super::consumer_group::{CONSUMER, of_classic, of_modern};
+use super::coordinator::{MANY_GROUPS_FROM, committed, group_id};
+use crate::cluster::{Cluster, Key};
+use crate::queue::describe::{Queues, SHARE, queues_of, queues_request, sum};
+use crate::topic::offsets::{Ends, Offsets};
+
+/// So many groups keep a broker busy for less than a millisecond.
+const GROUPS_PER_REQUEST: usize = 200;
+
+/// A group, and its place in each partition that it reads.
+#[derive(Debug, Default)]
+pub struct Standing {
+    pub id: String,
+    pub coordinator: i32,
+    pub state: String,
+    /// The protocol that it uses: classic, consumer or share.
+    pub kind: String,
+    pub protocol_type: String,
+    /// The committed offsets. A partition without one is here if a member has it.
+    pub places: BTreeMap<Key, Option<i64>>,
+    /// What a share group has instead.
+    pub queues: Queues,
+}
+
+/// The first record of a partition that a group has yet to read. Without a commit that is the first
+/// one there is: a reader that is stuck from its start never commits.
+pub fn first_unread(ends: Ends, committed: Option<i64>) -> i64 {
+    committed.unwrap_or(0).max(ends.earliest).min(ends.latest)
+}
+
+impl Standing {
+    /// Whether any consumer of it runs.
+    pub fn has_members(&self) -> bool {
+        !["Empty", "Dead"].contains(&self.state.as_str())
+    }
+
+    /// The topics that it reads.
+    pub fn topics(&self) -> BTreeSet<&str> {
+        self.places.keys().chain(self.queues.keys()).map(|(topic, _)| topic.as_str()).collect()
+    }
+
+    /// The offsets that a consumer group has yet to read, in the partitions that have any.
+    pub fn unread<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a Key, i64, i64)> {
+        self.places.iter().filter_map(|(key, committed)| {
+            let ends = *ends.get(key)?.as_ref().ok()?;
+            let first = first_unread(ends, *committed);
+            (first < ends.latest).then_some((key, first, ends.latest))
+        })
+    }
+
+    /// How many records of one topic or of all it has yet to read. `None` if it reads nothing, or
+    /// if an end is unknown: part of a sum would look like progress.
+    pub fn lag(&self, ends: &Offsets, topic: Option<&str>) -> Option<i64> {
+        let counts = |key: &Key| topic.is_none_or(|topic| key.0.as_str() == topic);
+        let queues = self.queues.iter().filter(|(key, _)| counts(key)).map(|(_, queue)| queue);
+        let mut lags = self.places.iter().filter(|(key, _)| counts(key)).map(|(key, committed)| {
+            let ends = *ends.get(key)?.as_ref().ok()?;
+            Some(ends.latest - first_unread(ends, *committed))
+        });
+        match lags.next() {
+            Some(first) => lags.try_fold(first?, |sum, lag| Some(sum.saturating_add(lag?))),
+            None => sum(queues).map(|state| state.lag),
+        }
+    }
+}
+
+/// Asks about these groups, each with its coordinator, while `goes_on` is true for the number of
+/// partitions so far. Returns all by their ids. A group that isn't told of has no partitions.
+pub fn standings(
+    cluster: &mut Cluster,
+    listed: Vec<(i32, ListedGroup)>,
+    mut goes_on: impl FnMut(usize) -> bool,
+) -> Vec<Standing> {
+    let once =
+        BTreeMap::from_iter(listed.into_iter().map(|(at, it)| (it.group_id.clone(), (at, it))));
+    let mut all = Vec::from_iter(once.into_values().map(|(coordinator, it)| Standing {
+        id: it.group_id.to_string(),
+        coordinator,
+        state: it.group_state.to_string(),
+        kind: it.group_type.to_string(),
+        protocol_type: it.protocol_type.to_string(),
+        ..Standing::default()
+    }));
+    let mut alike = BTreeMap::<_, Vec<_>>::new();
+    for group in &mut all {
+        alike.entry((group.coordinator, group.kind.clone())).or_default().push(group);
+    }
+    let (mut partitions, mut failed) = (0, None);
+    for some in alike.values_mut().flat_map(|groups| groups.chunks_mut(GROUPS_PER_REQUEST)) {
+        // A broker that has failed isn't waited for again.
+        let broker = some[0].coordinator;
+        if failed != Some(broker) && goes_on(partitions) && ask(cluster, broker, some).is_err() {
+            failed = Some(broker);
+        }
+        partitions += some.iter().map(|it| it.places.len() + it.queues.len()).sum::<usize>();
+    }
+    all
+}
+
+/// Asks a broker about groups of one kind, which are in the order of their ids.
+fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Result<()> {
+    let ids = Vec::from_iter(groups.iter().map(|it| it.id.clone()));
+    let place = |id: &str| ids.binary_search_by(|it| it.as_str().cmp(id)).ok();
+    if groups[0].kind == SHARE {
+        let request = queues_request(&Vec::from_iter(ids.iter().map(String::as_str)));
+        for told in cluster.broker(broker)?.send(&request)?.groups {
+            let found = place(&told.group_id).zip(queues_of(&told).ok());
+            found.into_iter().for_each(|(at, queues)| groups[at].queues = queues);
+        }
+        return Ok(());
+    }
+    let running = groups.iter().filter(|it| it.has_members()).map(|it| group_id(&it.id)).collect();
+    let described: Vec<_> = match (running, cluster.broker(broker)?) {
+        (none, _) if Vec::is_empty(&none) => Vec::new(),
+        (ids, broker) if groups[0].kind == CONSUMER => {
+            let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
+            broker.send(&request)?.groups.into_iter().map(of_modern).collect()
+        }
+        (ids, broker) => {
+            let request = DescribeGroupsRequest::default().with_groups(ids);
+            broker.send(&request)?.groups.into_iter().map(of_classic).collect()
+        }
+    };
+    let mut owned = vec![Vec::new(); ids.len()];
+    for (at, group) in described.into_iter().filter_map(|it| Some((place(&it.id)?, it))) {
+        owned[at] = group.members.into_iter().flat_map(|member| member.partitions).collect();
+    }
+    for (at, offsets) in
+        commits(cluster, broker, &ids)?.into_iter().filter_map(|(id, it)| Some((place(&id)?, it)))
+    {
+        let without = owned[at].drain(..).map(|key| (key, None));
+        groups[at].places =
+            without.chain(offsets.into_iter().map(|(key, it)| (key, Some(it)))).collect();
+    }
+    Ok(())
+}
+
+/// A group's id with its committed offsets.
+type Commits = (String, Vec<(Key, i64)>);
+
+/// The offsets of those groups that the broker tells of.
+fn commits(cluster: &mut Cluster, broker: i32, ids: &[String]) -> Result<Vec<Commits>> {
+    if cluster.broker(broker)?.version::<OffsetFetchRequest>()? < MANY_GROUPS_FROM {
+        let of = |id: &String| Some((id.clone(), Vec::from_iter(committed(cluster, id).ok()?)));
+        return Ok(ids.iter().filter_map(of).collect());
+    }
+    let all = OffsetFetchRequestGroup::default().with_topics(None);
+    let groups = ids.iter().map(|id| all.clone().with_group_id(group_id(id))).collect();
+    let request = OffsetFetchRequest::default().with_groups(groups).with_topics(Some(Vec::new()));
+    let told = cluster.broker(broker)?.send(&request)?.groups.into_iter();
+    let commits = told.filter(|group| group.error_code == 0).map(|group| {
+        let offsets = group.topics.iter().flat_map(|topic| {
+            let known = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
+            known.map(|it| ((topic.name.clone(), it.partition_index), it.committed_offset))
+        });
+        (group.group_id.to_string(), offsets.collect())
+    });
+    Ok(commits.collect())
+}

@@ -1,0 +1,111 @@
+//! Creates topics, gives them partitions, deletes their first records, and deletes them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+};
+
+use crate::cluster::{Cluster, text, topic};
+use crate::connection::check;
+use crate::records::leaders::Leaders;
+
+/// The first version of DeleteTopics that names topics by name or by id. Older ones hold names
+/// only.
+const DELETE_WITH_IDS: i16 = 6;
+
+/// A topic to create. The cluster chooses the numbers that are missing.
+#[derive(Debug)]
+pub struct NewTopic<'a> {
+    pub name: &'a str,
+    pub partitions: Option<i32>,
+    pub replication_factor: Option<i16>,
+    pub settings: Vec<(&'a str, &'a str)>,
+    /// Only asks whether the cluster would create it.
+    pub validate_only: bool,
+}
+
+/// Creates a topic, and returns what the cluster tells of it.
+pub fn create(cluster: &mut Cluster, new: &NewTopic<'_>) -> Result<CreatableTopicResult> {
+    let configs = new.settings.iter().map(|(name, value)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let wanted = CreatableTopic::default()
+        .with_name(topic(new.name))
+        .with_num_partitions(new.partitions.unwrap_or(-1))
+        .with_replication_factor(new.replication_factor.unwrap_or(-1))
+        .with_configs(configs.collect());
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![wanted])
+        .with_timeout_ms(cluster.timeout_ms())
+        .with_validate_only(new.validate_only);
+    let mut answer = cluster.ask_controller(&request, |answer| {
+        answer.topics.iter().map(|topic| topic.error_code).collect()
+    })?;
+    let made = answer.topics.pop().context("the answer names no topic")?;
+    check(made.error_code, made.error_message.as_ref()).map(|()| made)
+}
+
+/// Lets a topic have so many partitions.
+pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<()> {
+    // Without assignments, the cluster places the new partitions itself.
+    let wanted = CreatePartitionsTopic::default()
+        .with_name(topic(name))
+        .with_count(count)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![wanted])
+        .with_timeout_ms(cluster.timeout_ms());
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.results.iter().map(|topic| topic.error_code).collect()
+    })?;
+    let result = answer.results.first().context("the answer names no topic")?;
+    check(result.error_code, result.error_message.as_ref())
+}
+
+/// Deletes the records before these offsets, partition by partition.
+pub fn trim(cluster: &mut Cluster, name: &str, starts: &BTreeMap<i32, i64>) -> Result<()> {
+    let (leaders, mut by_leader) =
+        (Leaders::ask(cluster, name, false)?, BTreeMap::<_, Vec<_>>::new());
+    for (&number, &start) in starts {
+        let partition = DeleteRecordsPartition::default().with_partition_index(number);
+        by_leader.entry(leaders.of(number)?).or_default().push(partition.with_offset(start));
+    }
+    for (leader, partitions) in by_leader {
+        let asked =
+            DeleteRecordsTopic::default().with_name(topic(name)).with_partitions(partitions);
+        let request = DeleteRecordsRequest::default().with_timeout_ms(cluster.timeout_ms());
+        let answer = cluster.broker(leader)?.send(&request.with_topics(vec![asked]))?;
+        for told in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            check(told.error_code, None)
+                .with_context(|| format!("partition {}", told.partition_index))?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes topics. Returns the outcome for each, with its name.
+pub fn delete(cluster: &mut Cluster, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
+    let mut request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
+    if cluster.controller()?.version::<DeleteTopicsRequest>()? >= DELETE_WITH_IDS {
+        let named = |name: &String| DeleteTopicState::default().with_name(Some(topic(name)));
+        request.topics = names.iter().map(named).collect();
+    } else {
+        request.topic_names = names.iter().map(|name| topic(name)).collect();
+    }
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.responses.iter().map(|topic| topic.error_code).collect()
+    })?;
+    let outcomes = answer.responses.into_iter().map(|it| {
+        (it.name.unwrap_or_default().to_string(), check(it.error_code, it.error_message.as_ref()))
+    });
+    Ok(outcomes.collect())
+}

@@ -1,0 +1,42 @@
+//! The settings of the cluster that a node is started with. It gives them to a cluster that has no
+//! values of its own for them.
+
+use std::collections::BTreeMap;
+
+use super::asked::Asked;
+use super::broker_config::{self, BrokerConfig};
+use super::other_names;
+use super::setting::{ConfigChange, ConfigError, find};
+use hutong_protocol::model::release::FeatureLevel;
+
+pub use super::other_names::instead;
+
+/// Values by the names of their settings.
+pub type FirstSettings = BTreeMap<String, String>;
+
+/// Whether a cluster has a setting of this name.
+pub fn exists(name: &str) -> bool {
+    find(broker_config::at(FeatureLevel::NEWEST), name).is_ok()
+}
+
+/// What a user should write in place of a name that doesn't exist.
+pub fn cure(name: &str) -> Option<String> {
+    other_names::cure(broker_config::at(FeatureLevel::NEWEST), name)
+}
+
+/// Refuses what a new cluster would.
+pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
+    let (config, level) = (BrokerConfig::default(), FeatureLevel::NEWEST);
+    config.changed(&missing(settings, &config, level)?.changes, false, level).map(drop)
+}
+
+/// The changes that set those settings which a cluster has no value for.
+pub(crate) fn missing(
+    settings: &FirstSettings,
+    config: &BrokerConfig,
+    level: FeatureLevel,
+) -> Result<Asked, ConfigError> {
+    let missing = settings.iter().filter(|(name, _)| !config.raw.contains_key(*name));
+    let changes = missing.map(|(name, value)| (name.clone(), ConfigChange::Set(value.clone())));
+    Asked::of_brokers(changes.collect(), level)
+}

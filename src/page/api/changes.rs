@@ -1,0 +1,177 @@
+//! What a visitor can change. Each change is a request of the visitor's own client, so the brokers
+//! check the rights.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use super::{Form, Handler, Problem, Result, Visitor, table, unknown};
+use hutong_client::group::coordinator::Committed;
+use hutong_client::group::reset::{Reset, Target};
+use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
+use hutong_client::records::retry::Patience;
+use hutong_client::settings::{Of, alter};
+use hutong_client::topic::change::{self, NewTopic};
+use hutong_client::transaction::abort;
+use hutong_protocol::model::units;
+
+/// The start of the paths of all changes.
+pub const CHANGES: &str = "/api/change/";
+
+/// How long a record is sent again while its leader changes.
+const SEND_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The handler of a change, and its words for the audit log. These name no record's contents.
+pub fn find(path: &str, form: &Form) -> Result<(Handler, String)> {
+    let (name, fields): (&str, &[&str]) = (&path[CHANGES.len()..], &["topic", "group", "id"]);
+    let (handler, details): (Handler, &[&str]) = match name {
+        "create-topic" => (create_topic, &["partitions", "settings"]),
+        "alter-topic" => (alter_topic, &["partitions", "settings"]),
+        "delete-topic" => (delete_topic, &[]),
+        "send-record" => (send_record, &["partition"]),
+        "reset-offsets" => (reset_offsets, &["to", "at"]),
+        "abort-transaction" => (abort_transaction, &[]),
+        _ => return Err(unknown()),
+    };
+    let given = fields.iter().chain(details).filter(|field| !form.text(field).is_empty());
+    let words = given.map(|field| format!(", {field} {:.1024}", form.text(field)));
+    Ok((handler, name.replace('-', " ") + &words.collect::<String>()))
+}
+
+/// What destroys something must name it twice, as a visitor does who confirms it.
+fn confirmed<'a>(form: &'a Form, field: &str) -> Result<&'a str> {
+    match form.text("confirm") == form.text(field) {
+        true => Ok(form.text(field)),
+        false => Err(Problem::Bad("type the name to confirm".into())),
+    }
+}
+
+/// The lines `NAME=VALUE` of a field.
+fn pairs<'a>(form: &'a Form, field: &str) -> Result<Vec<(&'a str, &'a str)>> {
+    let lines = form.text(field).lines().filter(|line| !line.trim().is_empty());
+    let wrong = || Problem::Bad(format!("write the {field} as lines of NAME=VALUE"));
+    lines.map(|line| line.split_once('=').ok_or_else(wrong)).collect()
+}
+
+/// Settings as a broker takes them. One without a value goes back to its default.
+fn settings(form: &Form) -> Result<Vec<(&str, Option<String>)>> {
+    let all = pairs(form, "settings")?.into_iter().map(|(name, value)| (name.trim(), value.trim()));
+    let all = all.map(|(name, value)| {
+        let value = (!value.is_empty()).then(|| units::setting(name, value));
+        Ok((name, value.transpose().map_err(Problem::Bad)?))
+    });
+    all.collect()
+}
+
+fn create_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let settings = settings(form)?;
+    let new = NewTopic {
+        name: form.text("topic"),
+        partitions: form.optional("partitions")?,
+        replication_factor: form.optional("replicas")?,
+        settings: settings.iter().filter_map(|(name, it)| Some((*name, it.as_deref()?))).collect(),
+        validate_only: false,
+    };
+    Ok(change::create(&mut visitor.cluster, &new).map(|_| Value::Null)?)
+}
+
+/// A shorter retention or compaction destroys records, too.
+fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (name, settings, count) =
+        (confirmed(form, "topic")?, settings(form)?, form.optional("partitions")?);
+    if !settings.is_empty() {
+        let changes = settings.iter().map(|(name, value)| (*name, value.as_deref()));
+        alter(&mut visitor.cluster, Of::Topic(name), changes)?;
+    }
+    count.map(|count| change::add_partitions(&mut visitor.cluster, name, count)).transpose()?;
+    Ok(Value::Null)
+}
+
+fn delete_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let mut outcomes = change::delete(&mut visitor.cluster, &[confirmed(form, "topic")?.into()])?;
+    Ok(outcomes.pop().context("the answer names no topic")?.1.map(|()| Value::Null)?)
+}
+
+/// Notes where the record went.
+struct Place<'a>(&'a mut Value);
+
+impl Receipts for Place<'_> {
+    type Origin = ();
+
+    fn describe(&self, _: &()) -> String {
+        "the record".into()
+    }
+
+    fn acknowledged(&mut self, _: &[()], partition: i32, offset: i64) {
+        *self.0 = json!({ "partition": partition, "offset": offset });
+    }
+}
+
+fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    // The sender would create a topic that is missing.
+    visitor.topic(form)?;
+    let headers = pairs(form, "headers")?.into_iter();
+    let entry = Entry {
+        key: Some(form.text("key")).filter(|key| !key.is_empty()).map(Vec::from),
+        value: form.text("tombstone").is_empty().then(|| form.text("value").into()),
+        headers: headers.map(|(name, value)| (name.into(), Some(value.into()))).collect(),
+        partition: form.optional("partition")?,
+        ..Entry::default()
+    };
+    let options = SendOptions { topic: form.text("topic"), needed_partition: None, codec: 0 };
+    let (patience, mut place) = (Patience::new(SEND_PATIENCE, Arc::default(), |_| ()), Value::Null);
+    Sender::new(&mut visitor.cluster, options, patience, Place(&mut place))?.send(vec![entry])?;
+    Ok(place)
+}
+
+/// The offsets that a `group` would get in one `topic`, or in all that it has read.
+pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    plan_reset(visitor, form).map(|(reset, new)| shown(form, &reset, &new))
+}
+
+fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    confirmed(form, "group")?;
+    let (reset, new) = plan_reset(visitor, form)?;
+    reset.execute(&mut visitor.cluster, &new)?;
+    Ok(shown(form, &reset, &new))
+}
+
+fn plan_reset<'a>(visitor: &mut Visitor<'_>, form: &'a Form) -> Result<(Reset<'a>, Committed)> {
+    let target = match form.text("to") {
+        "earliest" => Target::Offset(0),
+        "latest" => Target::Offset(i64::MAX),
+        "offset" => Target::Offset(form.number("at")?),
+        "time" => Target::Time(form.number::<i64>("at")?.max(0)),
+        "shift" => Target::Shift(form.number("at")?),
+        _ => return Err(Problem::Bad("say where the offsets go".into())),
+    };
+    let reset = Reset::new(&mut visitor.cluster, form.text("group"), false)?;
+    let chosen: BTreeSet<_> = match form.text("topic") {
+        "" => reset.old.keys().cloned().collect(),
+        _ => {
+            let topic = visitor.topic(form)?;
+            let name = topic.name.unwrap_or_default();
+            topic.partitions.iter().map(|it| (name.clone(), it.partition_index)).collect()
+        }
+    };
+    if chosen.is_empty() {
+        return Err(Problem::Bad("the group has no offsets: name a topic".into()));
+    }
+    let new = reset.plan(&mut visitor.cluster, &chosen, &target)?;
+    Ok((reset, new))
+}
+
+fn shown(form: &Form, reset: &Reset<'_>, new: &Committed) -> Value {
+    let rows = new.iter().map(|(key, new)| {
+        let old = reset.old.get(key);
+        json!({ "topic": key.0.as_str(), "partition": key.1, "old": old, "new": new })
+    });
+    table(form, rows)
+}
+
+fn abort_transaction(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    Ok(abort::by_id(&mut visitor.cluster, confirmed(form, "id")?).map(|()| Value::Null)?)
+}
