@@ -17,8 +17,9 @@ needs() {
     kcat) command -v kcat >/dev/null || echo apt-get ;;
     confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
     java) echo java javac mvn ;;
-    failover-java | java-3 | kafka-transactions | kafka-share-groups | spring | connect | streams | mirror-maker) echo python3 java javac mvn ;;
+    failover-java | java-3 | kafka-transactions | kafka-share-groups | spring | flink | connect | streams | mirror-maker) echo python3 java javac mvn ;;
     kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
+    debezium) echo python3 java mvn micromamba unshare ;;
     confluent-kafka-1.8) echo python3 micromamba ;;
     franz-go) echo go ;;
     platformatic | kafkajs) echo node npm ;;
@@ -122,6 +123,17 @@ prepare_streams() {
 
 prepare_spring() {
     prepare_program spring
+}
+
+prepare_flink() {
+    prepare_program flink
+}
+
+prepare_debezium() {
+    installed debezium "$here/programs/debezium/pom.xml" && return
+    fetch_jars "$here/programs/debezium/pom.xml"
+    micromamba create --quiet --yes --prefix "$installed/postgres" --override-channels --channel conda-forge postgresql=17
+    touch "$installed/complete"
 }
 
 # prepare_pipe NAME: installs a client, and sets the array $pipe to the command of its pipe.

@@ -7,8 +7,33 @@ from topics import COMPACT_SOON, Topics, has_gaps
 LINES = 500
 
 
+def start_worker(stage: Stage, topics: Topics, more: dict[str, object] | None = None) -> str:
+    """Returns the worker's address, which is its name as well."""
+    worker = stage.address()
+    settings = {
+        "bootstrap.servers": topics.bootstrap,
+        "group.id": "workers",
+        "listeners": f"http://{worker}",
+        "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+        "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+        # The rest only shortens waits.
+        "plugin.discovery": "service_load",
+        "offset.flush.interval.ms": 500,
+        "scheduled.rebalance.max.delay.ms": 0,
+    }
+    for prefix in ("", "consumer."):
+        settings |= {f"{prefix}session.timeout.ms": 6000, f"{prefix}heartbeat.interval.ms": 500}
+    for kind in ("config", "offset", "status"):
+        topic = {"topic": kind, "replication.factor": stage.nodes} | COMPACT_SOON
+        settings |= {f"{kind}.storage.{name}": value for name, value in topic.items()}
+    file = stage.properties(worker, settings | (more or {}))
+    stage.java(worker, "org.apache.kafka.connect.cli.ConnectDistributed", file)
+    stage.until("a worker is up", lambda: http("GET", f"http://{worker}/health")[0] == 200)
+    return worker
+
+
 class Copy:
-    """A file source, a file sink, and the workers that run them. A worker's name is its address."""
+    """A file source and a file sink."""
 
     def __init__(self, stage: Stage, topics: Topics) -> None:
         self.stage = stage
@@ -18,29 +43,6 @@ class Copy:
         self.source.touch()
         self.sink.touch()
         self.topics.create("lines", 1)
-
-    def start_worker(self, more: dict[str, object] | None = None) -> str:
-        worker = self.stage.address()
-        settings = {
-            "bootstrap.servers": self.topics.bootstrap,
-            "group.id": "workers",
-            "listeners": f"http://{worker}",
-            "key.converter": "org.apache.kafka.connect.storage.StringConverter",
-            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
-            # The rest only shortens waits.
-            "plugin.discovery": "service_load",
-            "offset.flush.interval.ms": 500,
-            "scheduled.rebalance.max.delay.ms": 0,
-        }
-        for prefix in ("", "consumer."):
-            settings |= {f"{prefix}session.timeout.ms": 6000, f"{prefix}heartbeat.interval.ms": 500}
-        for kind in ("config", "offset", "status"):
-            topic = {"topic": kind, "replication.factor": self.stage.nodes} | COMPACT_SOON
-            settings |= {f"{kind}.storage.{name}": value for name, value in topic.items()}
-        file = self.stage.properties(worker, settings | (more or {}))
-        self.stage.java(worker, "org.apache.kafka.connect.cli.ConnectDistributed", file)
-        self.stage.until("a worker is up", lambda: http("GET", f"http://{worker}/health")[0] == 200)
-        return worker
 
     def add_connector(self, worker: str, name: str, config: dict[str, str]) -> None:
         url = f"http://{worker}/connectors/{name}/config"
@@ -79,7 +81,7 @@ def owner(worker: str, connector: str) -> str | None:
 
 def scenario(stage: Stage) -> None:
     copy = Copy(stage, stage.cluster("broker"))
-    first = copy.start_worker()
+    first = start_worker(stage, copy.topics)
     copy.add_connector(first, "source", {"file": str(copy.source), "topic": "lines"})
     copy.add_connector(first, "sink", {"file": str(copy.sink), "topics": "lines"})
     for _ in range(3):
@@ -90,7 +92,7 @@ def scenario(stage: Stage) -> None:
     stage.done("compacted")
 
     before = len(copy.topics.read("lines"))
-    second = copy.start_worker()
+    second = start_worker(stage, copy.topics)
 
     def owners() -> set[str | None]:
         return {owner(second, "source"), owner(second, "sink")}

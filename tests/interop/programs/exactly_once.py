@@ -45,7 +45,8 @@ class FileSource:
 
     def __init__(self, brokers: Brokers) -> None:
         self.copy = connect.Copy(brokers.stage, brokers.topics)
-        self.name = self.copy.start_worker({"exactly.once.source.support": "enabled"})
+        settings = {"exactly.once.source.support": "enabled"}
+        self.name = connect.start_worker(brokers.stage, brokers.topics, settings)
         config = {
             "file": str(self.copy.source),
             "topic": "lines",
