@@ -243,12 +243,15 @@ mod queues {
     #[test]
     fn a_letter_without_its_cause_and_a_cause_without_its_letter() {
         breaks(Lie::WritesLetterAlone, "is one too many");
-        breaks(Lie::WritesNoLetter, "is forgotten by");
+        // Beside transactions a fetch may wait, so only the check at the end finds it.
+        let options = Options { queues: true, transactions: true, ..Options::new(0, 1) };
+        let options = Options { lie: Lie::WritesNoLetter, ..options };
+        is_caught_with(options, |why| why.contains("is forgotten by"));
     }
 
     #[test]
     fn a_delayed_record_that_is_passed_over_or_comes_early() {
-        breaks(Lie::SkipsDelayed, "is forgotten by");
+        breaks(Lie::SkipsDelayed, "waits in vain");
         breaks(Lie::DeliversEarly, "it is early");
     }
 

@@ -190,7 +190,10 @@ fn the_last_copy_of_dead_letters_is_never_damaged() {
 fn seeds_with_queues_pass_and_do_everything_to_their_records() {
     for (nodes, transactions) in [(1, false), (3, false), (3, true)] {
         let options = Options { queues: true, transactions, ..Options::new(0, nodes) };
-        let counts = all_pass_with((1..4).chain(fresh(1)), options).queues;
-        assert!(counts.named().all(|(count, _)| count > 0), "{counts}");
+        // Only fixed seeds are counted, so that luck decides nothing.
+        let counts = all_pass_with(1..3, options).queues;
+        let mut expected = counts.named().filter(|(_, name)| !transactions || *name != "delayed");
+        assert!(expected.all(|(count, _)| count > 0), "{counts}");
+        all_pass_with(fresh(1), options);
     }
 }

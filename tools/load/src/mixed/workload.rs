@@ -190,8 +190,9 @@ mod tests {
     fn what_cant_be_meant_is_refused_with_its_line() {
         let cases = [
             ("topics = 1\npartitons = 3", "line 2: unknown field `partitons`"),
+            ("", "it has no setting"),
             ("topics = 0", "topics must be at least 1"),
-            ("topics = \"a\"", "line 1: invalid type"),
+            ("topics = \"a\"", "line 1: it is the text \"a\", expected a whole number"),
             ("messageSize = 3", "records of 3 bytes have no room"),
             ("producerRate = -1", "producer_rate is -1"),
             ("testDurationMinutes = 0", "test_duration_minutes must be more than 0"),
