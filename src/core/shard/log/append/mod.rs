@@ -40,9 +40,8 @@ pub struct Workspace {
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
     /// The broker's own batches in this entry: markers and dead letters. Each has the index of its
-    /// run, by which they are sorted, and its place in `own_bytes`.
-    own: Vec<(u32, std::ops::Range<usize>)>,
-    own_bytes: Vec<u8>,
+    /// run, by which they are sorted.
+    own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
 }
 
@@ -308,10 +307,7 @@ fn write_entry<P: Page>(
         control,
         undecodable: None,
     };
-    if !workspace.own.is_empty() {
-        // A letter may be very large, so the memory isn't kept.
-        (workspace.own, workspace.own_bytes) = Default::default();
-    }
+    workspace.own.clear();
     log.appended(entry, descriptor);
     log.metrics.entry(requests, bytes);
 }
@@ -323,11 +319,10 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
     let mut at = 0;
     let mut own = &workspace.own[..];
     for (index, run) in workspace.runs.iter().enumerate() {
-        while let [(of, place), rest @ ..] = own
+        while let [(of, batch), rest @ ..] = own
             && *of as usize == index
         {
-            into[at..at + place.len()].copy_from_slice(&workspace.own_bytes[place.clone()]);
-            (at, own) = (at + place.len(), rest);
+            (at, own) = (at + batch.copy_to(&mut into[at..]), rest);
         }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {

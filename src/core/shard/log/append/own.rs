@@ -5,10 +5,34 @@ use super::{NONE, RunInProgress, Workspace, transactions};
 use crate::journal::format::{Run, RunKind};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::Partitions;
+use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Now;
+
+/// A batch with its offset set. A transaction has a marker for each partition, so those don't
+/// allocate.
+#[derive(Debug)]
+pub(super) enum OwnBatch {
+    Marker([u8; MARKER_BYTES]),
+    Letters(Vec<u8>),
+}
+
+impl OwnBatch {
+    /// Returns its size.
+    #[inline(always)]
+    pub(super) fn copy_to(&self, into: &mut [u8]) -> usize {
+        let mut copy = |bytes: &[u8]| {
+            into[..bytes.len()].copy_from_slice(bytes);
+            bytes.len()
+        };
+        match self {
+            OwnBatch::Marker(bytes) => copy(bytes),
+            OwnBatch::Letters(bytes) => copy(bytes),
+        }
+    }
+}
 
 /// Gives the batches of these items their offsets and runs.
 pub(super) fn place_all(
@@ -25,22 +49,26 @@ pub(super) fn place_all(
         }
         for letters in &decided.letters {
             let header = BatchHeader::read(&letters.batch).expect("the broker has built it");
-            let batch = (&letters.batch[..], header.record_count, header.max_timestamp);
-            place(letters.partition, batch, partitions, workspace, term);
+            let mut bytes = letters.batch.to_vec();
+            let batch = (&mut bytes[..], header.record_count, header.max_timestamp);
+            if let Some((run, _)) = place(letters.partition, batch, partitions, workspace, term) {
+                workspace.own.push((run, OwnBatch::Letters(bytes)));
+            }
         }
     }
     workspace.own.sort_by_key(|(run, _)| *run);
 }
 
-/// Adds a batch to a partition's run, and returns its offset. `None` if the partition was deleted.
-#[inline]
+/// Adds a batch to a partition's run, and sets its offset. Returns the run's index and that offset,
+/// or `None` if the partition was deleted.
+#[inline(always)]
 pub(super) fn place(
     key: PartitionKey,
-    (batch, records, max_timestamp): (&[u8], i32, i64),
+    (batch, records, max_timestamp): (&mut [u8], i32, i64),
     partitions: &Partitions,
     workspace: &mut Workspace,
     term: Term,
-) -> Option<Offset> {
+) -> Option<(u32, Offset)> {
     let slot = partitions.slot(key)?;
     let run = &mut workspace.run_of_slot[slot.0 as usize];
     if *run == NONE {
@@ -63,9 +91,6 @@ pub(super) fn place(
     line.batches += 1;
     line.last_offset.0 += i64::from(records);
     line.max_timestamp = line.max_timestamp.max(max_timestamp);
-    let at = workspace.own_bytes.len();
-    workspace.own_bytes.extend_from_slice(batch);
-    set_base_offset_and_epoch(&mut workspace.own_bytes[at..], offset.0, term.0 as i32);
-    workspace.own.push((*run, at..workspace.own_bytes.len()));
-    Some(offset)
+    set_base_offset_and_epoch(batch, offset.0, term.0 as i32);
+    Some((*run, offset))
 }

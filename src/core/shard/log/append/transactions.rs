@@ -40,11 +40,12 @@ pub(super) fn place_markers(
     let Outcome { producer, commit, .. } = ending.outcome;
     let (producer_id, coordinator_epoch) = (producer.id, ending.coordinator_term.0 as i32);
     let marker = Marker { producer_id, epoch: producer.epoch, commit, coordinator_epoch };
-    let (bytes, end) = (marker.encode(now.wallclock.0), Some((commit, coordinator_epoch)));
-    let batch = (&bytes[..], 1, now.wallclock.0);
+    let (mut bytes, end) = (marker.encode(now.wallclock.0), Some((commit, coordinator_epoch)));
     for &partition in &ending.partitions {
+        let batch = (&mut bytes[..], 1, now.wallclock.0);
         // A partition that was deleted needs no marker.
-        if let Some(offset) = own::place(partition, batch, partitions, workspace, term) {
+        if let Some((run, offset)) = own::place(partition, batch, partitions, workspace, term) {
+            workspace.own.push((run, own::OwnBatch::Marker(bytes)));
             workspace.edges.push(Edge { partition, producer_id, offset, end });
         }
     }
