@@ -39,6 +39,9 @@ def main() -> None:
         texts = notices(crate)
         authors = ", ".join(crate["authors"])
         print(f"{name}: {crate['license']}" + (f", by {authors}" if authors and not texts else ""))
+        if "MPL" in crate["license"]:
+            print(f"    Its source is at {crate['repository']}.")
+            print("    Its licence is at https://mozilla.org/MPL/2.0/.")
         for text in texts:
             crates_of[text].add(name)
     for text, names in crates_of.items():

@@ -54,3 +54,18 @@ pub const PAGE_HEADERS_MAX: usize = 100;
 pub const PAGE_RECORD_BYTES_MAX: usize = 16 << 20;
 /// The longest text to search for.
 pub const PAGE_PATTERN_BYTES_MAX: usize = 1024;
+
+/// How long the schema registry may take for one schema, with those that it refers to.
+pub const PAGE_REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the page doesn't ask again for a schema that it didn't get.
+pub const PAGE_REGISTRY_BACKOFF: Duration = Duration::from_secs(10);
+/// The most schemas that are remembered.
+pub const PAGE_SCHEMAS_MAX: usize = 1000;
+/// The most text of all of them.
+pub const PAGE_SCHEMAS_BYTES_MAX: usize = 8 << 20;
+/// The most schemas that one refers to, also through others.
+pub const PAGE_SCHEMA_REFERENCES_MAX: usize = 100;
+/// The most text of a schema and of those.
+pub const PAGE_SCHEMA_BYTES_MAX: usize = 1 << 20;
+/// The most objects and arrays in that text.
+pub const PAGE_SCHEMA_PARTS_MAX: usize = 20_000;

@@ -12,6 +12,7 @@ mod form;
 mod hosts;
 pub(crate) mod limits;
 mod problem;
+mod schemas;
 mod sessions;
 mod site;
 

@@ -13,6 +13,7 @@ use super::entrance::Entrance;
 use super::form::Form;
 use super::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
 use super::problem::{Problem, Result};
+use super::schemas::Schemas;
 use super::sessions::{Identity, Sessions};
 use super::{assets, hosts};
 use hutong_client::login::{Login, random};
@@ -44,6 +45,7 @@ struct Shared {
     sessions: Mutex<Sessions>,
     pulses: Mutex<Pulses>,
     metrics: Asked,
+    schemas: Option<Schemas>,
     /// Why nothing can be changed, if that is so.
     read_only: Option<&'static str>,
     /// Held during a login. Brokers delay refusals, so guessers could otherwise occupy all threads.
@@ -63,8 +65,10 @@ impl Page {
         let (facts, began) = (&entrance.facts, Instant::now());
         let tls =
             entrance.security.page.as_ref().map(|_| ShardTls::new(facts.security.tls.clone()));
-        let metrics = Asked::new(facts.clone());
-        let shared = Shared { entrance, sessions, pulses, metrics, read_only, logging_in, began };
+        let (metrics, schemas) =
+            (Asked::new(facts.clone()), config.registry.clone().map(Schemas::new));
+        let shared =
+            Shared { entrance, sessions, pulses, metrics, schemas, read_only, logging_in, began };
         Page { config, tls, shared: Arc::new(shared) }
     }
 }
@@ -188,7 +192,7 @@ impl Shared {
     /// Runs a handler on connections of this visitor.
     fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
         let pulses = || lock(&self.pulses).now(&self.entrance.facts);
-        let visit = |cluster| Visitor::new(cluster, &pulses, self.began);
+        let visit = |cluster| Visitor::new(cluster, &pulses, self.schemas.as_ref(), self.began);
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
         let kept = lock(&self.sessions).take_cluster(identity, reloads);
         // The broker closes a connection whose user was deleted. A new login then tells why.

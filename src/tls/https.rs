@@ -1,4 +1,4 @@
-//! The HTTP client with which nodes and tools talk to an identity provider.
+//! The HTTP client with which nodes and tools talk to an identity provider or a schema registry.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
+use hutong_protocol::security::secret::Secret;
 
 /// A blocking client that trusts these CAs in DER, or else those of the system. It uses the proxy
 /// that the environment names, unless the server is on loopback. No status counts as an error.
@@ -33,9 +34,18 @@ pub fn agent(roots: Option<Vec<Vec<u8>>>, is_loopback: bool, timeout: Duration) 
 ///
 /// # Errors
 /// The reason, also if the answer is too large or too slow.
-pub fn get(url: &str, is_loopback: bool, timeout: Duration) -> Result<Vec<u8>, String> {
+pub fn get(
+    url: &str,
+    authorization: Option<&Secret>,
+    is_loopback: bool,
+    timeout: Duration,
+) -> Result<Vec<u8>, String> {
     let reason = |error: ureq::Error| error.to_string().replace(char::is_control, " ");
-    let mut response = agent(None, is_loopback, timeout).get(url).call().map_err(reason)?;
+    let mut request = agent(None, is_loopback, timeout).get(url);
+    if let Some(authorization) = authorization {
+        request = request.header("Authorization", authorization.expose());
+    }
+    let mut response = request.call().map_err(reason)?;
     if !response.status().is_success() {
         return Err(format!("the server answers {}", response.status()));
     }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
 import { jsonLines, launch, local, scratch, serve, stopAll, times } from "./rig.js";
@@ -15,6 +16,11 @@ const LOOKS = {
 };
 const mishaps = [];
 let node, browser, page;
+const schema = { type: "record", name: "Order", fields: [{ name: "note", type: "string" }] };
+const registry = createServer((request, response) => {
+  response.statusCode = request.url === "/schemas/ids/1" ? 200 : 404;
+  response.end(JSON.stringify({ schema: JSON.stringify(schema) }));
+}).unref();
 
 function fill() {
   const order = (number) => ({
@@ -35,8 +41,10 @@ function fill() {
 }
 
 before(async () => {
+  await new Promise((ready) => registry.listen(0, "127.0.0.1", ready));
+  const schemas = `--page-schema-registry http://127.0.0.1:${registry.address().port}`;
   [node, browser] = await Promise.all([
-    serve("--listen 127.0.0.1:0 --shards 2 --page-changes"),
+    serve(`--listen 127.0.0.1:0 --shards 2 --page-changes ${schemas}`),
     launch(),
   ]);
   fill();
@@ -192,6 +200,25 @@ test("hostile text stays text, and large or binary records are bounded", async (
   await open(`topic?topic=${encodeURIComponent(HOSTILE)}`);
   await see("There is no such topic.");
   assert.equal(await page.locator("h1").textContent(), HOSTILE);
+});
+
+test("records in Avro are shown, found and copied as JSON", async () => {
+  const avro = (id, note) => `\0\0\0\0${String.fromCharCode(id, 2 * note.length)}${note};`;
+  node.run("topic create avro --partitions 1");
+  node.run("produce avro --delimiter ;", avro(1, HOSTILE) + avro(1, "other") + avro(2, "lost"));
+  await open("topic?topic=avro");
+  await click("button", "Open offset 2");
+  await see(/isn't decoded by schema 2: .* 404/, "dialog");
+  await click("button", "Close");
+  assert.equal((await search({ value: '"note":"<img' })).length, 1);
+  await see(JSON.stringify({ note: HOSTILE }), "td.value");
+  await click("button", "Open offset 0");
+  await see(`"note": "${HOSTILE}"`, "dialog");
+  await look("avro");
+  await click("button", "Copy");
+  await see("Copied.", "dialog");
+  assert.equal(JSON.parse(await page.evaluate("navigator.clipboard.readText()")).note, HOSTILE);
+  await click("button", "Close");
 });
 
 test("a share group shows what its records wait for", async () => {

@@ -2,8 +2,6 @@
 //! passwords and tokens, the audit log, and the warnings about open listeners.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex};
 
@@ -17,6 +15,7 @@ use crate::broker::{Broker, Scratch};
 use crate::raw::{RawClient, now_ms, one_record};
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
+use crate::web_server::WebServer;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::security::scram::{Hash, ScramClient};
 use hutong::security::secret::Secret;
@@ -168,55 +167,24 @@ fn the_audit_log_is_private_and_can_be_rotated_and_has_no_secret() {
     }
 }
 
-/// An identity provider on the loopback interface. Without keys it is out of order.
-struct Provider {
-    address: SocketAddr,
-    keys: Arc<Mutex<Option<String>>>,
-}
-
-impl Provider {
-    fn start() -> Provider {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let provider = Provider { address: listener.local_addr().unwrap(), keys: Arc::default() };
-        let keys = provider.keys.clone();
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                if !BufReader::new(&stream).lines().map_while(Result::ok).any(|it| it.is_empty()) {
-                    return;
-                }
-                let _ = match &*keys.lock().unwrap() {
-                    Some(keys) => write!(stream, "HTTP/1.1 200 OK\r\n\r\n{keys}"),
-                    None => write!(stream, "HTTP/1.1 503 Service Unavailable\r\n\r\n"),
-                };
-            }
-        });
-        provider
-    }
-}
-
-impl Drop for Provider {
-    fn drop(&mut self) {
-        // A connection without a request ends the thread.
-        let _ = TcpStream::connect(self.address);
-    }
-}
-
 #[test]
 fn keys_come_from_a_provider_that_is_down_at_first_and_then_rotates_them() {
     let files = Scratch::new();
-    let provider = Provider::start();
+    let keys = Arc::new(Mutex::new(None));
+    let served = keys.clone();
+    let provider = WebServer::start(move |_| served.lock().unwrap().clone().ok_or(503));
     let broker = start(&files, Some(&format!("http://{}/keys", provider.address)));
     plain(&broker, "admin", PASSWORD).unwrap();
     broker.wait_for_line("answers 503", PATIENCE);
     assert!(Scrape::of(&broker).sum("hutong_oauth_key_failures_total", &[]) >= 1.0);
 
     let [(old_keys, old), (new_keys, new)] = ["old", "new"].map(new_key);
-    *provider.keys.lock().unwrap() = Some(old_keys);
+    *keys.lock().unwrap() = Some(old_keys);
     broker.signal(Signal::SIGHUP);
     broker.wait_for_line("keys for tokens: 1", PATIENCE);
     bearer(&broker, &old).unwrap();
 
-    *provider.keys.lock().unwrap() = Some(new_keys);
+    *keys.lock().unwrap() = Some(new_keys);
     bearer(&broker, &new).unwrap();
     assert_eq!(bearer(&broker, &old), Err(Failure::Refused));
 }

@@ -17,6 +17,7 @@ mod raw;
 mod records;
 mod scrape;
 mod waiting;
+mod web_server;
 
 mod amplifiers;
 mod backup;

@@ -200,7 +200,7 @@ fn read(source: &KeySource) -> Result<String, String> {
     match source {
         KeySource::File(path) => secret_file::read_small(path),
         KeySource::Url { url, is_loopback } => {
-            text::decode(&https::get(url, *is_loopback, FETCH_TIMEOUT)?)
+            text::decode(&https::get(url, None, *is_loopback, FETCH_TIMEOUT)?)
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The error of a wrong setting, and the checks that several settings share.
 
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 /// An invalid setting. The command line exits with code 2 for these.
 #[derive(Debug, thiserror::Error)]
@@ -53,4 +53,10 @@ pub(super) fn one_of<T: Copy, const N: usize>(
         let names = choices.map(|(name, _)| name).join(", ");
         ConfigError(format!("{flag} {typed:?} isn't offered: choose from {names}."))
     })
+}
+
+/// Whether the host of a URL is this machine.
+pub(super) fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
 }

@@ -61,7 +61,7 @@ pub use checks::ConfigError;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
 pub use fit::Given;
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
-pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig};
+pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
 
 /// The default for the most clients of a shard.
 const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;

@@ -228,6 +228,11 @@ pub struct RawConfig {
     #[arg(long, value_name = "FILE")]
     pub page_key: Option<PathBuf>,
 
+    /// The schema registry with which the page decodes records in Avro and JSON Schema:
+    /// http(s)://USER:PASSWORD@HOST:PORT, where the user and the password are optional
+    #[arg(long, value_name = "URL")]
+    pub page_schema_registry: Option<String>,
+
     /// Log lines as text or as json, on standard error [default: text]
     #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
     pub log_format: Option<LogFormat>,
@@ -356,6 +361,7 @@ impl RawConfig {
             page_tls: self.page_tls.or(below.page_tls),
             page_certificate: self.page_certificate.or(below.page_certificate),
             page_key: self.page_key.or(below.page_key),
+            page_schema_registry: self.page_schema_registry.or(below.page_schema_registry),
             log_format: self.log_format.or(below.log_format),
             log_level: self.log_level.or(below.log_level),
             security: self.security.over(below.security),

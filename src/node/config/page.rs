@@ -3,9 +3,12 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-use super::checks::{ConfigError, http_address};
+use ureq::http::Uri;
+
+use super::checks::{ConfigError, http_address, is_loopback};
 use super::options::RawConfig;
 use super::security::{ListenerTls, Security};
+use hutong_protocol::security::secret::Secret;
 
 /// The port of the page, unless `--page` names another.
 pub const PORT_DEFAULT: u16 = 9088;
@@ -21,6 +24,30 @@ pub struct PageConfig {
     /// Whether visitors can change things. `None` means that those with a login can.
     pub changes: Option<bool>,
     pub certificate: Certificate,
+    pub registry: Option<SchemaRegistry>,
+}
+
+/// Where the page gets the schemas of records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaRegistry {
+    /// It has no login, and no slash at its end.
+    pub url: String,
+    /// `USER:PASSWORD`
+    pub login: Option<Secret>,
+    pub is_loopback: bool,
+}
+
+impl SchemaRegistry {
+    /// The password is taken as it is typed. Those of hosted registries have slashes in them.
+    fn new(typed: &str) -> Option<SchemaRegistry> {
+        let (scheme, rest) = typed.trim().split_once("://")?;
+        let (login, place) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
+        let url = format!("{scheme}://{}", place.trim_end_matches('/'));
+        let uri: Uri = url.parse().ok().filter(|_| !place.contains(['?', '#', ',']))?;
+        let is_loopback = is_loopback(uri.host().filter(|host| !host.is_empty())?);
+        let registry = SchemaRegistry { url, login: login.map(Secret::new), is_loopback };
+        matches!(uri.scheme_str(), Some("http" | "https")).then_some(registry)
+    }
 }
 
 /// Which certificate the page shows.
@@ -58,7 +85,11 @@ impl PageConfig {
                 ));
             }
         };
-        Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate }))
+        // The URL isn't quoted, because it may have a password in it.
+        let why = "--page-schema-registry can't be read: write one URL, such as http://HOST:8081.";
+        let registry = |typed| SchemaRegistry::new(typed).ok_or(ConfigError(why.into()));
+        let registry = raw.page_schema_registry.as_deref().map(registry).transpose()?;
+        Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
     }
 
     /// The page's TLS on a node with these listeners. It never asks a browser for a certificate.
@@ -107,6 +138,19 @@ mod tests {
         assert_eq!(port("", "no-page = true"), None);
         assert_eq!(port("page = '127.0.0.1:1'", "no-page = true"), Some(1));
         assert_eq!(port("no-page = true", "page = '127.0.0.1:1'"), None);
+    }
+
+    #[test]
+    fn the_login_of_a_registry_is_kept_apart_from_its_url() {
+        let registry = |url| page(&format!("page-schema-registry = '{url}'"), "");
+        let hosted = registry("https://key:a/b+@c@schemas.example/api/").unwrap().unwrap();
+        let (url, login) = ("https://schemas.example/api".into(), Some(Secret::new("key:a/b+@c")));
+        assert_eq!(hosted.registry, Some(SchemaRegistry { url, login, is_loopback: false }));
+        assert!(registry("http://[::1]:8081").unwrap().unwrap().registry.unwrap().is_loopback);
+        for wrong in ["a:8081", "ftp://key:hunter2@a", "http://", "http://a,http://b"] {
+            let said = registry(wrong).unwrap_err().0;
+            assert!(said.contains("http://HOST:8081") && !said.contains("hunter2"), "{said}");
+        }
     }
 
     #[test]

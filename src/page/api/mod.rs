@@ -5,6 +5,7 @@ pub mod changes;
 mod groups;
 mod nodes;
 mod records;
+mod seen;
 mod topics;
 mod transactions;
 mod trouble;
@@ -19,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::form::Form;
 use super::problem::{Problem, Result};
+use super::schemas::Schemas;
 use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
@@ -70,18 +72,24 @@ pub struct Visitor<'a> {
     pub cluster: Cluster,
     described: DescribeClusterResponse,
     pulses: AskPulses<'a>,
+    schemas: Option<&'a Schemas>,
     /// Times in answers count from here. The browser computes rates from them.
     epoch: Instant,
 }
 
 impl<'a> Visitor<'a> {
     /// Asks for the visitor's present rights on the cluster.
-    pub fn new(mut cluster: Cluster, pulses: AskPulses<'a>, epoch: Instant) -> Result<Self> {
+    pub fn new(
+        mut cluster: Cluster,
+        pulses: AskPulses<'a>,
+        schemas: Option<&'a Schemas>,
+        epoch: Instant,
+    ) -> Result<Self> {
         let request = DescribeClusterRequest::default()
             .with_include_fenced_brokers(true)
             .with_include_cluster_authorized_operations(true);
         let described = cluster.any().send(&request)?;
-        Ok(Visitor { cluster, described, pulses, epoch })
+        Ok(Visitor { cluster, described, pulses, schemas, epoch })
     }
 
     /// Whether the visitor has a right on the cluster.

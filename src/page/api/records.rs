@@ -6,18 +6,15 @@ use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::seen::{Seen, opened};
 use super::wanted::Wanted;
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::page::limits::{
-    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
-    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RANGES_MAX,
-    PAGE_RECORD_BYTES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX, PAGE_PREVIEW_BYTES,
+    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
 };
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
@@ -26,35 +23,6 @@ use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
-
-/// The beginning of a key, a value or a header.
-#[derive(Serialize)]
-struct Field {
-    base64: String,
-    /// The size of the whole.
-    size: usize,
-}
-
-impl Field {
-    fn new(bytes: &[u8], max: usize) -> Field {
-        Field { base64: BASE64_STANDARD.encode(&bytes[..max.min(bytes.len())]), size: bytes.len() }
-    }
-}
-
-#[derive(Serialize)]
-struct Shown {
-    offset: i64,
-    time: i64,
-    key: Option<Field>,
-    value: Option<Field>,
-}
-
-impl Shown {
-    fn new(record: &Record<'_>, max: usize) -> Shown {
-        let [key, value] = [record.key, record.value].map(|it| Some(Field::new(it?, max)));
-        Shown { offset: record.offset, time: record.timestamp, key, value }
-    }
-}
 
 /// The number, first offset and end of each partition that has records. The query may name one
 /// `partition`, a `time` before which records don't count, and one `until` which they do.
@@ -114,15 +82,18 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
     let topic = visitor.topic(form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
-    let (cluster, committed_only) = (&mut visitor.cluster, committed_only(form));
+    let (cluster, schemas, committed_only) =
+        (&mut visitor.cluster, visitor.schemas, committed_only(form));
     for (partition, from, to) in ranges {
         let mut found = VecDeque::new();
         let next = read(cluster, &topic, partition, from..to, committed_only, until, |record| {
-            if wanted.is_in(record) {
+            let seen = Seen::new(record, schemas);
+            if seen.has(&wanted) {
                 found.drain(..usize::from(found.len() == limit));
-                found.push_back(Shown::new(record, PAGE_PREVIEW_BYTES));
+                found.push_back(seen.shown(PAGE_PREVIEW_BYTES));
             }
-            keeps_last || found.len() < limit
+            // Decoding can take long, and so can the registry.
+            (keeps_last || found.len() < limit) && !(seen.names_schema() && Instant::now() >= until)
         });
         parts.push(match next {
             Err(Problem::Unavailable(why)) => json!({ "records": found, "problem": why }),
@@ -143,28 +114,10 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let is_whole = !form.text("whole").is_empty();
     let mut found = Err(Problem::Missing("there is no record at this offset".into()));
     read(&mut visitor.cluster, &topic, partition, range, false, Instant::now(), |record| {
-        found = opened(record, is_whole);
+        found = opened(record, visitor.schemas, is_whole);
         false
     })?;
     found
-}
-
-fn opened(record: &Record<'_>, is_whole: bool) -> Result<Value> {
-    let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
-    let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
-    let count = record.headers.count();
-    if is_whole && (bytes > PAGE_RECORD_BYTES_MAX || count > PAGE_HEADERS_MAX) {
-        return Err(Problem::Bad(
-            "the record is too large for the page: use 'hutong consume'".into(),
-        ));
-    }
-    let most = |usual| if is_whole { usize::MAX } else { usual };
-    let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
-    let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
-    let mut shown = json!(Shown::new(record, most(PAGE_FIELD_BYTES_MAX)));
-    (shown["headers"], shown["headerCount"]) =
-        (headers.take(PAGE_HEADERS_MAX).collect(), count.into());
-    Ok(shown)
 }
 
 fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {

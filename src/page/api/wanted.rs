@@ -23,18 +23,20 @@ impl Wanted {
         Ok(Wanted { key: key?, number: form.optional("number")?, value: value?, header: header? })
     }
 
-    /// Whether a record has all.
-    pub fn is_in(&self, record: &Record<'_>) -> bool {
-        let has = |pattern: &Option<Regex>, field: Option<&[u8]>| {
-            pattern.as_ref().is_none_or(|it| it.is_match(field.unwrap_or_default()))
+    /// Whether a record has all. A text may also be in what its key and its value are decoded to.
+    pub fn is_in(&self, record: &Record<'_>, [key, value]: [Option<&[u8]>; 2]) -> bool {
+        let has = |pattern: &Option<Regex>, fields: [Option<&[u8]>; 2]| {
+            pattern
+                .as_ref()
+                .is_none_or(|it| fields.iter().flatten().any(|field| it.is_match(field)))
         };
         let has_header = |pattern: &Regex| {
             let mut headers = record.headers;
             headers.any(|(name, it)| pattern.is_match(&[name, b"=", it.unwrap_or(b"")].concat()))
         };
-        has(&self.key, record.key)
+        has(&self.key, [record.key, key])
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
-            && has(&self.value, record.value)
+            && has(&self.value, [record.value, value])
             && self.header.as_ref().is_none_or(has_header)
     }
 }

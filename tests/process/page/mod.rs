@@ -3,6 +3,7 @@
 mod access;
 pub mod browser;
 mod changes;
+mod schemas;
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};

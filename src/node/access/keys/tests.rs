@@ -96,10 +96,10 @@ fn a_provider_can_not_redirect_or_send_too_much_or_stay_silent() {
     for (answer, part) in [("302 Found\r\nLocation: /other\r\n\r\n", "302"), (&large, "limit")] {
         let said = std::thread::scope(|scope| {
             scope.spawn(|| answer_once(&server, answer));
-            https::get(&url, true, Duration::from_secs(60)).unwrap_err()
+            https::get(&url, None, true, Duration::from_secs(60)).unwrap_err()
         });
         assert!(said.contains(part), "{said}");
     }
-    let said = https::get(&url, true, Duration::from_millis(50)).unwrap_err();
+    let said = https::get(&url, None, true, Duration::from_millis(50)).unwrap_err();
     assert!(said.contains("timeout"), "{said}");
 }

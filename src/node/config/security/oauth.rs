@@ -2,14 +2,13 @@
 //! the issuer and the audience have no defaults.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use ureq::http::Uri;
 
 use super::SecurityOptions;
-use crate::config::checks::{ConfigError, items, within};
+use crate::config::checks::{ConfigError, is_loopback, items, within};
 use hutong_protocol::security::token::TokenRules;
 
 const URL: &str = "--sasl-oauthbearer-jwks-endpoint-url";
@@ -96,9 +95,7 @@ fn key_source(typed: &str) -> Result<KeySource, &'static str> {
     if authority.as_str().contains('@') {
         return Err("has a user in it, though the keys are public");
     }
-    let host = authority.host().trim_matches(['[', ']']);
-    let is_loopback = host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let is_loopback = is_loopback(authority.host());
     match (url.scheme_str(), is_loopback) {
         (Some("https"), _) | (Some("http"), true) => {
             Ok(KeySource::Url { url: url.to_string(), is_loopback })

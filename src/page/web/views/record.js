@@ -24,6 +24,7 @@ const FITS = { JSON: isJson, Number: isNumber };
 /** A key, a value or a header in one line. */
 export function preview(field) {
   if (!field?.size) return [badge(field ? "empty" : "null")];
+  if (field.schema?.json) return [badge(field.schema.format), " ", preview(field.schema.json)];
   const bytes = decode(field);
   const rest = bytes.length < field.size ? "…" : "";
   return isText(field) ? [asText(field), rest] : [badge("hex"), " ", hex(bytes).join(" "), rest];
@@ -31,7 +32,9 @@ export function preview(field) {
 
 /** Keys that are no text are mostly numbers. */
 export const previewKey = (key) =>
-  key && isNumber(key) && !isText(key) ? [badge("number"), " ", asNumber(key)] : preview(key);
+  key && isNumber(key) && !isText(key) && !key.schema?.json
+    ? [badge("number"), " ", asNumber(key)]
+    : preview(key);
 
 /** `tools` gets a function that returns the name of the chosen format. */
 function part(title, field, tools) {
@@ -39,27 +42,32 @@ function part(title, field, tools) {
   const bar = (...children) => h("div", { class: "bar" }, h("h3", {}, title), ...children);
   if (!field?.size) return section(bar(preview(field)));
   const text = h("pre", { tabindex: 0 });
+  const { id, format, json, problem } = field.schema ?? {};
   const names = Object.keys(FORMATS).filter((name) => FITS[name]?.(field) ?? true);
-  const buttons = names.map((name) => button(name, () => choose(name)));
+  const buttons = [...(json ? [format] : []), ...names].map((it) => button(it, () => choose(it)));
+  const note = h("p", { class: "note" });
 
   function choose(name) {
     for (const it of buttons) it.ariaPressed = it.textContent === name;
-    text.className = name.toLowerCase();
-    say(text, FORMATS[name](field));
+    const source = name === format ? json : field;
+    text.className = name === format ? "decoded" : name.toLowerCase();
+    say(text, (FORMATS[name] ?? asJson)(source));
+    const shown = decode(source).length;
+    note.hidden = shown === source.size;
+    say(note, `This is the first ${size(shown)}. Copy and Download have all of it.`);
   }
 
   const binary = title === "Key" && isNumber(field) ? "Number" : "Hex";
-  choose(isJson(field) ? "JSON" : isText(field) ? "Text" : binary);
-  const shown = decode(field).length;
-  const cut = `This is the first ${size(shown)}. Copy and Download have all of it.`;
+  choose(format ?? (isJson(field) ? "JSON" : isText(field) ? "Text" : binary));
   return section(
     bar(
-      muted(size(field.size)),
+      muted(size(field.size), json ? `, schema ${id}` : ""),
       buttons,
       tools(() => text.className),
     ),
     text,
-    shown < field.size && h("p", { class: "note" }, cut),
+    note,
+    problem && h("p", { class: "note" }, sentence(`it isn't decoded by schema ${id}: ${problem}`)),
   );
 }
 
@@ -105,6 +113,7 @@ export async function openRecord(topic, place, signal) {
     copier("Copy", async () => {
       const [field, shown] = [await whole(name), format()];
       if (shown === "hex") return hex(decode(field)).join("");
+      if (shown === "decoded") return utf8(field.schema.json, false);
       return shown === "number" ? asNumber(field) : utf8(field, false);
     }),
     button("Download", () =>
