@@ -37,10 +37,7 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
         17 => frame(version, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))),
         36 => frame(version, &SaslAuthenticateRequest::default()),
         48 => frame(version, &DescribeClientQuotasRequest::default()),
-        49 => frame(
-            version,
-            &AlterClientQuotasRequest::default().with_entries(vec![Default::default()]),
-        ),
+        49 => frame(version, &one_quota()),
         50 => frame(version, &DescribeUserScramCredentialsRequest::default()),
         51 => frame(
             version,
@@ -76,6 +73,8 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
         35 => frame(version, &DescribeLogDirsRequest::default().with_topics(None)),
         37 => frame(version, &create_partitions(&["there"], 1)),
         44 => frame(version, &set(Topic("there"), "retention.ms", "-1")),
+        43 => frame(version, &ElectLeadersRequest::default().with_topic_partitions(None)),
+        45 => frame(version, &AlterPartitionReassignmentsRequest::default()),
         46 => frame(version, &ListPartitionReassignmentsRequest::default().with_topics(None)),
         55 => {
             let mut request = describe_quorum(&[0, 1000]);
@@ -265,4 +264,8 @@ fn ask_everything(broker: Node) {
             assert!(answer.is_some(), "{} version {version} got no answer", api.name);
         }
     }
+}
+
+fn one_quota() -> AlterClientQuotasRequest {
+    AlterClientQuotasRequest::default().with_entries(vec![Default::default()])
 }

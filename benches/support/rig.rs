@@ -231,6 +231,8 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         shard: ShardId(0),
         shards: 1,
         groups: 1,
+        rack: String::new(),
+        origin: 0,
         cluster_id: "bench".into(),
         formed: (0..nodes).map(NodeId).collect(),
         directory: 1 + u128::from(node),

@@ -36,6 +36,7 @@ impl Entrance {
     /// few trusted clients.
     pub fn new(security: Security, node: Started) -> Entrance {
         let all = security.listeners.iter().cloned().zip(node.bound);
+        let all = all.filter(|(_, bound)| !bound.is_empty());
         let chosen = all.min_by_key(|(it, _)| (needs_certificate(it), !it.protocol.has_sasl()));
         let (listener, bound) = chosen.expect("a node has a listener");
         Entrance { facts: node.facts, listener, bound, security }

@@ -248,6 +248,14 @@ pub const NODE_ID_MAX: u32 = 2_000_000;
 
 /// The longest name or address of a host.
 pub const HOST_BYTES_MAX: usize = 255;
+/// The longest name of a node's rack.
+pub const RACK_BYTES_MAX: usize = 128;
+/// The most bytes of a file in one answer to a backup of the cluster.
+pub const FILE_PART_BYTES_MAX: usize = 1 << 20;
+/// The most such answers that a shard prepares at a time.
+pub const FILE_PARTS_IN_FLIGHT_MAX: usize = 2;
+/// The longest time for which one request of a backup keeps transactions from ending.
+pub const CUT_HOLD_MS_MAX: u32 = 5000;
 
 /// How many groups a data directory may have.
 pub const GROUPS_MAX: u32 = 1024;

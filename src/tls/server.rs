@@ -78,6 +78,45 @@ impl ShardTls {
     }
 }
 
+/// Reads the first message of a handshake, to find the name that the client asks for.
+#[derive(Default)]
+pub struct NameReader {
+    acceptor: Acceptor,
+    /// All that it has got. The handshake must read it again.
+    pub bytes: Vec<u8>,
+}
+
+/// What a client has asked for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Asked {
+    /// This name, in lower case.
+    Name(String),
+    Nothing,
+    /// It doesn't begin a valid handshake. The handshake itself will say why.
+    Nonsense,
+}
+
+impl NameReader {
+    /// Takes received bytes. Returns `None` as long as it needs more.
+    pub fn step(&mut self, mut wire: &[u8]) -> Option<Asked> {
+        self.bytes.extend_from_slice(wire);
+        if self.bytes.first() != Some(&HANDSHAKE_BYTE) {
+            return Some(Asked::Nonsense);
+        }
+        while !wire.is_empty() {
+            match self.acceptor.read_tls(&mut wire).map(|_| self.acceptor.accept()) {
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(first))) => {
+                    let name = first.client_hello().server_name().map(str::to_ascii_lowercase);
+                    return Some(name.map_or(Asked::Nothing, Asked::Name));
+                }
+                _ => return Some(Asked::Nonsense),
+            }
+        }
+        (self.bytes.len() > TLS_FIRST_MESSAGE_BYTES_MAX).then_some(Asked::Nonsense)
+    }
+}
+
 /// The handshake of an accepted connection, without its socket.
 pub struct Handshake {
     clients: Option<ForClients>,

@@ -263,6 +263,14 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
         "ListPartitionReassignments" => {
             case(v, describe, ListPartitionReassignmentsRequest::default())
         }
+        "AlterPartitionReassignments" => {
+            case(v, alter, AlterPartitionReassignmentsRequest::default())
+        }
+        // Version 0 has no place for an error without a partition.
+        "ElectLeaders" => {
+            case(v, alter, ElectLeadersRequest::default().with_topic_partitions(None))
+                .denied_with(if v == 0 { 0 } else { CLUSTER_DENIED })
+        }
         "UpdateFeatures" => case(v, alter, raise_to(FeatureLevel::NEWEST.0 as i16)),
         "DescribeAcls" => case(v, describe, all_acls()),
         "CreateAcls" => case(v, alter, create_acls(&[allow("eve", ALL, Cluster)])),

@@ -283,6 +283,7 @@ test("what is wrong stands above every view", async (t) => {
       journals: 6,
       leaderless: 6,
       filling: { 1: [5e8, 2e9] },
+      racks: `the loss of rack ${HOSTILE} would stop 6 of the 6 groups`,
     },
     lagging: [{ name: HOSTILE, lag: 678, at: "2", held: "billing-1" }],
     transactions: {
@@ -295,6 +296,7 @@ test("what is wrong stands above every view", async (t) => {
     await page.route(`**/api/${path}?*`, (route) => route.fulfill({ json }));
   t.after(() => page.unrouteAll({ behavior: "wait" }));
   await see("The majority is lost. Nodes 2, 3 are down. 6 of 6 journals", "#trouble");
+  await see(`Mind the racks: the loss of rack ${HOSTILE} would stop 6`, "#trouble");
   await see(`Group ${HOSTILE} waits for transaction billing-1, with 678 records`, "#trouble");
   await click("link", "transaction billing-1");
   await see("7 min");

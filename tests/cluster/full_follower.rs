@@ -4,6 +4,7 @@ use crate::settled::offsets;
 use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong::model::ids::RaftGroupId;
 use hutong::model::release::FeatureLevel;
+use hutong::shard::peers::visit::Visit;
 use hutong_testkit::requests::produce_batch;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -18,13 +19,18 @@ const TOO_SMALL: &str = "the disk is too small";
 
 /// Three nodes with the topics "t" and "other", which lie in groups of their own if there are two.
 fn cluster(level: FeatureLevel, groups: u32, journal_bytes: u64) -> Cluster {
+    // Beside other groups, only a topic from before level 3 can lie in group 0.
+    let first = if groups > 1 { level.min(FeatureLevel(2)) } else { level };
     let mut cluster = Cluster::boot(3, |_, config| {
-        (config.formed_level, config.marked_level) = (level, level);
+        (config.formed_level, config.marked_level) = (first, first);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 64 << 10);
         (config.groups, config.journal_bytes) = (groups, journal_bytes);
     });
     wait(&mut cluster, 8);
     ["t", "other"].into_iter().for_each(|topic| cluster.create_topic_at(0, topic, 1));
+    if first < level {
+        cluster.visit(0, &Visit::Raise { to: level }).expect("the level rises");
+    }
     cluster.size_disk(SMALL, DISK_BYTES);
     cluster
 }

@@ -21,6 +21,7 @@ mod lost_files;
 mod membership;
 mod older_copies;
 mod producers;
+mod racks;
 mod readiness;
 mod releases;
 mod segment_end;

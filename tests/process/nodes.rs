@@ -7,7 +7,8 @@ use crate::broker::{Broker, PORT_TRIES, free_ports};
 use crate::raw::RawClient;
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
-/// The nodes of a cluster, with one shard each. The node at index i has the id i + 1.
+/// The nodes of a cluster, with one shard each, and with as many groups unless a flag says
+/// otherwise. The node at index i has the id i + 1.
 pub struct Nodes {
     pub all: Vec<Broker>,
 }
@@ -21,6 +22,12 @@ impl Nodes {
     /// Like `start`, but calls `fill` first, which may put something into each node's data
     /// directory.
     pub fn start_on(count: usize, flags: &[&str], fill: impl Fn(usize, &Path)) -> Nodes {
+        let groups = format!("--groups={count}");
+        let flags = &if flags.contains(&"--groups") {
+            flags.to_vec()
+        } else {
+            [flags, &[&groups]].concat()
+        };
         for _ in 0..PORT_TRIES {
             // Each node must know all ports from the start. So they are chosen before any node
             // runs, and another process may take one meanwhile.

@@ -19,7 +19,6 @@ use hutong::kafka::record_batch::batches;
 
 /// Behind the damaged entries lie more than may be in flight. So the damaged ones were on disk.
 pub const RECORDS: i64 = 110;
-const GROUPS: u32 = 3;
 
 pub fn value(number: i64) -> String {
     format!("record {number:03} {}", "filling ".repeat(100))
@@ -44,7 +43,10 @@ fn leader_of(nodes: &Nodes, some: &[usize]) -> (usize, RawClient) {
 /// Starts three nodes with `RECORDS` records, each in an entry of its own. Returns the nodes and
 /// which of them leads the partition.
 fn filled(scrub_per_second: &str) -> (Nodes, usize) {
-    let nodes = Nodes::start(3, &[METRICS, ["--scrub-per-second", scrub_per_second]].concat());
+    let nodes = Nodes::start(
+        3,
+        &[METRICS, ["--scrub-per-second", scrub_per_second], ["--groups", "1"]].concat(),
+    );
     wait_until("all lead what they should", PATIENCE, || all_lead(&nodes));
     nodes.all[0].with_topic("t", 1, &[]);
     let mut numbers = 0..RECORDS;
@@ -70,11 +72,9 @@ fn filled(scrub_per_second: &str) -> (Nodes, usize) {
     (nodes, leads)
 }
 
-/// Whether each node leads the group that it should lead.
+/// Whether the node leads that should.
 fn all_lead(nodes: &Nodes) -> bool {
-    nodes.all.iter().zip(["0", "1", "2"]).all(|(node, group)| {
-        Scrape::of(node).sum("hutong_group_leader", &[("group", group)]) == 1.0
-    })
+    Scrape::of(&nodes.all[0]).sum("hutong_group_leader", &[]) == 1.0
 }
 
 /// Changes a byte of an entry and makes its checksum right again. Returns the entry's position.
@@ -121,8 +121,8 @@ fn ready(broker: &Broker) -> usize {
 
 /// Removes the checkpoints of a node that is down, so that its next start reads its whole journals.
 pub fn lose_checkpoints(broker: &Broker) {
-    for group in 0..GROUPS {
-        let _ = fs::remove_file(broker.data_dir().join(format!("group-{group}/checkpoint")));
+    for group in fs::read_dir(broker.data_dir()).unwrap().flatten() {
+        let _ = fs::remove_file(group.path().join("checkpoint"));
     }
 }
 
@@ -140,7 +140,7 @@ fn the_scrub_of_a_node_that_comes_back_repairs_what_has_rotted() {
     nodes.all[away].stop_cleanly();
     let away_dir = dir(&nodes.all[away]);
     let said = verify(&[&away_dir, "--against", &other]).ok();
-    assert_eq!(said.matches("are equal, positions 4096 to").count(), 3, "{said}");
+    assert_eq!(said.matches("are equal, positions 4096 to").count(), 1, "{said}");
     assert!(said.contains("Only journal entries were compared"), "{said}");
     for number in [5, 20, 21] {
         find(&nodes.all[away], number).flip();
@@ -153,7 +153,7 @@ fn the_scrub_of_a_node_that_comes_back_repairs_what_has_rotted() {
     compare(&nodes.all[away], &nodes.all[leads]).ok();
     nodes.all[away].stop_cleanly();
     let said = verify(&[&away_dir, "--against", &other]).ok();
-    assert_eq!(said.matches("  ok\n").count(), 3, "{said}");
+    assert_eq!(said.matches("  ok\n").count(), 1, "{said}");
 }
 
 #[test]

@@ -65,20 +65,20 @@ fn a_node_that_was_away_while_the_others_trimmed_is_brought_up_by_a_snapshot() {
     }
     wait_until("the node has them on disk", LONG_PATIENCE, || {
         let entries =
-            (0..2).map(|group| journal_entries(&nodes.all[2].data_dir(), group, &[0]).len());
+            (1..3).map(|group| journal_entries(&nodes.all[2].data_dir(), group, &[0]).len());
         entries.min() >= Some(FIRST as usize)
     });
     nodes.all[2].kill();
-    // Group 1 is damaged on this node. Of group 0 it only lacks the entries that come now.
+    // Group 1 is damaged on this node. Of group 2 it only lacks the entries that come now.
     rot(&nodes.all[2], 1);
     // These records are accepted as soon as the groups that the killed node led have new leaders.
     (0..2).for_each(|partition| produce(&nodes, partition, FIRST, 100));
-    create_replicated(&nodes, "meanwhile", 1, &[]);
+    create_replicated(&nodes, "meanwhile", 2, &[]);
     for number in FIRST + 1..=FIRST + RECORDS {
         (0..2).for_each(|partition| produce(&nodes, partition, number, MEGABYTE - 1000));
     }
     let freed = |nodes: &Nodes| {
-        let groups = (0..2).flat_map(|group| (0..2).map(move |node| (group, node)));
+        let groups = (1..3).flat_map(|group| (0..2).map(move |node| (group, node)));
         groups.into_iter().all(|(group, node)| segments(&nodes.all[node].data_dir(), group)[0] > 0)
     };
     // Segments are freed only after a checkpoint, and a stop takes one. It takes none if something
@@ -98,7 +98,7 @@ fn a_node_that_was_away_while_the_others_trimmed_is_brought_up_by_a_snapshot() {
     nodes.all[2].spawn();
     let why = "group 1: the other nodes have let go of what is damaged here";
     nodes.all[2].wait_for_line(why, LONG_PATIENCE);
-    for group in 0..2 {
+    for group in 1..3 {
         let line = format!("group {group}: goes on from the snapshot");
         nodes.all[2].wait_for_line(&line, LONG_PATIENCE);
         assert!(segments(&nodes.all[2].data_dir(), group)[0] > 0);
@@ -118,7 +118,7 @@ fn a_node_that_was_away_while_the_others_trimmed_is_brought_up_by_a_snapshot() {
         assert!(start > FIRST + RECORDS / 4);
     }
     wait_until("it leads what it should", LONG_PATIENCE, || {
-        nodes.all[2].client().fetch("meanwhile", 0, 0).0 == 0
+        nodes.all[2].client().fetch("meanwhile", 1, 0).0 == 0
     });
-    assert_eq!(nodes.all[2].client().offset("meanwhile", 0, -1), 0);
+    assert_eq!(nodes.all[2].client().offset("meanwhile", 1, -1), 0);
 }

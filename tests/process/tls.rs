@@ -2,6 +2,7 @@
 
 mod certificates;
 mod from_guides;
+mod one_port;
 
 use std::fs;
 use std::io::{Read, Write};

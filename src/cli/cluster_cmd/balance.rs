@@ -14,11 +14,11 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Spread leaders and replicas evenly over all shards",
-    long_about = "Spread leaders and replicas evenly over all shards.\n\n\
+    about = "Spread leaders and replicas evenly over all racks and shards",
+    long_about = "Spread leaders and replicas evenly over all racks and shards.\n\n\
                   It first shows what moves. A new cluster is balanced by itself. Run this after \
-                  an upgrade to level 3, and after a node was started with another number of \
-                  shards. All nodes must run. Clients lose no more than a retry. A replica that \
+                  an upgrade to level 3, and after a node was started with another rack or number \
+                  of shards. All nodes must run. Clients lose no more than a retry. A replica that \
                   moves is copied to its new node before the old one is deleted. A leader that \
                   was chosen with 'hutong cluster transfer' may move, too.\n\n\
                   Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"

@@ -125,9 +125,9 @@ pub struct TransferArgs {
 #[command(
     about = "Give more groups to a cluster that has grown",
     long_about = "Give more groups to a cluster that has grown.\n\n\
-                  A group is a journal and a leader: as many as nodes times shards keep all of \
-                  them busy. Partitions stay where they are; new ones go where there \
-                  are fewest.\n\n\
+                  A group is a journal and a leader: as many as nodes times shards, and one for \
+                  the catalog, keep all of them busy. Partitions stay where they are; new ones \
+                  go where there are fewest.\n\n\
                   Example:\n\n  hutong cluster add-groups 2"
 )]
 pub struct AddGroupsArgs {
@@ -160,7 +160,8 @@ impl Cluster<'_> {
         self.wait(&args.wait, "it has its groups", |found| {
             let replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let mut own = replicas.filter(|replica| replica.node == node.0 as i32).peekable();
-            let has_all = own.peek().is_some() && own.all(|replica| replica.votes);
+            let has_all =
+                own.peek().is_some() && own.all(|replica| replica.votes) && found.has_share(node);
             // The leaders of its groups make it a voter at slightly different times, so it must
             // have all votes twice in a row.
             looks = if has_all { looks + 1 } else { 0 };

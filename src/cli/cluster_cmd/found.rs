@@ -3,8 +3,9 @@
 use crate::cli::output::plural;
 use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
-use hutong_core::metadata::layout::NodeState;
+use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 
 /// How many items of a list are named. The others are only counted.
@@ -20,6 +21,10 @@ pub struct Found {
     pub nodes: Vec<Node>,
     /// In ascending order, without gaps.
     pub groups: Vec<Group>,
+    /// The layout, if a node could tell it.
+    pub layout: Option<Layout>,
+    /// What an operator should know, if that was asked for.
+    pub advice: Vec<String>,
 }
 
 /// A node.
@@ -28,6 +33,7 @@ pub struct Node {
     pub id: i32,
     /// The address of its shard 0.
     pub address: Endpoint,
+    pub rack: Option<String>,
     /// The number of its shards. `None` if nobody knows it now.
     pub shards: Option<usize>,
     /// Why the node can't be asked, if it can't.
@@ -139,6 +145,17 @@ impl Found {
         }
     }
 
+    /// Whether a new node is a member of all groups that the layout gives it. Where racks count, it
+    /// only gets them once it has told its own.
+    pub fn has_share(&self, node: NodeId) -> bool {
+        self.layout.as_ref().filter(|layout| layout.has_racks()).is_none_or(|layout| {
+            let is_due = |group: i32| layout.holders(RaftGroupId(group as u32)).contains(&node);
+            let is_in = |led: &Led| led.replicas.iter().any(|it| it.node == node.0 as i32);
+            layout.nodes.get(&node).is_some_and(|known| known.shards > 0)
+                && self.leaders().all(|(group, led)| !is_due(group) || is_in(led))
+        })
+    }
+
     /// The groups without a leader.
     pub fn leaderless(&self) -> Vec<i32> {
         self.groups.iter().filter(|group| group.led.is_none()).map(|group| group.group).collect()
@@ -237,8 +254,8 @@ impl Found {
 }
 
 /// `0, 2, 5`. A long list is shortened.
-pub fn list(numbers: &[i32]) -> String {
-    let shown: Vec<String> = numbers.iter().take(NAMED_MAX).map(i32::to_string).collect();
+pub fn list(numbers: &[impl ToString]) -> String {
+    let shown: Vec<String> = numbers.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let mut text = shown.join(", ");
     if numbers.len() > NAMED_MAX {
         text.push_str(&format!(" and {} more", numbers.len() - NAMED_MAX));
@@ -268,6 +285,7 @@ mod tests {
         let nodes = (1..4).map(|id| Node {
             id,
             address: Endpoint { host: "h".into(), port: 9092 },
+            rack: None,
             shards: Some(1),
             problem: problem.filter(|_| id == 3).map(str::to_string),
             state: NodeState::Member,
@@ -275,7 +293,7 @@ mod tests {
             disk_full: false,
         });
         let level = Some(FeatureLevel::NEWEST);
-        Found { cluster_id: "c".into(), level, nodes: nodes.collect(), groups }
+        Found { cluster_id: "c".into(), level, nodes: nodes.collect(), groups, ..Found::default() }
     }
 
     const FINE: [(Option<i64>, bool); 3] = [(Some(10), true); 3];

@@ -16,7 +16,7 @@ use super::found::{Found, Group, Led, Node, Replica};
 use hutong_client::cluster::topic;
 use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
-use hutong_core::metadata::layout::NodeState;
+use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
@@ -68,9 +68,9 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
         node.problem = search.problems.get(&first_broker(node.id)).cloned();
         node.disk_full = full.contains(&node.id);
     }
-    let level = tell_more(&mut nodes, login);
+    let (level, layout) = tell_more(&mut nodes, login);
     let cluster_id = printable(&described.cluster_id);
-    Ok(Found { cluster_id, level, nodes, groups: search.groups() })
+    Ok(Found { cluster_id, level, nodes, groups: search.groups(), layout, advice: Vec::new() })
 }
 
 /// The nodes that the brokers belong to, by id.
@@ -84,6 +84,7 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
         let node = nodes.entry(id).or_insert_with(|| Node {
             id,
             address,
+            rack: broker.rack.as_deref().map(printable),
             shards: None,
             problem: None,
             state: NodeState::Member,
@@ -98,8 +99,8 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
 }
 
 /// Kafka's protocol has no fields for a node's state and release, so this asks for them in the
-/// nodes' own protocol. Returns the cluster's level, unless all nodes refuse visitors.
-fn tell_more(nodes: &mut [Node], login: &Login) -> Option<FeatureLevel> {
+/// nodes' own protocol. Returns the cluster's level and layout, unless all nodes refuse visitors.
+fn tell_more(nodes: &mut [Node], login: &Login) -> (Option<FeatureLevel>, Option<Layout>) {
     let dialer = login.dialer();
     let (mut layout, mut level) = (None, None);
     for node in nodes.iter_mut().filter(|node| node.problem.is_none()) {
@@ -113,13 +114,13 @@ fn tell_more(nodes: &mut [Node], login: &Login) -> Option<FeatureLevel> {
         level = level.max(Some(client.hello().levels.current));
         layout = layout.or_else(|| client.layout().ok()?);
     }
-    if let Some(layout) = layout {
+    if let Some(layout) = &layout {
         for node in nodes {
             let known = layout.nodes.get(&NodeId(node.id as u32));
             node.state = known.map(|known| known.state).unwrap_or_default();
         }
     }
-    level
+    (level, layout)
 }
 
 fn node_of(broker: i32) -> i32 {

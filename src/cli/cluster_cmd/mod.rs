@@ -1,8 +1,10 @@
 //! `hutong cluster`: shows and changes the nodes and groups of a cluster.
 //!
 //! `status` and `config` use requests that any Kafka client can send. Other changes use the nodes'
-//! own protocol. Only `recover` works on files, which are those of a stopped node.
+//! own protocol. Only `recover` and `restore` work on the files of a node.
 
+mod advice;
+mod backup;
 mod balance;
 mod change;
 mod config;
@@ -66,6 +68,8 @@ enum ClusterCommand {
     Balance(balance::BalanceArgs),
     Upgrade(upgrade::UpgradeArgs),
     Recover(recover::RecoverArgs),
+    Backup(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -95,8 +99,8 @@ struct StatusArgs {
 pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     let timeout = Duration::from_secs(args.timeout);
     let login = match args.command {
-        // It works on files, so it must not ask for a password.
-        ClusterCommand::Recover(_) => Login::default(),
+        // They work on files, so they must not ask for a password.
+        ClusterCommand::Recover(_) | ClusterCommand::Restore(_) => Login::default(),
         _ => args.login.login()?,
     };
     let cluster = Cluster { bootstrap: &args.bootstrap, timeout, login: &login };
@@ -112,8 +116,11 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Balance(args) => cluster.balance(args),
         ClusterCommand::Upgrade(args) => cluster.upgrade(args),
         ClusterCommand::Recover(args) => recover::run(args),
+        ClusterCommand::Backup(args) => cluster.back_up(args),
+        ClusterCommand::Restore(args) => backup::run_restore(args),
         ClusterCommand::Status(status) => {
-            let found = cluster.look()?;
+            let mut found = cluster.look()?;
+            found.advice = cluster.advice(&found);
             let verdict = found.verdict();
             print_as(status.json, || view::json(&found), || view::text(&found))?;
             verdict.map(drop).map_err(|sentence| anyhow!(sentence))

@@ -18,18 +18,29 @@ pub fn text(found: &Found) -> String {
         plural(found.groups.len(), "group"),
         found.level.map_or(String::new(), |level| format!(", level {level}"))
     );
+    let has_racks = found.nodes.iter().any(|node| node.rack.is_some());
     let nodes = found.nodes.iter().map(|node| {
         let led: Vec<i32> = found.led_by(node.id).collect();
         let led = if led.is_empty() { "-".to_string() } else { list(&led) };
         let shards = node.shards.map_or("?".to_string(), |shards| shards.to_string());
-        [node.id.to_string(), node.address.to_string(), shards, state(node), led, release(node)]
+        let cells = [
+            node.id.to_string(),
+            node.address.to_string(),
+            shards,
+            state(node),
+            led,
+            release(node),
+        ];
+        let rack = has_racks.then(|| node.rack.clone().unwrap_or("-".into()));
+        Vec::from_iter(cells.into_iter().chain(rack))
     });
-    text += &table(0, &["NODE", "ADDRESS", "SHARDS", "STATE", "LEADS GROUPS", "RELEASE"], nodes);
+    let titles = ["NODE", "ADDRESS", "SHARDS", "STATE", "LEADS GROUPS", "RELEASE", "RACK"];
+    text += &table(0, &titles[..titles.len() - usize::from(!has_racks)], nodes);
     text.push('\n');
     let groups = found.groups.iter().map(group_row);
     text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
-    if let Some(level) = found.next_level() {
-        text.push_str(&format!("\n{level}\n"));
+    for sentence in found.advice.iter().cloned().chain(found.next_level()) {
+        text.push_str(&format!("\n{sentence}\n"));
     }
     if let Ok(verdict) = found.verdict() {
         text.push_str(&format!("\n{verdict}\n"));
@@ -96,6 +107,7 @@ pub fn json(found: &Found) -> Value {
         json!({
             "node": node.id,
             "address": node.address.to_string(),
+            "rack": node.rack,
             "shards": node.shards,
             "up": node.problem.is_none(),
             "problem": node.problem,
@@ -112,6 +124,7 @@ pub fn json(found: &Found) -> Value {
         "level": found.level.map(|level| level.0),
         "healthy": found.is_healthy(),
         "verdict": verdict.unwrap_or_else(|sentence| sentence),
+        "advice": found.advice,
         "nodes": nodes.collect::<Vec<_>>(),
         "groups": found.groups.iter().map(group_json).collect::<Vec<_>>(),
     })

@@ -157,13 +157,16 @@ impl Catalog {
         let Some(topic) = self.topic_by_id(id) else { return Vec::new() };
         let on: Vec<RaftGroupId> =
             topic.partitions.iter().map(|partition| partition.group).collect();
-        let mut candidates = groups_of(&self.layout, topic.replication_factor as usize, down);
+        let mut candidates = self.groups_of(&self.layout, topic.replication_factor as usize, down);
         if candidates.is_empty() {
             // The topic's groups have other numbers of replicas by now, because nodes were added or
             // removed.
             candidates = on.clone();
             candidates.sort_unstable();
             candidates.dedup();
+            if self.spares_catalog() && candidates.len() > 1 {
+                candidates.retain(|group| group.0 > 0);
+            }
         }
         let groups = place(&self.loads, &candidates, &on, count);
         self.give_keys(groups)
@@ -245,11 +248,11 @@ impl Catalog {
         }
         let copies = self.checked_replication_factor(replication_factor, down)?;
         let layout = match down {
-            Some(down) => self.layout.with_groups_of(copies, down),
+            Some(down) => self.layout.with_groups_of(copies, down, self.spares_catalog()),
             None => self.layout.first_with_groups_of(copies),
         };
         let layout = layout.map_err(CatalogError::InvalidReplicationFactor)?;
-        let candidates = groups_of(layout.as_ref().unwrap_or(&self.layout), copies, down);
+        let candidates = self.groups_of(layout.as_ref().unwrap_or(&self.layout), copies, down);
         let config = TopicConfig::from_map(config, self.for_all_topics())?;
         let count = partitions as usize;
         self.checked_room(count)?;
@@ -277,7 +280,7 @@ impl Catalog {
             Err(_) if factor == -1 && down.is_none() => {
                 return Ok(self.layout.first_copies_default());
             }
-            Err(_) if factor == -1 => return Ok(self.layout.copies_default()),
+            Err(_) if factor == -1 => return Ok(self.copies_default()),
             Ok(copies) if (1..=nodes).contains(&copies) => return Ok(copies),
             _ => {}
         }
@@ -386,12 +389,21 @@ impl Catalog {
             CatalogError::InvalidProducerIds("All producer ids have been given.".to_owned())
         })
     }
-}
 
-/// The groups that may get partitions with this many replicas.
-fn groups_of(layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
-    match down {
-        Some(down) => layout.groups_of(copies, down),
-        None => layout.groups_with(copies),
+    fn spares_catalog(&self) -> bool {
+        self.layout.spares_catalog(self.level)
+    }
+
+    /// The number of replicas of a topic that names none.
+    pub(crate) fn copies_default(&self) -> usize {
+        self.layout.copies_default(self.spares_catalog())
+    }
+
+    /// The groups of a layout that may get partitions with this many replicas.
+    fn groups_of(&self, layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
+        match down {
+            Some(down) => layout.groups_of(copies, down, self.spares_catalog()),
+            None => layout.groups_with(copies),
+        }
     }
 }

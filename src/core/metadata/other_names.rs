@@ -5,9 +5,11 @@ use super::topic_settings::{default_of_all, stands_for};
 use hutong_protocol::model::words::nearest;
 
 /// Names of Kafka's `server.properties`, each with what stands for it here.
-const OF_KAFKA: [(&[&str], &str); 17] = [
+const OF_KAFKA: [(&[&str], &str); 19] = [
     (&["log.dirs", "log.dir"], "here it is the option data-dir"),
     (&["broker.id"], "here it is the option node-id"),
+    (&["broker.rack"], "here it is the option rack"),
+    (&["replica.selector.class"], "consumers read in their own rack anyway, so leave it out"),
     (&["port", "host.name"], "here it is the option listen"),
     (&["advertised.host.name", "advertised.port"], "here it is the option advertise"),
     (&["max.connections"], "here it is the option connections-max, for each shard"),

@@ -107,6 +107,8 @@ pub struct Replica {
     seed: u64,
     /// The other members must be told at once when this entry, or an earlier one, is committed.
     hurried: LogIndex,
+    /// In this term, that is so for all entries.
+    hurried_term: u64,
     /// The term for which `election_ticks` was drawn.
     drawn_for: u64,
     election_ticks: usize,
@@ -188,6 +190,7 @@ impl Replica {
             flushed,
             seed: start.seed,
             hurried: LogIndex(0),
+            hurried_term: 0,
             drawn_for: u64::MAX,
             election_ticks: ELECTION_TICKS,
             members: start.members,
@@ -256,10 +259,15 @@ impl Replica {
     pub fn propose(&mut self, index: LogIndex, descriptor: Descriptor, hurried: bool) {
         self.raw.propose(descriptor.encode(), Vec::new()).expect("only a leader proposes");
         assert_eq!(self.raw.raft.raft_log.last_index(), index.0, "nothing came between");
-        if hurried {
+        if hurried || self.hurried_term == self.raw.raft.term {
             self.hurried = index;
         }
         self.after_call();
+    }
+
+    /// Hurries all entries for the rest of this term, because consumers read from followers.
+    pub(crate) fn hurry_term(&mut self) {
+        self.hurried_term = self.raw.raft.term;
     }
 
     /// An entry of Raft's own was appended to the journal.

@@ -112,6 +112,7 @@ pub struct Shard<P: Page> {
     /// Journal reads for other nodes.
     member_reads: MemberReads<P>,
     holdings: Holdings,
+    backups: turn::visits::Backups,
     level: LevelChanges,
     serving: Serving,
     events: Vec<(GroupIndex, LogEvent)>,
@@ -183,6 +184,7 @@ impl<P: Page> Shard<P> {
             next_tick: now.time + RAFT_TICK,
             leadership: Leadership::new(now.time),
             member_reads: MemberReads::default(),
+            backups: Default::default(),
             holdings: Holdings::default(),
             level: LevelChanges::default(),
             serving: Serving::default(),

@@ -4,43 +4,29 @@
 //! copied early. Later, the few that have come since are opened, which fixes the set of one moment.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 
 use super::dense_file::{Original, copy_file};
-use super::live_source::{Pace, open};
+use super::live_source::Pace;
+use super::source::{OpenFile, Source};
 use super::target::Room;
-use crate::data_dir::{dense_of_name, dense_path, group_dir, names_in, unless_gone};
+use crate::data_dir::{dense_path, remove_if_there, unless_gone};
 use hutong_core::dense::manifest::Flaw;
 use hutong_core::dense::{Block, Manifest};
+use hutong_core::shard::boundary::files::{GroupFile, Identity};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// How often a directory is listed, until it is twice the same.
 const LISTINGS_MAX: u32 = 1000;
 
-/// Tells two files of one number apart. A node that restarts may use a number again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Identity {
-    inode: u64,
-    bytes: u64,
-    written: (i64, i64),
-}
-
-impl Identity {
-    fn of(file: &Metadata) -> Identity {
-        let written = (file.mtime(), file.mtime_nsec());
-        Identity { inode: file.ino(), bytes: file.len(), written }
-    }
-}
-
-type Listing = BTreeMap<DenseId, Identity>;
+/// A node that restarts may use a number again, so the files have their identities.
+pub(super) type Listing = BTreeMap<DenseId, Identity>;
 
 /// The dense files of a group, copied in part.
 pub(crate) struct DenseCopy {
-    from: PathBuf,
+    from: Rc<dyn Source>,
     group: RaftGroupId,
     room: Room,
     copied: Listing,
@@ -49,14 +35,27 @@ pub(crate) struct DenseCopy {
     /// The node's files at the last look.
     wanted: Listing,
     /// Those of them that aren't copied yet, after [`DenseCopy::hold`].
-    held: BTreeMap<DenseId, File>,
+    held: BTreeMap<DenseId, Box<dyn OpenFile>>,
 }
 
 impl DenseCopy {
     /// Prepares to copy the dense files of a group.
-    pub fn new(from: &Path, group: RaftGroupId, room: Room) -> DenseCopy {
+    pub fn new(from: Rc<dyn Source>, group: RaftGroupId, room: Room) -> DenseCopy {
         let (copied, rotten, wanted, held) = Default::default();
-        DenseCopy { from: from.to_path_buf(), group, room, copied, rotten, wanted, held }
+        DenseCopy { from, group, room, copied, rotten, wanted, held }
+    }
+
+    /// Goes on from an earlier copy, whose files are in their place.
+    pub(super) fn resume(&mut self, copied: Listing) {
+        self.copied = copied;
+    }
+
+    /// The files that a later copy needn't read again.
+    pub(super) fn intact(&self) -> Listing {
+        let mut intact = self.copied.clone();
+        let is_there = |id: &DenseId| dense_path(self.room.path(), self.group, *id).exists();
+        intact.retain(|id, _| self.rotten.get(id).is_none_or(Vec::is_empty) && is_there(id));
+        intact
     }
 
     /// Copies the files that are new, unless the node removes them first. Returns their size.
@@ -68,8 +67,11 @@ impl DenseCopy {
         self.remove_unwanted()?;
         let mut bytes = 0;
         for id in self.lacking() {
-            if let Some(file) = self.open(id)? {
-                bytes += self.copy(id, &file, pace)?;
+            let Some(file) = self.open(id)? else { continue };
+            match self.copy(id, &*file, pace) {
+                // A node on another machine keeps no file open for a copy.
+                Err(_) if self.open(id)?.is_none() => {}
+                copied => bytes += copied?,
             }
         }
         Ok(bytes)
@@ -93,7 +95,7 @@ impl DenseCopy {
             }
             self.wanted = again;
         }
-        let (group, from) = (self.group, self.from.display());
+        let (group, from) = (self.group, &self.from);
         bail!("the dense files of group {group} of {from} keep changing: try again with less load")
     }
 
@@ -101,7 +103,7 @@ impl DenseCopy {
     pub fn finish(&mut self, pace: &mut Pace<'_>) -> Result<()> {
         self.remove_unwanted()?;
         for (id, file) in std::mem::take(&mut self.held) {
-            self.copy(id, &file, pace)?;
+            self.copy(id, &*file, pace)?;
         }
         Ok(())
     }
@@ -119,37 +121,48 @@ impl DenseCopy {
     }
 
     fn list(&self) -> Result<Listing> {
-        let mut listing = Listing::new();
-        let names = names_in(&group_dir(&self.from, self.group))?;
-        for id in names.iter().filter_map(|name| dense_of_name(name)) {
-            let path = dense_path(&self.from, self.group, id);
-            let found = unless_gone(fs::metadata(&path));
-            let found = found.with_context(|| format!("can't open {}", path.display()))?;
-            listing.extend(found.map(|file| (id, Identity::of(&file))));
-        }
-        Ok(listing)
+        let files = self.from.list(self.group)?.into_iter();
+        let dense = files.filter_map(|(file, identity)| match file {
+            GroupFile::Dense(id) => Some((id, identity)),
+            _ => None,
+        });
+        Ok(dense.collect())
     }
 
-    fn open(&self, id: DenseId) -> Result<Option<File>> {
-        let path = dense_path(&self.from, self.group, id);
-        unless_gone(open(&path)).with_context(|| format!("can't open {}", path.display()))
+    fn open(&self, id: DenseId) -> Result<Option<Box<dyn OpenFile>>> {
+        unless_gone(self.from.open(self.group, GroupFile::Dense(id)))
+            .with_context(|| self.unreadable(id))
     }
 
-    fn copy(&mut self, id: DenseId, file: &File, pace: &mut Pace<'_>) -> Result<u64> {
-        let path = dense_path(&self.from, self.group, id);
-        let facts = file.metadata().with_context(|| format!("can't read {}", path.display()))?;
-        let original = Original { group: self.group, id, path: &path, file, bytes: facts.len() };
-        self.rotten.insert(id, copy_file(&original, &self.room, pace)?);
-        self.copied.insert(id, Identity::of(&facts));
-        Ok(facts.len())
+    fn unreadable(&self, id: DenseId) -> String {
+        format!("can't read dense file {id} of group {} of {}", self.group, self.from)
+    }
+
+    fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut Pace<'_>) -> Result<u64> {
+        let identity @ [_, bytes, _] = file.identity().with_context(|| self.unreadable(id))?;
+        // An earlier backup may share a file of this name.
+        self.remove(id)?;
+        let original = Original { group: self.group, id, from: &*self.from, file, bytes };
+        let rotten = copy_file(&original, &self.room, pace);
+        // A file that has gone meanwhile must not pass for one without a directory.
+        match rotten.and_then(|it| file.identity().map(|_| it).with_context(|| self.unreadable(id)))
+        {
+            Ok(rotten) => self.rotten.insert(id, rotten),
+            Err(error) => return self.remove(id).and(Err(error)),
+        };
+        self.copied.insert(id, identity);
+        Ok(bytes)
+    }
+
+    fn remove(&mut self, id: DenseId) -> Result<()> {
+        self.copied.remove(&id);
+        self.rotten.remove(&id);
+        let removed = remove_if_there(&dense_path(self.room.path(), self.group, id));
+        removed.map_err(|error| self.room.failed(&error))
     }
 
     fn remove_unwanted(&mut self) -> Result<()> {
-        for (id, _) in self.copied.extract_if(.., |id, it| self.wanted.get(id) != Some(it)) {
-            self.rotten.remove(&id);
-            let removed = fs::remove_file(dense_path(self.room.path(), self.group, id));
-            unless_gone(removed).map_err(|error| self.room.failed(&error))?;
-        }
-        Ok(())
+        let unwanted = self.copied.iter().filter(|(id, it)| self.wanted.get(id) != Some(it));
+        Vec::from_iter(unwanted.map(|(id, _)| *id)).into_iter().try_for_each(|id| self.remove(id))
     }
 }

@@ -3,11 +3,11 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use super::live_source::{PIECE_BYTES, Pace, read_paced};
+use super::source::{OpenFile, Source};
 use super::target::Room;
 use crate::data_dir::dense_path;
 use crate::os::aligned::{AlignedMemory, open_direct};
@@ -19,8 +19,8 @@ use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 pub(crate) struct Original<'a> {
     pub group: RaftGroupId,
     pub id: DenseId,
-    pub path: &'a Path,
-    pub file: &'a File,
+    pub from: &'a dyn Source,
+    pub file: &'a dyn OpenFile,
     pub bytes: u64,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn copy_file(
     room: &Room,
     pace: &mut Pace<'_>,
 ) -> Result<Vec<(PartitionKey, Block)>> {
-    let Original { group, id, path, file, bytes } = *original;
+    let Original { group, id, from, file, bytes } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
     let mut read = |at, into: &mut [u8]| {
         read_paced(file, at, into, &mut piece, pace).map_err(|error| error.to_string())
@@ -55,7 +55,7 @@ pub(crate) fn copy_file(
         let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
         window.resize((until - window_at) as usize, 0);
         read_paced(file, at, &mut window[kept..], &mut piece, pace)
-            .with_context(|| format!("can't read {}", path.display()))?;
+            .with_context(|| format!("can't read dense file {id} of group {group} of {from}"))?;
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
         let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
         while let Some((key, block)) = blocks.next_if(|(_, block)| is_read(block.extent())) {

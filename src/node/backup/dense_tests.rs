@@ -9,7 +9,7 @@ use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
 use hutong_core::dense::{Block, Class, Directory, Manifest};
 use hutong_core::journal::page::align_up;
-use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, PartitionKey};
+use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_testkit::TempDir;
 
@@ -27,7 +27,8 @@ impl Dirs {
         let from = top.join("data");
         fs::create_dir_all(group_dir(&from, GROUP)).unwrap();
         let target = Target::make(&from, 4096, &top.join("copy")).unwrap();
-        let copy = DenseCopy::new(&from, GROUP, target.room());
+        let copy =
+            DenseCopy::new(super::source::Directory::of(&from, NodeId(0)), GROUP, target.room());
         (Dirs { top, target }, copy)
     }
 

@@ -1,18 +1,18 @@
 //! Copies the journal of one group while the node appends entries and deletes old segments.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 
 use super::live_source::{Frontier, LiveSource, Pace};
 use super::segment_writer::SegmentWriter;
+use super::source::Source;
 use super::target::{Room, Target};
-use crate::data_dir::{DirFacts, group_dir, names_in, segment_of_name};
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, recover};
 use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
@@ -26,9 +26,8 @@ const BEGINNINGS_MAX: u32 = 20;
 
 /// A journal that was copied in part.
 pub(crate) struct JournalCopy {
-    from: PathBuf,
+    from: Rc<dyn Source>,
     group: RaftGroupId,
-    node: NodeId,
     segment_bytes: u64,
     room: Room,
     writer: SegmentWriter,
@@ -37,11 +36,24 @@ pub(crate) struct JournalCopy {
     /// The last copied entry. If none was copied yet, the entry before the first one, or `None` if
     /// that was deleted.
     chain: Option<Chain>,
+    /// Where the last copied entry lies, if there is one.
+    last: Option<Position>,
     beginnings: u32,
     /// The size of all copied entries.
     bytes: u64,
     /// How long to wait for the next entry.
     pub patience: Duration,
+}
+
+/// The last entry of a copy.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(super) struct Tail {
+    pub index: u64,
+    pub term: u64,
+    pub crc: u32,
+    /// Its position, unless the node had deleted all entries.
+    pub at: Option<u64>,
+    pub end: u64,
 }
 
 /// Why there was no next entry.
@@ -55,28 +67,28 @@ enum Walked {
 }
 
 impl JournalCopy {
-    /// Prepares to copy the journal of a group.
+    /// Prepares to copy the journal of a group, for a directory of `node`.
     ///
     /// # Errors
     /// A sentence: the target can't be written to.
     pub fn new(
-        from: &Path,
-        facts: &DirFacts,
+        from: Rc<dyn Source>,
+        node: NodeId,
+        segment_bytes: u64,
         group: RaftGroupId,
         target: &Target,
     ) -> Result<JournalCopy> {
         target.group(group)?;
-        let (node, segment_bytes) = (NodeId(facts.node_id), facts.segment_bytes);
         let room = target.room();
         Ok(JournalCopy {
-            from: from.to_path_buf(),
+            from,
             group,
-            node,
             segment_bytes,
             writer: SegmentWriter::new(room.clone(), group, node, segment_bytes),
             room,
             end: Position(0),
             chain: None,
+            last: None,
             beginnings: 0,
             bytes: 0,
             patience: PATIENCE,
@@ -91,6 +103,28 @@ impl JournalCopy {
     /// The size of all entries in the copy.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The last entry that the copy stands for.
+    pub(super) fn tail(&self) -> Tail {
+        let Chain { index, term, crc } = self.chain.unwrap_or_default();
+        Tail { index: index.0, term: term.0, crc, at: self.last.map(|it| it.0), end: self.end.0 }
+    }
+
+    /// Goes on from an earlier copy, whose segments are in their place.
+    pub(super) fn resume(&mut self, tail: Tail) {
+        let Some(at) = tail.at.map(Position) else { return };
+        self.chain =
+            Some(Chain { index: LogIndex(tail.index), term: Term(tail.term), crc: tail.crc });
+        (self.last, self.end, self.beginnings) = (Some(at), Position(tail.end), 1);
+        self.writer.resume(at, self.end);
+    }
+
+    /// Deletes the copies of the segments that the node has deleted by now. A checkpoint that is
+    /// read after this doesn't need them.
+    pub(super) fn trim(&self) -> Result<()> {
+        let first = self.segments()?.first().copied().unwrap_or(SegmentId(0));
+        self.writer.remove_before(first).map_err(|error| self.room.failed(&error))
     }
 
     /// The term of the last copied entry.
@@ -111,7 +145,7 @@ impl JournalCopy {
         // Without `until`, only this tells damage in the last entries from the journal's end.
         let vote = match until {
             Some(_) => VoteFile::default(),
-            None => self.vote_file(),
+            None => self.from.vote(self.group),
         };
         // What was cut off may have been on the disk as well.
         let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
@@ -158,17 +192,13 @@ impl JournalCopy {
         until.is_some_and(|until| self.beginnings > 0 && index >= until)
     }
 
-    fn vote_file(&self) -> VoteFile {
-        let file = fs::read(group_dir(&self.from, self.group).join("vote"));
-        VoteFile::decode(&file.unwrap_or_default()).unwrap_or_default()
-    }
-
     fn segments(&self) -> Result<Vec<SegmentId>> {
-        let names = names_in(&group_dir(&self.from, self.group))?;
-        let segments = names.iter().filter_map(|name| segment_of_name(name, "segment-"));
-        let mut segments: Vec<SegmentId> = segments.collect();
-        segments.sort_unstable();
-        Ok(segments)
+        let files = self.from.list(self.group)?.into_keys();
+        let segments = files.filter_map(|file| match file {
+            GroupFile::Segment(segment) => Some(segment),
+            _ => None,
+        });
+        Ok(segments.collect())
     }
 
     /// Whether the segment with the next entry still exists.
@@ -187,7 +217,7 @@ impl JournalCopy {
                 "group {} of {} lets go of its journal faster than it can be copied: allow more \
                  with --per-second, choose a faster disk, or try again when less is produced",
                 self.group,
-                self.from.display()
+                self.from
             );
         }
         self.writer.begin_anew().map_err(|error| self.room.failed(&error))?;
@@ -196,14 +226,14 @@ impl JournalCopy {
             SegmentId(0) => Some(Chain::default()),
             first => self.last_before(first),
         };
-        (self.beginnings, self.bytes) = (self.beginnings + 1, 0);
+        (self.beginnings, self.bytes, self.last) = (self.beginnings + 1, 0, None);
         Ok(true)
     }
 
     /// The last entry before a segment, if the group's checkpoint ends there. That is so if all
     /// entries were deleted and none has come since.
     fn last_before(&self, segment: SegmentId) -> Option<Chain> {
-        let bytes = fs::read(group_dir(&self.from, self.group).join("checkpoint")).ok()?;
+        let bytes = self.from.checkpoint(self.group).ok()??;
         let applied = checkpoint::decode(&bytes).ok()?.applied;
         let chain = Chain { index: applied.index, term: applied.term, crc: applied.crc };
         (applied.end.0 == segment.0 * self.segment_bytes).then_some(chain)
@@ -220,11 +250,11 @@ impl JournalCopy {
         let (frontier, mut bytes) = (Frontier::default(), 0);
         frontier.end.set(self.end.0);
         let (mut end, mut chain, mut failed) = (self.end, self.chain, None);
-        let (group, node, segment_bytes) = (self.group, self.node, self.segment_bytes);
+        let (group, node, segment_bytes) = (self.group, self.from.node(), self.segment_bytes);
         let VoteFile { truncation, flushed, .. } = *vote;
         let files = JournalFiles { group, node, segment_bytes, segments, truncation, flushed };
-        let writer = &mut self.writer;
-        let mut source = LiveSource::new(&self.from, segment_bytes, pace, &frontier);
+        let (writer, last) = (&mut self.writer, &mut self.last);
+        let mut source = LiveSource::new(&*self.from, segment_bytes, pace, &frontier);
         let walked = recover(&files, end, chain, &mut source, |entry| {
             let position = entry.header.position;
             // Without a chain, recovery accepts any whole entry. It must be the first of all.
@@ -239,6 +269,7 @@ impl JournalCopy {
             let (index, term, crc) = (entry.header.index, entry.header.term, entry.crc);
             (end, chain) = (entry.end(), Some(Chain { index, term, crc }));
             bytes += end.0 - position.0;
+            *last = Some(position);
             frontier.end.set(end.0);
             frontier.is_done.set(until.is_some_and(|until| index >= until));
         });
@@ -256,7 +287,7 @@ impl JournalCopy {
 
     /// Says why the next entry can't be copied.
     fn stuck(&self, walked: Walked, until: Option<LogIndex>) -> anyhow::Error {
-        let (group, from) = (self.group, self.from.display());
+        let (group, from) = (self.group, &self.from);
         match (walked, until) {
             (Walked::End, Some(until)) => anyhow!(
                 "group {group} of {from} doesn't get entry {until}, which is committed: the node \

@@ -2,22 +2,18 @@
 //! read is in flight at a time, so that the node's own reads and writes hardly wait.
 
 use std::cell::Cell;
-use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use nix::libc;
-
-use crate::data_dir::segment_path;
+use super::source::{OpenFile, Source};
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
-use hutong_protocol::limits::ENTRY_BYTES_MAX;
+use hutong_core::shard::boundary::files::GroupFile;
+use hutong_protocol::limits::{ENTRY_BYTES_MAX, FILE_PART_BYTES_MAX};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// The size of one read.
-pub const PIECE_BYTES: usize = 1 << 20;
+pub const PIECE_BYTES: usize = FILE_PART_BYTES_MAX;
 
 /// How far a copy is, as its source must know.
 #[derive(Debug, Default)]
@@ -42,6 +38,11 @@ impl<'a> Pace<'a> {
         Pace { per_second, began: Instant::now(), read: 0, progress }
     }
 
+    /// How many bytes were read so far.
+    pub fn read(&self) -> u64 {
+        self.read
+    }
+
     /// Waits until another `bytes` bytes may be read.
     fn wait(&mut self, bytes: usize) {
         self.read += bytes as u64;
@@ -54,8 +55,8 @@ impl<'a> Pace<'a> {
 
 /// The segment files of a node that may run.
 pub(crate) struct LiveSource<'a, 'b> {
-    data_dir: PathBuf,
-    open: Option<(SegmentId, File)>,
+    from: &'a dyn Source,
+    open: Option<(SegmentId, Box<dyn OpenFile>)>,
     /// Direct reads need aligned memory.
     piece: AlignedMemory,
     pace: &'a mut Pace<'b>,
@@ -66,13 +67,13 @@ pub(crate) struct LiveSource<'a, 'b> {
 impl<'a, 'b> LiveSource<'a, 'b> {
     /// Reads at the given pace as long as entries are wanted.
     pub fn new(
-        data_dir: &Path,
+        from: &'a dyn Source,
         segment_bytes: u64,
         pace: &'a mut Pace<'b>,
         frontier: &'a Frontier,
     ) -> LiveSource<'a, 'b> {
-        let (data_dir, piece) = (data_dir.to_path_buf(), AlignedMemory::zeroed(PIECE_BYTES));
-        LiveSource { data_dir, open: None, piece, pace, segment_bytes, frontier }
+        let piece = AlignedMemory::zeroed(PIECE_BYTES);
+        LiveSource { from, open: None, piece, pace, segment_bytes, frontier }
     }
 
     /// Whether an entry that follows the last copied one, or shows that it is missing, can be here.
@@ -86,16 +87,16 @@ impl<'a, 'b> LiveSource<'a, 'b> {
     /// Reads whole blocks. Bytes past the end of the file are zeros.
     fn fill(
         &mut self,
+        group: RaftGroupId,
         segment: SegmentId,
-        path: &Path,
         at: u64,
         into: &mut [u8],
     ) -> io::Result<()> {
         if self.open.as_ref().is_none_or(|(open, _)| *open != segment) {
-            self.open = Some((segment, open(path)?));
+            self.open = Some((segment, self.from.open(group, GroupFile::Segment(segment))?));
         }
         let (_, file) = self.open.as_ref().expect("it was just opened");
-        read_paced(file, at, into, &mut self.piece, self.pace)
+        read_paced(&**file, at, into, &mut self.piece, self.pace)
     }
 }
 
@@ -104,7 +105,7 @@ impl<'a, 'b> LiveSource<'a, 'b> {
 /// # Errors
 /// The system's.
 pub(crate) fn read_paced(
-    file: &File,
+    file: &dyn OpenFile,
     mut at: u64,
     into: &mut [u8],
     piece: &mut AlignedMemory,
@@ -113,29 +114,12 @@ pub(crate) fn read_paced(
     for part in into.chunks_mut(PIECE_BYTES) {
         pace.wait(part.len());
         let piece = &mut piece.bytes_mut()[..part.len()];
-        let read = loop {
-            match file.read_at(piece, at) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                read => break read?,
-            }
-        };
+        let read = file.read_at(piece, at)?;
         part[..read].copy_from_slice(&piece[..read]);
         part[read..].fill(0);
         at += part.len() as u64;
     }
     Ok(())
-}
-
-/// Opens a file of the node for direct reads.
-///
-/// # Errors
-/// The system's.
-pub fn open(path: &Path) -> io::Result<File> {
-    match OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path) {
-        // The file system has no direct I/O.
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => File::open(path),
-        opened => opened,
-    }
 }
 
 impl SegmentSource for LiveSource<'_, '_> {
@@ -153,9 +137,9 @@ impl SegmentSource for LiveSource<'_, '_> {
             into.fill(0);
             return Ok(());
         }
-        let path = segment_path(&self.data_dir, group, segment);
-        self.fill(segment, &path, at, into)
-            .map_err(|error| format!("can't read {}: {error}", path.display()))
+        self.fill(group, segment, at, into).map_err(|error| {
+            format!("can't read segment {} of group {group} of {}: {error}", segment.0, self.from)
+        })
     }
 
     fn window_bytes(&self) -> u64 {

@@ -11,7 +11,10 @@
 //!
 //! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
 //! `hutong.json` is written last, because no node starts without it.
+//!
+//! `cluster/` copies all groups of a cluster over the network, with the same parts.
 
+pub mod cluster;
 mod dense_copy;
 mod dense_file;
 #[cfg(test)]
@@ -20,6 +23,7 @@ pub mod first_start;
 mod journal_copy;
 mod live_source;
 mod segment_writer;
+pub(crate) mod source;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -37,7 +41,6 @@ use crate::data_dir::{
 };
 use crate::disk::segment_source::DirSource;
 use dense_copy::DenseCopy;
-use hutong_core::dense::Manifest;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
@@ -46,6 +49,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use journal_copy::JournalCopy;
 use live_source::Pace;
+use source::Directory;
 use target::Target;
 
 /// How many times the dense files that are new are copied, before the journals are.
@@ -127,9 +131,11 @@ impl Backup {
     ) -> Result<Copied> {
         let mut pace = Pace::new(per_second, progress);
         let mut copies = Vec::new();
+        let (node, segment_bytes) = (NodeId(self.facts.node_id), self.facts.segment_bytes);
+        let from = Directory::of(&self.from, node);
         for group in self.groups()? {
-            let journal = JournalCopy::new(&self.from, &self.facts, group, &self.target)?;
-            let dense = DenseCopy::new(&self.from, group, self.target.room());
+            let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
+            let dense = DenseCopy::new(from.clone(), group, self.target.room());
             copies.push(GroupCopy { journal, dense });
         }
         // The group with the catalog must end last.
@@ -147,7 +153,7 @@ impl Backup {
         self.target.finish(&self.from)?;
         let dense = files.iter().flat_map(|files| &files.dense);
         Ok(Copied {
-            node: NodeId(self.facts.node_id),
+            node,
             bytes: copies.iter().map(|copy| copy.journal.bytes()).sum(),
             groups: copies.len(),
             dense_bytes: dense.clone().map(|(_, bytes)| bytes).sum(),
@@ -293,34 +299,6 @@ impl Backup {
         group_files(self.target.path(), group)
     }
 
-    /// Checks that each group has all of its settled records.
-    fn check_whole(
-        &self,
-        copies: &[GroupCopy],
-        files: &[GroupFiles],
-        alone: &Alone,
-    ) -> Result<(), String> {
-        let begins = |group| {
-            let found = alone.groups.iter().find(|it| it.group == group);
-            found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
-        };
-        let catalog = begins(CATALOG_GROUP)?.and_then(|checkpoint| checkpoint.catalog);
-        let catalog = catalog.ok_or("it has no catalog")?;
-        for (copy, files) in copies.iter().zip(files) {
-            let Some(checkpoint) = begins(files.group)? else { continue };
-            let mut manifest = Manifest::open(files, &mut DirSource::new(self.target.path()));
-            copy.dense.mark_rotten(&mut manifest);
-            for partition in checkpoint.partitions.iter() {
-                let Some((topic, number)) = catalog.partition(partition.key) else { continue };
-                let name = format!("{}-{number}", topic.name);
-                let settled = partition.log_start()..partition.journal_from();
-                whole::check(&manifest, partition.key, &name, settled, partition.log_end())
-                    .map_err(|why| format!("group {}: {why}", files.group))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Writes the checkpoints, votes and facts with which the copy starts.
     fn begin(&self, copies: &[GroupCopy], files: &[GroupFiles]) -> Result<Alone> {
         let path = self.target.path();
@@ -334,7 +312,7 @@ impl Backup {
         };
         let alone = node.copied(files, &mut DirSource::new(path), directory);
         let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
-        self.check_whole(copies, files, &alone)
+        whole::check_all(path, copies.iter().map(|it| &it.dense).zip(files), &alone)
             .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
         for group in &alone.groups {
             let dir = self.target.group(group.group)?;
@@ -350,7 +328,7 @@ impl Backup {
         self.target.write(path, NEW_COPY, &[])?;
         // The cluster's level may have risen while the journals were copied.
         let facts = read_facts(&self.from)?.unwrap_or_else(|| self.facts.clone());
-        let facts = DirFacts { directory, ..facts };
+        let facts = DirFacts { directory, started_as: None, ..facts };
         let json = serde_json::to_vec_pretty(&facts).context("can't write the facts as JSON")?;
         self.target.write(path, "hutong.json", &json)?;
         Ok(alone)

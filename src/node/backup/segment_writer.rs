@@ -105,15 +105,29 @@ impl SegmentWriter {
         self.open.take().map_or(Ok(()), |open| open.file.sync_all())
     }
 
+    /// Goes on behind the entries of an earlier copy, whose last one lies at `last`.
+    pub fn resume(&mut self, last: Position, end: Position) {
+        let segment = last.0 / self.segment_bytes;
+        (self.segment, self.at) = (Some(SegmentId(segment)), end.0 - segment * self.segment_bytes);
+    }
+
     /// Deletes all segments that were written.
     ///
     /// # Errors
     /// The system's.
     pub fn begin_anew(&mut self) -> io::Result<()> {
         (self.segment, self.open) = (None, None);
-        let dir = self.room.group(self.group);
+        self.remove_before(SegmentId(u64::MAX))
+    }
+
+    /// Deletes the segments before this one, but not the one that was written last.
+    ///
+    /// # Errors
+    /// The system's.
+    pub fn remove_before(&self, first: SegmentId) -> io::Result<()> {
+        let (dir, first) = (self.room.group(self.group), first.min(self.segment.unwrap_or(first)));
         for name in names_in(&dir).map_err(io::Error::other)? {
-            if segment_of_name(&name, "segment-").is_some() {
+            if segment_of_name(&name, "segment-").is_some_and(|segment| segment < first) {
                 fs::remove_file(dir.join(name))?;
             }
         }

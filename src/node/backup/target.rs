@@ -50,6 +50,19 @@ impl Target {
                 from.display()
             );
         }
+        let mut target = Target::at(to)?;
+        if is_same_disk(from, &path, segment_bytes) {
+            target.room.kept = room_of_node(from, segment_bytes);
+        }
+        Ok(target)
+    }
+
+    /// The same for a copy whose original isn't in use on this machine.
+    ///
+    /// # Errors
+    /// A sentence: what is wrong with it, and what to do.
+    pub fn at(to: &Path) -> Result<Target> {
+        let (shown, path) = (to.display(), resolve(to)?);
         let is_new = match fs::DirBuilder::new().mode(PRIVATE).create(&path) {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
@@ -78,11 +91,7 @@ impl Target {
                 _ => bail!("can't write to {shown}: {error}"),
             }
         }
-        let kept = match is_same_disk(from, &path, segment_bytes) {
-            true => room_of_node(from, segment_bytes),
-            false => 0,
-        };
-        let room = Room { path: path.clone(), kept };
+        let room = Room { path: path.clone(), kept: 0 };
         Ok(Target { path, is_new, is_whole: false, room })
     }
 
@@ -142,6 +151,14 @@ impl Target {
             fs::set_permissions(&self.path, original.permissions())
                 .map_err(|error| self.failed(&error))?;
         }
+        self.keep()
+    }
+
+    /// Keeps the copy as it is.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn keep(&mut self) -> Result<()> {
         sync_dir(&self.path).map_err(|error| self.failed(&error))?;
         self.is_whole = true;
         Ok(())

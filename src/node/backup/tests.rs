@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::journal_copy::JournalCopy;
 use super::live_source::Pace;
+use super::source::Directory;
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
@@ -117,7 +118,9 @@ impl Running {
     fn copy(&self) -> (Target, JournalCopy) {
         let (from, to) = (self.top.join("data"), self.top.join("copy"));
         let target = Target::make(&from, SEGMENT_BYTES, &to).unwrap();
-        let copy = JournalCopy::new(&from, &facts(), GROUP, &target).unwrap();
+        let copy =
+            JournalCopy::new(Directory::of(&from, NODE), NODE, SEGMENT_BYTES, GROUP, &target)
+                .unwrap();
         (target, copy)
     }
 
@@ -164,6 +167,8 @@ fn facts() -> DirFacts {
         groups: 4,
         segment_bytes: SEGMENT_BYTES,
         shards: None,
+        started_as: None,
+        origin: None,
         levels: None,
     }
 }

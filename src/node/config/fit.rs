@@ -15,6 +15,9 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level at which a data directory may store its number of shards.
 const SHARDS_STORED_FROM: FeatureLevel = FeatureLevel(3);
+/// A new data directory gets no more shards than this. They write more than a disk or a network
+/// takes, and each is a broker that costs every client of librdkafka a thread.
+pub const SHARDS_DEFAULT_MAX: u16 = 16;
 /// A new data directory gets no more than one shard for this much memory.
 const MEMORY_PER_SHARD: u64 = 256 << 20;
 
@@ -67,6 +70,7 @@ impl Config {
     pub(crate) fn shards_of_new_dir(&self, level: FeatureLevel) -> Option<NonZero<u16>> {
         let by_memory = self.limits.memory.map_or(u64::MAX, |limit| limit / MEMORY_PER_SHARD);
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
+        let shards = shards.min(SHARDS_DEFAULT_MAX.into());
         let is_open = !self.given.shards && level >= SHARDS_STORED_FROM;
         NonZero::new(shards as u16).filter(|_| is_open && shards < self.given.cpus)
     }
@@ -76,8 +80,9 @@ impl Config {
         let mut config = self.clone();
         if let Some(shards) = stored.filter(|it| !self.given.shards && it.get() < self.shards) {
             config.shards = shards.get();
-            // All such nodes of a machine would choose its first CPUs.
-            if !self.given.pinning {
+            // All containers of a machine would choose its first CPUs.
+            let is_limited = config.shards < SHARDS_DEFAULT_MAX || self.limits.cpus.is_some();
+            if is_limited && !self.given.pinning {
                 config.cpus = CpuPlacement::Unpinned;
             }
         }

@@ -91,7 +91,11 @@ pub fn listeners(
         let by = if options.advertise.is_some() { "--advertise" } else { ADVERTISED };
         let reach = Reach::new(options.listen, told(NAME_DEFAULT), by, own, shards)?;
         let protocol = protocol_of(NAME_DEFAULT, &protocols)?;
-        return Ok(vec![Listener { name: NAME_DEFAULT.into(), protocol, reach }]);
+        return with_one_port_checked(vec![Listener {
+            name: NAME_DEFAULT.into(),
+            protocol,
+            reach,
+        }]);
     }
     let mut listeners = Vec::new();
     for (name, address) in &typed {
@@ -108,10 +112,32 @@ pub fn listeners(
         listeners.push(Listener { name: name.clone(), protocol, reach });
     }
     check_ports(&listeners, shards)?;
-    match own {
-        Some(own) => with_that_of_nodes_first(listeners, own),
-        None => Ok(listeners),
+    with_one_port_checked(match own {
+        Some(own) => with_that_of_nodes_first(listeners, own)?,
+        None => listeners,
+    })
+}
+
+/// Checks the listeners that have one port for all shards.
+fn with_one_port_checked(listeners: Vec<Listener>) -> Result<Vec<Listener>, ConfigError> {
+    for (at, it) in listeners.iter().enumerate().filter(|(_, it)| it.reach.has_one_port()) {
+        let why = match (at, it.protocol.has_tls()) {
+            (0, _) => format!(
+                "nodes need a port for each shard: put another listener for them before it in \
+                 {LISTENERS}"
+            ),
+            (_, false) => format!(
+                "only TLS tells which shard a client means: give it SSL or SASL_SSL with \
+                 {PROTOCOLS}"
+            ),
+            _ => continue,
+        };
+        return Err(ConfigError(format!(
+            "the listener {} has {{shard}} in its host, so it has one port, but {why}.",
+            it.name
+        )));
     }
+    Ok(listeners)
 }
 
 /// Moves the listener to the front where other nodes look for this one. `own` is this node in
@@ -214,21 +240,31 @@ pub(super) fn protocol_option(
 
 /// Checks that no two listeners need the same port.
 fn check_ports(listeners: &[Listener], shards: u16) -> Result<(), ConfigError> {
-    let meet = |a: &SocketAddr, b: &SocketAddr| {
+    let meet = |a: &SocketAddr, b: &SocketAddr, [one, other]: [&Listener; 2]| {
         let any = |ip: IpAddr| ip.is_unspecified();
-        let apart = a.port().abs_diff(b.port());
+        let (apart, lower) =
+            (a.port().abs_diff(b.port()), if a.port() < b.port() { one } else { other });
         a.port() != 0
             && b.port() != 0
-            && apart < shards
+            && apart < lower.reach.ports(shards)
             && (a.ip() == b.ip() || any(a.ip()) || any(b.ip()))
     };
     for (at, one) in listeners.iter().enumerate() {
         for other in &listeners[at + 1..] {
             let ports = |it: &Listener| {
                 let first = it.reach.listen[0].port();
-                format!("{} ({first} to {})", it.name, u32::from(first) + u32::from(shards) - 1)
+                format!(
+                    "{} ({first} to {})",
+                    it.name,
+                    u32::from(first) + u32::from(it.reach.ports(shards)) - 1
+                )
             };
-            if one.reach.listen.iter().any(|a| other.reach.listen.iter().any(|b| meet(a, b))) {
+            if one
+                .reach
+                .listen
+                .iter()
+                .any(|a| other.reach.listen.iter().any(|b| meet(a, b, [one, other])))
+            {
                 return Err(ConfigError(format!(
                     "the listeners {} and {} need the same ports: each has one for each of the \
                      {shards} shards, so leave as many between them.",

@@ -15,7 +15,7 @@
 //!
 //! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
-//! queues and jobs.
+//! queues and jobs. `new_cluster` has the default groups and segments of a new data directory.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ use crate::config::security::{PASSWORD_VARIABLE, Security};
 use crate::config::settling::Settling;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, NODE_ID_MAX,
-    SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
+    RACK_BYTES_MAX, SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
     SHARDS_MAX, TOPIC_PARTITIONS_MAX,
 };
 use hutong_protocol::model::ids::NodeId;
@@ -46,6 +46,7 @@ mod first_settings;
 mod fit;
 pub mod listeners;
 mod memory;
+mod new_cluster;
 mod options;
 mod page;
 pub mod peers;
@@ -59,7 +60,7 @@ pub use byte_size::ByteSize;
 pub use cgroups::ContainerLimits;
 pub use checks::ConfigError;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
-pub use fit::Given;
+pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
 
@@ -80,6 +81,10 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Whether an empty data directory joins an existing cluster.
     pub join: bool,
+    /// The `--node-id` of a node that has taken another id, because it has replaced that node.
+    pub started_as: Option<NodeId>,
+    /// Empty if the node has none.
+    pub rack: String,
     pub data_dir: PathBuf,
     /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
     pub ephemeral: bool,
@@ -88,7 +93,7 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     pub security: Security,
     pub shards: u16,
-    /// `None` means the number in the data directory or, if that is new, nodes times shards.
+    /// `None` means the number in the data directory or, if that is new, the default.
     pub groups: Option<u32>,
     /// `None`: as the data directory says, or the newest if it is new.
     pub cluster_level: Option<FeatureLevel>,
@@ -171,6 +176,8 @@ impl Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
+            started_as: None,
+            rack: rack(raw.rack)?,
             security,
             peers,
             data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
@@ -211,21 +218,44 @@ impl Config {
         })
     }
 
-    /// The segment size of a new data directory.
-    pub(crate) fn segment_bytes_of_new_dir(&self) -> u64 {
-        self.segment_bytes.unwrap_or(SEGMENT_BYTES_DEFAULT)
+    /// These settings for the node that has replaced this one under another id.
+    pub(crate) fn as_successor(&self, node_id: NodeId) -> Config {
+        let mut peers = self.peers.clone();
+        peers.retain(|peer| peer.node != node_id);
+        peers.iter_mut().filter(|peer| peer.node == self.node_id).for_each(|it| it.node = node_id);
+        peers.sort_by_key(|peer| peer.node);
+        Config { node_id, started_as: Some(self.node_id), join: true, peers, ..self.clone() }
+    }
+
+    /// Checks that a cluster at this level can do what the options ask for.
+    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), ConfigError> {
+        match self.listeners.iter().find(|it| it.reach.has_one_port()) {
+            // Nodes of earlier releases would tell clients the host as it is written.
+            Some(listener) if level < FeatureLevel::ZONES => Err(ConfigError(format!(
+                "one port for the listener {} needs cluster level {}, and the cluster is at level \
+                 {level}: start without {{shard}}, and run 'hutong cluster upgrade' first.",
+                listener.name,
+                FeatureLevel::ZONES
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// The level of a new cluster.
     pub(crate) fn level_of_new_dir(&self) -> FeatureLevel {
         self.cluster_level.unwrap_or(FeatureLevel::NEWEST)
     }
+}
 
-    /// The number of groups of a new data directory.
-    pub(crate) fn groups_of_new_dir(&self) -> u32 {
-        let all_shards = self.peers.len().max(1) as u32 * u32::from(self.shards);
-        self.groups.unwrap_or(all_shards.min(GROUPS_MAX))
+fn rack(name: Option<String>) -> Result<String, ConfigError> {
+    let name = name.unwrap_or_default().trim().to_owned();
+    if name.len() > RACK_BYTES_MAX || name.contains(char::is_control) {
+        return Err(ConfigError(format!(
+            "--rack is too long or has control characters: give it a name of up to \
+             {RACK_BYTES_MAX} bytes, such as eu-west-1a."
+        )));
     }
+    Ok(name)
 }
 
 fn segment_bytes(size: Option<ByteSize>) -> Result<Option<u64>, ConfigError> {

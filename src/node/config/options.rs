@@ -67,6 +67,11 @@ pub struct RawConfig {
           value_name = "BOOL", hide_possible_values = true)]
     pub join: Option<bool>,
 
+    /// The zone or rack of this node, such as eu-west-1a. The replicas of a partition are kept in
+    /// different racks, and consumers with this client.rack read here [default: none]
+    #[arg(long, value_name = "NAME")]
+    pub rack: Option<String>,
+
     /// Directory of the journals; made if it isn't there. Put it on a local disk: ext4 or XFS
     /// [default: ./hutong-data]
     #[arg(long, value_name = "DIR")]
@@ -90,7 +95,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "LIST")]
     pub listeners: Option<String>,
 
-    /// Addresses that the clients of each listener are told: OUTSIDE://broker1.example.org:19092
+    /// Addresses that the clients of each listener are told: OUTSIDE://broker1.example.org:19092.
+    /// With {shard} in its host, a listener with TLS has one port for all shards
     /// [default: those of --listeners]
     #[arg(long, value_name = "LIST")]
     pub advertised_listeners: Option<String>,
@@ -100,13 +106,15 @@ pub struct RawConfig {
     #[arg(long, value_name = "LIST")]
     pub listener_security_protocol_map: Option<String>,
 
-    /// Shards, each with a CPU, a port and journals of its own [default: one for each CPU allowed;
-    /// fewer if the data directory was made under a limit of CPU time or memory]
+    /// Shards, each with a CPU, a port and journals of its own [default: one for each CPU allowed,
+    /// up to 16; fewer if the data directory was made under a limit of CPU time or memory]
     #[arg(long, value_name = "N")]
     pub shards: Option<u16>,
 
     /// Groups (journals) of the cluster; fixed when it is made, and the same for all nodes. More
-    /// groups than shards let nodes grow onto more CPUs later [default: nodes times shards]
+    /// groups than shards let nodes grow onto more CPUs later [default: one for each shard
+    /// of the cluster, at least two for each node, and one for the catalog; at most 512. A node
+    /// that is alone has one for each shard]
     #[arg(long, value_name = "N")]
     pub groups: Option<u32>,
 
@@ -126,7 +134,8 @@ pub struct RawConfig {
     pub no_pin: Option<bool>,
 
     /// Size of a journal segment file, such as 128MiB; fixed when the data directory is made
-    /// [default: 128MiB]
+    /// [default: 128MiB, or down to 32MiB if a node has so many journals that one segment of each
+    /// would exceed --journal-bytes]
     #[arg(long, value_name = "SIZE")]
     pub segment_bytes: Option<ByteSize>,
 
@@ -322,6 +331,7 @@ impl RawConfig {
             cluster_id: self.cluster_id.or(below.cluster_id),
             peers: self.peers.or(below.peers),
             join: self.join.or(below.join),
+            rack: self.rack.or(below.rack),
             data_dir: self.data_dir.or(below.data_dir),
             listen: if listens { self.listen } else { below.listen },
             advertise: if advertises { self.advertise } else { below.advertise },

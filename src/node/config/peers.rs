@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(config.listeners[0].reach.listen[0].to_string(), "127.0.0.1:9094");
         assert_eq!(config.listeners[0].reach.advertise_host, "127.0.0.1");
         assert_eq!(config.cluster_id.as_deref(), Some("c1"));
-        assert_eq!(config.groups_of_new_dir(), 6);
+        assert_eq!(config.groups_of_new_dir(), 7);
         let nodes: Vec<String> = config.peers.iter().map(Peer::to_string).collect();
         assert_eq!(nodes, ["1@127.0.0.1:9092", "2@127.0.0.1:9094", "3@[::1]:9100"]);
     }

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use super::checks::ConfigError;
 use super::peers::{Peer, host_and_port};
+use hutong_core::shard::boundary::endpoints::SHARD_IN_HOST;
 
 /// Where a node listens if it is alone.
 const LISTEN_DEFAULT: &str = "127.0.0.1:9092";
@@ -32,6 +33,16 @@ pub struct Reach {
 }
 
 impl Reach {
+    /// Whether all shards share one port, and are told apart by their names.
+    pub fn has_one_port(&self) -> bool {
+        self.advertise_host.contains(SHARD_IN_HOST)
+    }
+
+    /// How many ports it needs for this many shards.
+    pub(crate) fn ports(&self, shards: u16) -> u16 {
+        if self.has_one_port() { 1 } else { shards }
+    }
+
     /// Reads `--listen`, and the address that clients are told by the option `advertised_by`. `own`
     /// is this node in `--peers`.
     ///
@@ -83,6 +94,8 @@ impl Reach {
         shards: u16,
     ) -> Result<Reach, ConfigError> {
         let found = addresses(typed, listen)?;
+        let shards =
+            if advertise.is_some_and(|it| it.contains(SHARD_IN_HOST)) { 1 } else { shards };
         check_last(typed.listen, found[0].port(), shards)?;
         let (advertise_host, advertise_port) = match advertise {
             Some(told) => advertised(typed, told, shards)?,
@@ -139,6 +152,9 @@ fn advertised(
         ))
     };
     let (host, port) = host_and_port(text).map_err(wrong)?;
+    if host.replacen(SHARD_IN_HOST, "", 1).contains(['{', '}']) {
+        return Err(wrong("only {shard} may stand in braces, and only once"));
+    }
     if port == Some(0) {
         return Err(wrong("they must know the port"));
     }

@@ -38,9 +38,15 @@ pub struct DirFacts {
     /// The number of groups that the cluster was formed with.
     pub groups: u32,
     pub segment_bytes: u64,
-    /// The default number of shards, if the limits of a container have decided it.
+    /// The default number of shards, if that isn't one for each CPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<NonZero<u16>>,
+    /// The `--node-id` of the node that this one has replaced at the same address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_as: Option<u32>,
+    /// The random number of the backup that the directory was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<u64>,
     /// The levels. They are missing in a directory that releases without levels can open.
     #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
     pub levels: Option<DirLevels>,
@@ -73,6 +79,31 @@ pub mod directory_text {
 }
 
 impl DirFacts {
+    /// The settings of a new directory.
+    pub(crate) fn new(cluster_id: String, node: NodeId, formation: &Formation) -> Result<DirFacts> {
+        let levels = (formation.level > FeatureLevel::FIRST).then(|| DirLevels {
+            level: formation.level.0,
+            formed_level: formation.level.0,
+            marked_by: program::name().to_owned(),
+        });
+        Ok(DirFacts {
+            format_version: match levels {
+                Some(_) => FORMAT_WITH_LEVELS,
+                None => FORMAT_WITHOUT_LEVELS,
+            },
+            cluster_id,
+            node_id: node.0,
+            directory: drawn()?.as_u128(),
+            nodes: formation.nodes.iter().map(|node| node.0).collect(),
+            groups: formation.groups,
+            segment_bytes: formation.segment_bytes,
+            shards: None,
+            started_as: None,
+            origin: None,
+            levels,
+        })
+    }
+
     /// The level that the directory is marked for.
     pub fn level(&self) -> FeatureLevel {
         self.levels.as_ref().map_or(FeatureLevel::FIRST, |levels| FeatureLevel(levels.level))
@@ -172,7 +203,6 @@ pub(super) fn make_facts(
             path.display()
         );
     }
-    let drawn = || random().map(|bytes| uuid::Builder::from_random_bytes(bytes).into_uuid());
     let cluster_id = match &config.cluster_id {
         Some(id) => id.clone(),
         None => drawn()?.to_string(),
@@ -183,30 +213,20 @@ pub(super) fn make_facts(
         segment_bytes: config.segment_bytes_of_new_dir(),
         level: config.level_of_new_dir(),
     });
-    let levels = (formation.level > FeatureLevel::FIRST).then(|| DirLevels {
-        level: formation.level.0,
-        formed_level: formation.level.0,
-        marked_by: program::name().to_owned(),
-    });
     let facts = DirFacts {
-        format_version: match levels {
-            Some(_) => FORMAT_WITH_LEVELS,
-            None => FORMAT_WITHOUT_LEVELS,
-        },
-        cluster_id,
-        node_id: config.node_id.0,
-        directory: drawn()?.as_u128(),
-        nodes: formation.nodes.iter().map(|node| node.0).collect(),
-        groups: formation.groups,
-        segment_bytes: formation.segment_bytes,
         shards: config.shards_of_new_dir(formation.level),
-        levels,
+        started_as: config.started_as.map(|node| node.0),
+        ..DirFacts::new(cluster_id, config.node_id, &formation)?
     };
     // This check comes first, because the segment size can't be reduced later.
     disk_room::check_first(path, &facts, !config.join)?;
     write_facts(path, &facts)
         .with_context(|| format!("can't write {}/hutong.json", path.display()))?;
     Ok(facts)
+}
+
+fn drawn() -> Result<uuid::Uuid> {
+    random().map(|bytes| uuid::Builder::from_random_bytes(bytes).into_uuid())
 }
 
 fn write_facts(path: &Path, facts: &DirFacts) -> std::io::Result<()> {

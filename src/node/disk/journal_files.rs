@@ -54,6 +54,11 @@ pub struct JournalFiles {
 }
 
 impl JournalFiles {
+    /// The directory that has the files.
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
     /// Starts without open files. The path must be absolute.
     pub fn new(data_dir: &Path, durability: Durability) -> JournalFiles {
         JournalFiles { data_dir: data_dir.to_path_buf(), durability, slots: RefCell::default() }

@@ -37,20 +37,23 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 
+use crate::backup::source::answer;
 use crate::disk::journal_files::FileKey;
 use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileJob;
 use crate::net::connection::Connection;
 use crate::net::dial::dial;
-use crate::os::executor::{let_io_in, spawn_local};
+use crate::os::executor::{let_io_in, spawn_blocking, spawn_local};
 use crate::os::logging::core_line;
 use alarm::Alarm;
 use flush_task::{write_journal, write_vote};
 use hutong_core::journal::page::Page;
 use hutong_core::shard::Shard;
+use hutong_core::shard::boundary::files::FileQuestion;
+use hutong_core::shard::boundary::request_ids::ReplyTo;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
-use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 use mesh::send_mail;
 use read_task::{read_dense, read_journal};
@@ -229,7 +232,19 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         }
         Output::MarkDirectory { level } => io.helper.send(FileJob::Mark { level }, io.mailbox()),
         Output::MeasureDisk => io.helper.send(FileJob::MeasureDisk, io.mailbox()),
+        Output::ReadFiles { reply, group, question } => read_files(io, reply, group, question),
         Output::Log { level, line } => core_line(io.shard, level, &line),
         Output::Ready | Output::Stopped | Output::Fatal { .. } | Output::SendShard { .. } => {}
     }
+}
+
+/// Answers a backup's question about files, on a thread of its own.
+fn read_files(io: &Rc<ShardIo>, reply: ReplyTo, group: RaftGroupId, question: FileQuestion) {
+    let (io, dir) = (io.clone(), io.files.data_dir().to_path_buf());
+    spawn_local(async move {
+        let read = spawn_blocking("backup", move || answer(&dir, group, question)).await;
+        let result = read.map_err(anyhow::Error::from).flatten().map_err(|why| format!("{why:#}"));
+        io.inbox.push(Input::FilesRead { reply, result });
+    })
+    .detach();
 }

@@ -236,7 +236,8 @@ impl Core for EchoCore {
             | Input::Receiving { .. }
             | Input::FromShard { .. }
             | Input::DirectoryMarked { .. }
-            | Input::DiskMeasured { .. } => {}
+            | Input::DiskMeasured { .. }
+            | Input::FilesRead { .. } => {}
         }
     }
 

@@ -129,6 +129,9 @@ pub fn page(
         let Some(report) = report else { continue };
         thread(&mut page, &shard, report);
         core(&mut page, &shard, &report.core);
+        for (rack, groups) in &report.core.racks {
+            page.number(families::RACK_RISK, [rack], *groups);
+        }
         security::of_shard(&mut page, &shard, report);
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);

@@ -69,6 +69,8 @@ families! {
         "Space left for us on the file system of the data directory."
     DISK_SIZE "hutong_data_dir_size_bytes" Gauge []
         "Size of the file system of the data directory."
+    RACK_RISK "hutong_rack_groups_at_risk" Gauge ["rack"]
+        "Raft groups that would have no majority after the loss of this rack."
 
     SHARD_UP "hutong_shard_up" Gauge ["shard"]
         "Whether the shard answered within a second; if not, its other metrics are missing."

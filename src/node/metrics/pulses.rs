@@ -29,6 +29,8 @@ pub struct NodePulse {
     pub pulse: Pulse,
     /// When the node was asked.
     pub at: Instant,
+    /// What the loss of one rack would stop. Only the node that collects the pulses says so.
+    pub rack_warning: Option<String>,
 }
 
 /// The pulse of each node that runs, or why there is none.
@@ -63,8 +65,10 @@ impl Pulses {
     /// If this node doesn't know its cluster.
     pub fn now(&mut self, facts: &NodeFacts) -> Result<ByNode> {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
-            self.last = self.of_others(&facts.security.tls.dialer(), &facts.surroundings()?.others);
-            self.last.insert(facts.node, of_this_node(facts).map_err(|why| why.to_string()));
+            let Surroundings { others, rack_warning, .. } = facts.surroundings()?;
+            self.last = self.of_others(&facts.security.tls.dialer(), &others);
+            let own = of_this_node(facts).map(|own| NodePulse { rack_warning, ..own });
+            self.last.insert(facts.node, own.map_err(|why| why.to_string()));
             self.at = Some(Instant::now());
         }
         Ok(self.last.clone())
@@ -103,7 +107,7 @@ fn of_this_node(facts: &NodeFacts) -> Result<NodePulse> {
         let answer = answer.and_then(|it| it.recv_deadline(at + TIMEOUT).ok());
         pulse.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
     }
-    Ok(NodePulse { release: program::name().to_owned(), pulse, at })
+    Ok(NodePulse { release: program::name().to_owned(), pulse, at, rack_warning: None })
 }
 
 fn of_node(
@@ -124,5 +128,5 @@ fn of_node(
         let answer = answer.with_context(|| format!("{} doesn't answer", shard.address()))?;
         pulse.add(Pulse::decode(&answer.map_err(Error::msg)?)?);
     }
-    Ok(NodePulse { release: shards[0].hello.release.clone(), pulse, at })
+    Ok(NodePulse { release: shards[0].hello.release.clone(), pulse, at, rack_warning: None })
 }

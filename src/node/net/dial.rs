@@ -34,7 +34,9 @@ pub fn dial(io: &Rc<ShardIo>, connection: ConnectionId, host: String, port: u16)
     let io = io.clone();
     spawn_local(async move {
         match open(&io, &host, port).await {
-            Ok(opened) => Connection::start(&io, connection, opened, ListenerId::default(), None),
+            Ok(opened) => {
+                Connection::start(&io, connection, opened, ListenerId::default(), None, Vec::new())
+            }
             Err(error) => {
                 let reason = format!("can't connect to port {port} of {host}: {error}");
                 if is_mistake(&error) {

@@ -1,5 +1,5 @@
-//! Accepts clients and other nodes. Each shard listens on its own port, on one or more addresses.
-//! They are bound before anything is recovered.
+//! Accepts clients and other nodes. Each shard listens on its own port or on a shared one, on one
+//! or more addresses. They are bound before anything is recovered.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -47,6 +47,17 @@ pub(crate) struct BoundSockets {
     pub addresses: Vec<SocketAddr>,
     /// The sockets of each shard, one for each address.
     pub sockets: Vec<Vec<OwnedFd>>,
+}
+
+impl BoundSockets {
+    /// Lets the shards that have no port of their own accept from that of shard 0.
+    pub(crate) fn shared_by(mut self, shards: u16) -> Result<BoundSockets> {
+        while self.sockets.len() < shards.into() {
+            let copies = self.sockets[0].iter().map(OwnedFd::try_clone);
+            self.sockets.push(copies.collect::<std::io::Result<_>>()?);
+        }
+        Ok(self)
+    }
 }
 
 /// Why a socket can't be bound.
@@ -196,11 +207,17 @@ fn bind_one(at: SocketAddr) -> nix::Result<(OwnedFd, SocketAddr)> {
 /// Accepts the clients of a listener from these sockets until the shard stops.
 pub(crate) fn accept_clients(io: &Rc<ShardIo>, listener: ListenerId, sockets: Vec<OwnedFd>) {
     for socket in sockets {
-        spawn_local(accept_from(io.clone(), listener, socket)).detach();
+        let take = move |io: &Rc<ShardIo>, client| take_client(io, listener, client, Vec::new());
+        spawn_local(accept_from(io.clone(), listener, socket, take)).detach();
     }
 }
 
-async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
+pub(super) async fn accept_from(
+    io: Rc<ShardIo>,
+    id: ListenerId,
+    socket: OwnedFd,
+    take: impl Fn(&Rc<ShardIo>, Stream),
+) {
     let mut listener = Listener::new(socket);
     let mut in_a_row = 0;
     loop {
@@ -220,7 +237,7 @@ async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
         .await;
         match accepted {
             None => return,
-            Some(Ok(client)) => take_client(&io, id, client),
+            Some(Ok(client)) => take(&io, client),
             Some(Err(error)) => {
                 io.complaints.say(|| {
                     format!(
@@ -240,7 +257,7 @@ async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
 
 /// Leaves the rest of a burst in the backlog. Accepted, it would push out clients that only wait
 /// for this shard, or that are about to become known.
-async fn hold_back(io: &ShardIo, listener: ListenerId) {
+pub(super) async fn hold_back(io: &ShardIo, listener: ListenerId) {
     if io.tls.borrow().node.listener(listener).1 == Protocol::Plaintext {
         return;
     }
@@ -250,12 +267,13 @@ async fn hold_back(io: &ShardIo, listener: ListenerId) {
     }
 }
 
-fn take_client(io: &Rc<ShardIo>, listener: ListenerId, stream: Stream) {
+/// Begins a connection. `first` are the bytes of its handshake that were read already.
+pub(super) fn take_client(io: &Rc<ShardIo>, listener: ListenerId, stream: Stream, first: Vec<u8>) {
     let (descriptor, clients) = (stream.socket().as_raw_fd(), io.clients() + 1);
     if let Some(lack) = io.lacks(descriptor, clients, ON_TRIAL_MAX) {
         return io.turned_away(lack);
     }
     // This may be another node, for which there is always room. Its first bytes will tell.
     let lack = io.lacks(descriptor, clients, 0);
-    Connection::start(io, io.next_connection(), stream, listener, lack);
+    Connection::start(io, io.next_connection(), stream, listener, lack, first);
 }

@@ -1,6 +1,7 @@
 //! Accepts and dials connections, and moves their frames.
 //!
 //! - `listener`: accepts clients and other nodes
+//! - `shared_port`: passes the clients of a listener with one port to the shards that they name
 //! - `connection`: reads frames from a client or another node, and writes the responses.
 //!   `connection/entrance` has the TLS handshake of an accepted connection
 //! - `unauthenticated`: the limit on connections that haven't logged in
@@ -18,5 +19,6 @@ pub mod frames;
 pub mod journal_client;
 pub mod listener;
 pub mod node_connection;
+pub mod shared_port;
 pub mod transport;
 pub mod unauthenticated;

@@ -102,6 +102,11 @@ impl Stream {
         &self.socket
     }
 
+    /// The socket alone, which can go to another thread. Nothing may wait for it.
+    pub(crate) fn into_socket(self) -> OwnedFd {
+        self.socket.into()
+    }
+
     /// Reads the available bytes. Zero bytes mean the end of the stream.
     pub fn poll_read(
         &mut self,

@@ -45,6 +45,9 @@ pub(crate) fn ask_to_join(
                 }))
             };
             let node = NodeConnection::open_by(&tls.dialer(), &peer.host, peer.port, "", TIMEOUT);
+            if let Ok(node) = &node {
+                config.check_level(node.hello.levels.marked)?;
+            }
             match node.and_then(ask) {
                 Ok(Ok(answer)) => match Joining::decode(&answer) {
                     Ok(Joining::Formed { formation, nodes }) => return Ok((formation, nodes)),

@@ -2,6 +2,7 @@
 //!
 //! - `node`: starts the shards, and stops them
 //! - `join`: lets a new node wait until an administrator has added it to the cluster
+//! - `successor`: lets a node that has lost its disk take the new id that it was given
 //! - `repair_at_start`: lets a shard wait until other nodes have sent the entries without which it
 //!   can't start
 //! - `answer_at_start`: answers other nodes that need entries while this shard waits itself
@@ -12,3 +13,4 @@ pub mod join;
 pub mod last_node;
 pub mod node;
 pub mod repair_at_start;
+mod successor;

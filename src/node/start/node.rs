@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{SigSet, Signal};
 
-use super::join;
 use super::repair_at_start::{AtStart, repair_at_start};
+use super::{join, successor};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
+use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
-use crate::config::{Config, CpuPlacement};
+use crate::config::{ByteSize, Config, CpuPlacement};
 use crate::data_dir::{DataDir, known_nodes, random, read_facts};
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::journal_page::JournalPage;
@@ -31,6 +32,7 @@ use crate::driver::{Milestone, drive};
 use crate::mail::{Mailbox, ShardMail};
 use crate::metrics::{self, NodeFacts};
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
+use crate::net::shared_port::SharedPort;
 use crate::os::clock::Clock;
 use crate::os::executor::{choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
@@ -40,11 +42,14 @@ use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
-use hutong_protocol::model::ids::{CATALOG_SHARD, ListenerId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{CATALOG_SHARD, ListenerId, NodeId, ShardId, shard_of_group};
 use hutong_protocol::security::names::Protocol;
 
 /// How long the shards may take after a signal until everything is on disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The segments that a busy journal has besides those that it keeps: in use, ahead, and spare.
+const RING_SEGMENTS: u64 = 5;
 
 /// A second signal within this time counts as the same one.
 const SIGNAL_PAUSE: Duration = Duration::from_secs(1);
@@ -65,6 +70,8 @@ struct ShardStart {
     clock: Clock,
     /// The sockets of each listener.
     sockets: Vec<Vec<OwnedFd>>,
+    /// For each listener with one port, this shard's part in it.
+    ports: Vec<Option<SharedPort>>,
     mail: channel::Receiver<ShardMail>,
     mailboxes: Vec<Mailbox>,
     helper: FileHelper,
@@ -78,7 +85,8 @@ struct ShardStart {
 #[derive(Debug)]
 pub struct Started {
     pub facts: NodeFacts,
-    /// For each listener, the addresses to which shard 0 is bound.
+    /// For each listener, the addresses to which shard 0 is bound. There are none if all shards
+    /// share one port.
     pub bound: Vec<Vec<SocketAddr>>,
 }
 
@@ -94,15 +102,30 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     host::raise_open_files();
     choose_io(asked.io)?;
     // If the file can't be read, `DataDir::open` says why.
-    let config = &asked.with_shards(match read_facts(&asked.data_dir) {
-        Ok(Some(facts)) => facts.shards,
-        _ => asked.shards_of_new_dir(asked.level_of_new_dir()),
-    });
+    let found = read_facts(&asked.data_dir);
+    let (mut asked, shards) = match &found {
+        Ok(Some(facts)) if facts.started_as == Some(asked.node_id.0) => {
+            (asked.as_successor(NodeId(facts.node_id)), facts.shards)
+        }
+        Ok(Some(facts)) => (asked.clone(), facts.shards),
+        _ => (asked.clone(), asked.shards_of_new_dir(asked.level_of_new_dir())),
+    };
 
     // A mistake in these files must not leave a new data directory behind.
-    let security = NodeSecurity::start(config)?;
+    let security = NodeSecurity::start(&asked.with_shards(shards))?;
     let (news, inbox) = flume::unbounded();
     start_signals(signals, news.clone(), security.clone())?;
+    let keep_waiting = || {
+        tell_started();
+        inbox.is_empty()
+    };
+    if matches!(found, Ok(None))
+        && let Some(id) = successor::new_id(&asked, &security.tls.dialer(), keep_waiting)?
+    {
+        tracing::info!("node {} was removed: this one replaces it as node {id}", asked.node_id);
+        asked = asked.as_successor(id);
+    }
+    let config = &asked.with_shards(shards);
     let ask = |config: &Config| {
         tell_started();
         join::ask_to_join(config, &security.tls, || !inbox.is_empty())
@@ -112,11 +135,14 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let opened = DataDir::open(config, ask)?;
     let dir: &DataDir = Box::leak(Box::new(opened));
     tracing::info!("release {}", program::name());
-    let config = &fit_limits(asked, dir)?;
+    let config = &fit_limits(&asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
     let bound_sockets = bind_listeners(config)?;
     let first = bound_sockets[0].addresses[0];
-    let bound = bound_sockets.iter().map(|bound_sockets| bound_sockets.addresses.clone()).collect();
+    let bound = config.listeners.iter().zip(&bound_sockets).map(|(listener, bound)| {
+        if listener.reach.has_one_port() { Vec::new() } else { bound.addresses.clone() }
+    });
+    let bound = bound.collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
@@ -151,6 +177,19 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     if !config.memory.has_huge_pages {
         host::refuse_huge_pages();
     }
+    let (journals, segment) = (dir.groups_here()?.len() as u64, dir.facts().segment_bytes);
+    let kept = config.settling.journal_bytes.max(journals * segment);
+    tracing::info!(
+        "journals: {journals} with segments of {}, which keep at least {} whatever \
+         --journal-bytes says, and take up to {} of the disk once all were busy",
+        ByteSize(segment),
+        ByteSize(journals * segment),
+        ByteSize(kept.saturating_add(RING_SEGMENTS * journals * segment))
+    );
+    // A node that joins has asked its cluster.
+    if !config.join {
+        config.check_level(dir.facts().level())?;
+    }
     Ok(config)
 }
 
@@ -158,7 +197,8 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
 fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
     let mut all = Vec::new();
     for (number, listener) in config.listeners.iter().enumerate() {
-        let bound_sockets = bind_all(&listener.reach.listen, config.shards);
+        let bound_sockets = bind_all(&listener.reach.listen, listener.reach.ports(config.shards));
+        let bound_sockets = bound_sockets.and_then(|it| it.shared_by(config.shards));
         let bound_sockets = match config.listeners.len() {
             1 => bound_sockets?,
             _ => bound_sockets.with_context(|| format!("the listener {}", listener.name))?,
@@ -234,6 +274,8 @@ fn start_shards(
     let endpoints = endpoints(config, &bound_sockets);
     let mut sockets: Vec<_> =
         bound_sockets.into_iter().map(|bound_sockets| bound_sockets.sockets.into_iter()).collect();
+    let shared = |it: &Listener| SharedPort::of_shards(&it.reach.advertise_host, config.shards);
+    let mut ports: Vec<_> = config.listeners.iter().map(shared).map(Vec::into_iter).collect();
     for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
         let shard = ShardId(shard as u16);
         let start = ShardStart {
@@ -244,6 +286,7 @@ fn start_shards(
             connections_max: config.connections_max as usize,
             clock,
             sockets: sockets.iter_mut().filter_map(Iterator::next).collect(),
+            ports: ports.iter_mut().map(Iterator::next).collect(),
             mail,
             mailboxes: mailboxes.clone(),
             helper: helper.clone(),
@@ -293,8 +336,11 @@ async fn run_shard(mut start: ShardStart) {
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
     // Connections are accepted before the shard can serve. It may need other nodes to become able
     // to, and those use the same sockets. Clients have to wait.
-    for (listener, sockets) in (0..).map(ListenerId).zip(start.sockets) {
-        accept_clients(&io, listener, sockets);
+    for ((listener, sockets), port) in (0..).map(ListenerId).zip(start.sockets).zip(start.ports) {
+        match port {
+            Some(port) => port.accept_clients(&io, listener, sockets),
+            None => accept_clients(&io, listener, sockets),
+        }
     }
     drive(io, core, move |milestone| {
         let _ = news.send(News::Shard(shard, milestone));
@@ -343,6 +389,8 @@ fn shard_config(
         elsewhere,
         directory: dir.facts().directory,
         endpoints,
+        rack: config.rack.clone(),
+        origin: dir.facts().origin.unwrap_or(0),
         data_directory: config.data_dir.display().to_string(),
         segment_bytes: dir.facts().segment_bytes,
         journal_cache_bytes: config.journal_cache_bytes,

@@ -34,6 +34,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         rows.push(json!({
             "node": node,
             "address": address.to_string(),
+            "rack": first.rack.as_deref(),
             "up": !first.is_fenced,
             "shards": (!first.is_fenced).then_some(shards.len()),
             "disk": disk,

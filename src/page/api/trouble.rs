@@ -51,6 +51,7 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         "journals": groups.len(),
         "leaderless": groups.values().filter(|led| led.is_none()).count(),
         "filling": filling,
+        "racks": pulses.values().flatten().find_map(|it| it.rack_warning.as_ref()),
     }))
 }
 

@@ -160,8 +160,8 @@ impl<'a> Walk<'a> {
                 let count = self.elements(nullable, bytes_min)?;
                 (0..count).try_for_each(|_| self.string(false))
             }
-            Kind::Integers(bytes) => {
-                let count = self.array(false, bytes)?;
+            kind @ (Kind::Integers(bytes) | Kind::NullableIntegers(bytes)) => {
+                let count = self.array(matches!(kind, Kind::NullableIntegers(_)), bytes)?;
                 self.reader.take(count * bytes).map(drop)
             }
             Kind::Bytes => {
@@ -220,9 +220,11 @@ impl<'a> Walk<'a> {
             Kind::Fixed(bytes) => bytes,
             Kind::String { .. } => length(2),
             Kind::OptionalStruct(_) => 1,
-            Kind::Strings { .. } | Kind::Integers(_) | Kind::Bytes | Kind::Structs { .. } => {
-                length(4)
-            }
+            Kind::Strings { .. }
+            | Kind::Integers(_)
+            | Kind::NullableIntegers(_)
+            | Kind::Bytes
+            | Kind::Structs { .. } => length(4),
             // This never appears as the element of an array.
             Kind::Inline(_) => 0,
         };

@@ -81,6 +81,9 @@ pub struct FetchPartitionHeader {
     pub log_start_offset: i64,
     /// The new leader, as broker id and leader epoch. Sent from version 12 on.
     pub current_leader: Option<(i32, i32)>,
+    /// The broker that the consumer should read from instead (KIP-392), or -1. Sent from version 11
+    /// on.
+    pub preferred_replica: i32,
     /// The size of the records that will be inserted. 0 means none, which isn't the same as null.
     pub records_bytes: usize,
 }
@@ -95,6 +98,7 @@ impl FetchPartitionHeader {
             last_stable_offset: -1,
             log_start_offset: -1,
             current_leader: None,
+            preferred_replica: -1,
             records_bytes: 0,
         }
     }
@@ -238,8 +242,7 @@ impl FetchResponseEncoder {
             }
         }
         if self.version >= 11 {
-            // No other replica is preferred for reading.
-            out.extend_from_slice(&(-1i32).to_be_bytes());
+            out.extend_from_slice(&header.preferred_replica.to_be_bytes());
         }
     }
 

@@ -38,6 +38,7 @@ pub mod fetch;
 pub mod frame;
 pub mod header;
 pub mod leader_hint;
+pub mod partition_group;
 pub mod partitioner;
 pub mod produce;
 mod produce_response;

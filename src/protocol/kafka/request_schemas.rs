@@ -31,6 +31,8 @@ pub(super) enum Kind {
     },
     /// An array of integers with this many bytes each.
     Integers(usize),
+    /// The same, or null.
+    NullableIntegers(usize),
     /// A byte string, not null.
     Bytes,
     Structs {
@@ -77,6 +79,7 @@ const NULLABLE_STRING: Field = Field::new(Kind::String { nullable: true });
 const STRINGS: Field = Field::new(Kind::Strings { nullable: false });
 const NULLABLE_STRINGS: Field = Field::new(Kind::Strings { nullable: true });
 const INT32S: Field = Field::new(Kind::Integers(4));
+const NULLABLE_INT32S: Field = Field::new(Kind::NullableIntegers(4));
 const INT64S: Field = Field::new(Kind::Integers(8));
 const BYTES: Field = Field::new(Kind::Bytes);
 
@@ -128,7 +131,9 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         36 => &SASL_AUTHENTICATE,
         37 => &CREATE_PARTITIONS,
         42 => &DELETE_GROUPS,
+        43 => &ELECT_LEADERS,
         44 => &INCREMENTAL_ALTER_CONFIGS,
+        45 => &ALTER_REASSIGNMENTS,
         46 => &LIST_PARTITION_REASSIGNMENTS,
         47 => &OFFSET_DELETE,
         48 => &DESCRIBE_QUOTAS,
@@ -339,6 +344,14 @@ static CREATE_PARTITIONS_ASSIGNMENT: Struct = fields(&[INT32S]);
 static INCREMENTAL_ALTER_CONFIGS: Struct = fields(&[array(&INCREMENTAL_RESOURCE), BOOL]);
 static INCREMENTAL_RESOURCE: Struct = fields(&[INT8, STRING, array(&INCREMENTAL_CONFIG)]);
 static INCREMENTAL_CONFIG: Struct = fields(&[STRING, INT8, NULLABLE_STRING]);
+
+static ELECT_LEADERS: Struct =
+    fields(&[INT8.since(1), nullable_array(&REASSIGNMENTS_TOPIC), INT32]);
+
+static ALTER_REASSIGNMENTS: Struct =
+    fields(&[INT32, BOOL.since(1), array(&ALTER_REASSIGNMENTS_TOPIC)]);
+static ALTER_REASSIGNMENTS_TOPIC: Struct = fields(&[STRING, array(&ALTER_REASSIGNMENT)]);
+static ALTER_REASSIGNMENT: Struct = fields(&[INT32, NULLABLE_INT32S]);
 
 static LIST_PARTITION_REASSIGNMENTS: Struct =
     fields(&[INT32, nullable_array(&REASSIGNMENTS_TOPIC)]);

@@ -3,22 +3,22 @@
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
-    AlterConfigsResponse, AlterShareGroupOffsetsResponse, AlterUserScramCredentialsResponse,
-    ApiVersionsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
-    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteShareGroupOffsetsResponse,
-    DeleteTopicsResponse, DescribeAclsResponse, DescribeClientQuotasResponse,
-    DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
-    DescribeLogDirsResponse, DescribeProducersResponse, DescribeQuorumResponse,
-    DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
-    DescribeUserScramCredentialsResponse, EndTxnResponse, FindCoordinatorResponse,
-    HeartbeatResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse,
-    LeaveGroupResponse, ListConfigResourcesResponse, ListGroupsResponse, ListOffsetsResponse,
-    ListPartitionReassignmentsResponse, ListTransactionsResponse, MetadataResponse,
-    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
-    SaslAuthenticateResponse, SaslHandshakeResponse, ShareGroupDescribeResponse,
-    ShareGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitResponse,
-    UpdateFeaturesResponse, WriteTxnMarkersResponse,
+    AlterConfigsResponse, AlterPartitionReassignmentsResponse, AlterShareGroupOffsetsResponse,
+    AlterUserScramCredentialsResponse, ApiVersionsResponse, ConsumerGroupDescribeResponse,
+    ConsumerGroupHeartbeatResponse, CreateAclsResponse, CreatePartitionsResponse,
+    CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse, DeleteRecordsResponse,
+    DeleteShareGroupOffsetsResponse, DeleteTopicsResponse, DescribeAclsResponse,
+    DescribeClientQuotasResponse, DescribeClusterResponse, DescribeConfigsResponse,
+    DescribeGroupsResponse, DescribeLogDirsResponse, DescribeProducersResponse,
+    DescribeQuorumResponse, DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
+    DescribeUserScramCredentialsResponse, ElectLeadersResponse, EndTxnResponse,
+    FindCoordinatorResponse, HeartbeatResponse, IncrementalAlterConfigsResponse,
+    InitProducerIdResponse, JoinGroupResponse, LeaveGroupResponse, ListConfigResourcesResponse,
+    ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse,
+    ListTransactionsResponse, MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse,
+    OffsetFetchResponse, OffsetForLeaderEpochResponse, SaslAuthenticateResponse,
+    SaslHandshakeResponse, ShareGroupDescribeResponse, ShareGroupHeartbeatResponse,
+    SyncGroupResponse, TxnOffsetCommitResponse, UpdateFeaturesResponse, WriteTxnMarkersResponse,
 };
 
 /// A response with error codes, for the whole or for its parts.
@@ -53,6 +53,7 @@ error_codes! {
     }
     AlterClientQuotasResponse { ; entries => error_code }
     AlterConfigsResponse { ; responses => error_code }
+    AlterPartitionReassignmentsResponse { error_code; responses / partitions => error_code }
     AlterShareGroupOffsetsResponse { error_code; responses / partitions => error_code }
     AlterUserScramCredentialsResponse { ; results => error_code }
     ApiVersionsResponse { error_code }
@@ -80,6 +81,7 @@ error_codes! {
     }
     DescribeTransactionsResponse { ; transaction_states => error_code }
     DescribeUserScramCredentialsResponse { error_code; results => error_code }
+    ElectLeadersResponse { error_code; replica_election_results / partition_result => error_code }
     EndTxnResponse { error_code }
     FindCoordinatorResponse { error_code; coordinators => error_code }
     HeartbeatResponse { error_code }

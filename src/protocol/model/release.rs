@@ -30,6 +30,9 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The first level with share groups, and with the settings of queues.
     pub const QUEUES: FeatureLevel = FeatureLevel(3);
+    /// The first level with racks, one port for all shards, backups of a whole cluster, and a group
+    /// 0 that is kept free of records.
+    pub const ZONES: FeatureLevel = FeatureLevel(3);
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(3);
 

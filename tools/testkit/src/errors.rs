@@ -102,6 +102,8 @@ responses! {
     ListConfigResourcesResponse { error_code }
     ListGroupsResponse { error_code }
     ListOffsetsResponse { topics { partitions { error_code } } }
+    AlterPartitionReassignmentsResponse { error_code responses { partitions { error_code } } }
+    ElectLeadersResponse { error_code replica_election_results { partition_result { error_code } } }
     ListPartitionReassignmentsResponse { error_code }
     ListTransactionsResponse { error_code }
     MetadataResponse { topics { error_code partitions { error_code } } error_code }

@@ -1,8 +1,9 @@
 //! The planner, which places replicas and leaders for every change of the cluster.
 //!
-//! Its goals, in this order: all shards hold equally many groups, and so do all nodes; all shards
-//! lead equally many groups, and so do all nodes. So a node with more shards gets more groups. A
-//! replica is costly to move, so each change says which replicas may. Leaders may always move.
+//! Its goals, in this order: the replicas of a group are in different racks; all shards hold
+//! equally many groups, and so do all nodes; all shards lead equally many groups, and so do all
+//! nodes. So a node with more shards gets more groups. A replica is costly to move, so each change
+//! says which replicas may. Leaders may always move.
 //!
 //! The catalog stores the planner's results and never calls it, so a later release may plan in
 //! another way. Below `SHARDS_FROM` the layout has no numbers of shards, and each node counts as
@@ -16,7 +17,7 @@ use hutong_protocol::model::release::FeatureLevel;
 #[cfg(test)]
 pub(super) mod tests;
 
-/// The level from which the layout has each node's number of shards.
+/// The level from which the layout has each node's number of shards and its rack.
 pub(crate) const SHARDS_FROM: FeatureLevel = FeatureLevel(3);
 
 /// Part of the refusal of a balance while the layout lacks a node's number of shards.
@@ -59,32 +60,43 @@ impl Layout {
         }
         let mut next = self.next();
         next.plan(self, &|_, _, _| true);
+        // A search with racks may miss a chain of moves that it finds from another start.
+        let mut before = self.clone();
+        while next.has_racks() && next.groups != before.groups {
+            before = next.clone();
+            next.plan(&before, &|_, _, _| true);
+        }
         Ok(next)
     }
 
-    /// The layout with the numbers of shards that nodes were `seen` to have, if any of them is
-    /// news. The first numbers are recorded for all nodes at once.
+    /// The layout with the numbers of shards and the racks that nodes were `seen` to have, if any
+    /// of them is news. The first facts are recorded for all nodes at once.
     ///
-    /// Groups move in two cases, in which they were placed without these numbers. A cluster that
-    /// `is_formed_so`, at `SHARDS_FROM` or later, is balanced with its first numbers. And an
-    /// added node gets another share if it has another number than was assumed. An older cluster,
-    /// or one whose node has restarted with another number, stays as it is until it is balanced.
-    pub fn with_shards(
+    /// Groups move in two cases, in which they were placed without these facts. A cluster that
+    /// `is_formed_so`, at `SHARDS_FROM` or later, is balanced with its first facts. And an added
+    /// node gets another share if racks count, or if it has another number than was assumed. An
+    /// older cluster, or one whose node has restarted with other facts, stays as it is until it is
+    /// balanced.
+    pub fn with_facts<'a>(
         &self,
-        seen: impl Fn(NodeId) -> Option<u16>,
+        seen: impl Fn(NodeId) -> Option<(u16, &'a str)>,
         is_formed_so: bool,
     ) -> Option<Layout> {
-        let is_news = |id| seen(id).is_some_and(|shards| shards != self.nodes[&id].shards);
+        let is_news =
+            |id| seen(id).is_some_and(|facts| facts != (self.nodes[&id].shards, self.rack_of(id)));
         let is_first = !self.knows_shards();
         if !self.staying().any(is_news) || is_first && !self.staying().all(is_news) {
             return None;
         }
         let mut next = self.next();
         for (id, node) in &mut next.nodes {
-            node.shards = seen(*id).unwrap_or(node.shards);
+            if let Some((shards, rack)) = seen(*id) {
+                (node.shards, node.rack) = (shards, rack.to_owned());
+            }
         }
         let was_misjudged = |id: &NodeId| {
-            self.nodes[id].shards == 0 && seen(*id).is_some_and(|it| it != self.shards_of(*id))
+            let differs = |(shards, _)| next.has_racks() || shards != self.shards_of(*id);
+            self.nodes[id].shards == 0 && seen(*id).is_some_and(differs)
         };
         let misjudged: Vec<NodeId> = self.staying().filter(was_misjudged).collect();
         if is_first && is_formed_so {
@@ -101,12 +113,13 @@ impl Layout {
     /// The layout as releases before `SHARDS_FROM` can read it.
     pub(crate) fn without_shards(&self) -> Layout {
         let mut plain = self.clone();
-        plain.nodes.values_mut().for_each(|node| node.shards = 0);
+        plain.nodes.values_mut().for_each(|node| (node.shards, node.rack) = (0, String::new()));
         plain
     }
 
     /// Spreads the replicas that may move, and then the leaders.
     pub(super) fn plan(&mut self, before: &Layout, may_move: MayMove<'_>) {
+        self.separate(may_move);
         self.spread(Duty::Holds, before, may_move);
         self.plan_leaders(before);
     }

@@ -11,6 +11,7 @@ use super::{GroupPlace, Layout};
 use crate::metadata::placement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::release::FeatureLevel;
 
 impl Layout {
     /// The usual number of replicas of a group, with which any one of them may be lost.
@@ -18,12 +19,25 @@ impl Layout {
         self.count_members().min(placement::REPLICAS_DEFAULT)
     }
 
+    /// Whether new partitions stay out of group 0 at this level. That group is on all nodes, so its
+    /// records would get a copy on each node that joins. It does take those of a node that has
+    /// always been alone, and of a cluster whose operator has asked for a single group.
+    pub fn spares_catalog(&self, level: FeatureLevel) -> bool {
+        let is_spared = match self.groups[0].born.len() {
+            1 => self.count_members() > 1,
+            _ => {
+                self.formed_groups > 1 || !self.groups_of(self.copies_usual(), &[], true).is_empty()
+            }
+        };
+        level >= FeatureLevel::ZONES && is_spared
+    }
+
     /// The default number of replicas of a topic's partitions. It is the usual number, except in a
     /// cluster that was formed with a single group. There it is the number of that group's
     /// replicas.
-    pub(crate) fn copies_default(&self) -> usize {
+    pub(crate) fn copies_default(&self, spares_catalog: bool) -> usize {
         let usual = self.copies_usual();
-        match self.formed_groups == 1 && self.groups_with(usual).is_empty() {
+        match !spares_catalog && self.formed_groups == 1 && self.groups_with(usual).is_empty() {
             true => self.holders(RaftGroupId(0)).len(),
             false => usual,
         }
@@ -31,13 +45,19 @@ impl Layout {
 
     /// The groups for partitions with this many replicas. Groups that have no majority without the
     /// `down` nodes are left out, unless there are no others.
-    pub fn groups_of(&self, copies: usize, down: &[NodeId]) -> Vec<RaftGroupId> {
+    pub fn groups_of(
+        &self,
+        copies: usize,
+        down: &[NodeId],
+        spares_catalog: bool,
+    ) -> Vec<RaftGroupId> {
         let mut groups = self.groups_with(copies);
         // Group 0, which has the catalog, is on all nodes, so it may have the right number of
         // replicas by chance. It only takes partitions if other groups of the cluster's formation
         // do. Alone, it would keep a single node busy.
         let formed = 1..self.formed_groups;
-        if !formed.is_empty() && !groups.iter().any(|group| formed.contains(&group.0)) {
+        let is_only = !formed.is_empty() && !groups.iter().any(|group| formed.contains(&group.0));
+        if spares_catalog || is_only {
             groups.retain(|group| group.0 > 0);
         }
         let has_majority = |group: &RaftGroupId| {
@@ -51,8 +71,9 @@ impl Layout {
     }
 
     /// Returns the layout with new groups for partitions with this many replicas, or `None` if
-    /// there are such groups already. Each node gets as many as when the cluster was formed. The
-    /// `down` nodes get none if there are enough others.
+    /// there are such groups already. If group 0 is spared, there is one for each node. Otherwise
+    /// each node gets as many as when the cluster was formed. The `down` nodes get none if there
+    /// are enough others.
     ///
     /// # Errors
     /// Says that there are too many groups already, or too few nodes.
@@ -60,12 +81,14 @@ impl Layout {
         &self,
         copies: usize,
         down: &[NodeId],
+        spares_catalog: bool,
     ) -> Result<Option<Layout>, String> {
-        if !self.groups_of(copies, down).is_empty() {
+        if !self.groups_of(copies, down, spares_catalog).is_empty() {
             return Ok(None);
         }
         let formed_nodes = self.groups[0].born.len();
         let count = (self.formed_groups as usize * self.count_members()).div_ceil(formed_nodes);
+        let count = if spares_catalog { self.count_members() } else { count };
         let count = (count as u32).min(self.room());
         let is_up = |node| !down.contains(&node);
         match self.knows_shards() {
@@ -91,8 +114,8 @@ impl Layout {
         Ok(next)
     }
 
-    /// Gives each new group to the nodes whose shards lead and hold the fewest of the new groups.
-    /// The results must never change.
+    /// Gives each new group to the nodes whose shards lead and hold the fewest of the new groups,
+    /// in different racks. The results must never change.
     fn with_groups_by_shard(
         &self,
         count: u32,
@@ -109,10 +132,15 @@ impl Layout {
                 let ((leads, node_leads), (holds, _)) = (led.of(at(node)), held.of(at(node)));
                 (!is_up(id), !self.is_member(id), leads, holds, node_leads, id)
             });
-            nodes[1..].sort_by_cached_key(|&node @ (id, _)| (!is_up(id), held.of(at(node)), id));
+            let mut born = vec![nodes[0].0];
+            for next in 1..copies {
+                nodes[next..].sort_by_cached_key(|&node @ (id, _)| {
+                    (!is_up(id), self.beside(id, &born), held.of(at(node)), id)
+                });
+                born.push(nodes[next].0);
+            }
             led.add(at(nodes[0]));
             nodes[..copies].iter().for_each(|node| held.add(at(*node)));
-            let born: Vec<NodeId> = nodes[..copies].iter().map(|(id, _)| *id).collect();
             next.groups.push(GroupPlace { nodes: born.clone(), born, copies: copies as u16 });
         }
         Ok(next)
@@ -173,7 +201,7 @@ mod tests {
 
     /// The leaders of the groups for partitions with this many replicas.
     fn leaders(layout: &Layout, copies: usize) -> Vec<u32> {
-        let groups = layout.groups_of(copies, &[]).into_iter();
+        let groups = layout.groups_of(copies, &[], false).into_iter();
         let mut leaders: Vec<u32> = groups.map(|it| layout.first(it).unwrap().0).collect();
         leaders.sort_unstable();
         leaders
@@ -182,11 +210,11 @@ mod tests {
     #[test]
     fn groups_are_made_where_none_has_as_many_copies() {
         let layout = formed(3, 3);
-        assert_eq!(layout.with_groups_of(3, &[]), Ok(None));
+        assert_eq!(layout.with_groups_of(3, &[], false), Ok(None));
         assert_eq!(leaders(&layout, 3), [1, 2, 3], "the catalog's is one of them");
-        let single = layout.with_groups_of(1, &[]).unwrap().unwrap();
+        let single = layout.with_groups_of(1, &[], false).unwrap().unwrap();
         assert_eq!(leaders(&single, 1), [1, 2, 3]);
-        assert!(layout.with_groups_of(4, &[]).is_err());
+        assert!(layout.with_groups_of(4, &[], false).is_err());
         for count in [0, 1022, 5000, u32::MAX - 2, u32::MAX] {
             let refused = layout.with_groups(count, 3, |_| true).unwrap_err();
             assert!(refused.contains("1 to 1021"), "{count}");
@@ -196,40 +224,52 @@ mod tests {
     #[test]
     fn topics_on_all_nodes_have_more_than_the_catalog_s_group() {
         let five = formed(5, 5);
-        let wide = five.with_groups_of(5, &[]).unwrap().unwrap();
+        let wide = five.with_groups_of(5, &[], false).unwrap().unwrap();
         assert_eq!(leaders(&wide, 5), [1, 2, 3, 4, 5]);
-        assert_eq!(wide.with_groups_of(5, &[]), Ok(None));
+        assert_eq!(wide.with_groups_of(5, &[], false), Ok(None));
         // A single node with two groups that has grown to three nodes.
         let grown = add(&add(&formed(2, 1), 2), 3);
-        assert_eq!(grown.copies_default(), 3);
-        assert_eq!((grown.with_groups_of(3, &[]), leaders(&grown, 3).len()), (Ok(None), 2));
+        assert_eq!(grown.copies_default(false), 3);
+        assert_eq!((grown.with_groups_of(3, &[], false), leaders(&grown, 3).len()), (Ok(None), 2));
         let more = grown.with_groups(4, 3, |_| true).unwrap();
         assert_eq!(leaders(&more, 3), [1, 1, 2, 2, 3, 3]);
         // A cluster with one group gets no others, unless a topic asks for another number of
         // replicas.
         let one = formed(1, 5);
-        assert_eq!((one.copies_default(), one.copies_usual()), (5, 3));
-        assert_eq!((one.with_groups_of(5, &[]), leaders(&one, 5)), (Ok(None), vec![1]));
-        assert_eq!(leaders(&one.with_groups_of(3, &[]).unwrap().unwrap(), 3).len(), 1);
+        assert_eq!((one.copies_default(false), one.copies_usual()), (5, 3));
+        assert_eq!((one.with_groups_of(5, &[], false), leaders(&one, 5)), (Ok(None), vec![1]));
+        assert_eq!(leaders(&one.with_groups_of(3, &[], false).unwrap().unwrap(), 3).len(), 1);
+    }
+
+    #[test]
+    fn group_0_is_spared_in_a_cluster_that_may_have_other_groups() {
+        let spares = |layout: &Layout| layout.spares_catalog(FeatureLevel::ZONES);
+        let (three, grown) = (formed(3, 3), add(&add(&formed(1, 1), 2), 3));
+        assert!(spares(&three) && spares(&grown) && !three.spares_catalog(FeatureLevel(2)));
+        assert!(!spares(&formed(4, 1)) && !spares(&formed(1, 3)));
+        assert!(spares(&formed(1, 3).with_groups(1, 3, |_| true).unwrap()));
+        assert_eq!(three.groups_of(3, &[], true), [1, 2].map(RaftGroupId));
+        let more = grown.with_groups_of(grown.copies_default(true), &[], true).unwrap().unwrap();
+        assert_eq!(more.groups_of(3, &[], true), [1, 2, 3].map(RaftGroupId));
     }
 
     #[test]
     fn who_is_down_gets_no_groups_and_those_it_has_no_partitions() {
         let (layout, down) = (formed(3, 3), [NodeId(3)]);
         for copies in [1, 2] {
-            let made = layout.with_groups_of(copies, &down).unwrap().unwrap();
+            let made = layout.with_groups_of(copies, &down, false).unwrap().unwrap();
             assert!(made.groups[3..].iter().all(|place| !place.nodes.contains(&NodeId(3))));
             // Groups that were created before the node died.
-            let made = layout.with_groups_of(copies, &[]).unwrap().unwrap();
-            let left = made.groups_of(copies, &down);
+            let made = layout.with_groups_of(copies, &[], false).unwrap().unwrap();
+            let left = made.groups_of(copies, &down, false);
             assert!(!left.is_empty() && left.len() < 3);
             assert!(left.iter().all(|group| !made.holders(*group).contains(&NodeId(3))));
         }
-        assert_eq!(layout.groups_of(3, &down).len(), 3, "they have a majority");
+        assert_eq!(layout.groups_of(3, &down, false).len(), 3, "they have a majority");
         // The node is still used where it is needed, or where all nodes are down.
         let more = layout.with_groups(1, 3, |node| node != NodeId(3)).unwrap();
         assert_eq!(more.groups[3].nodes.len(), 3);
         let all = [1, 2, 3].map(NodeId);
-        assert_eq!(layout.groups_of(3, &all).len(), 3);
+        assert_eq!(layout.groups_of(3, &all, false).len(), 3);
     }
 }

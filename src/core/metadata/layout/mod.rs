@@ -5,15 +5,17 @@
 //!
 //! `plan` computes the new layout when nodes are added, and `removal` when one is removed.
 //! `groups` finds or creates groups for topics. `balance` is the planner that they all use, and
-//! `spread` its search. `earlier` has the rules by which old commands are replayed. This file has
-//! the layout itself.
+//! `spread` its search. `racks` keeps the replicas of a group apart. `earlier` has the rules by
+//! which old commands are replayed. This file has the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::placement;
-use hutong_protocol::limits::{GROUPS_MAX, HOST_BYTES_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
+use hutong_protocol::limits::{
+    GROUPS_MAX, HOST_BYTES_MAX, NODES_FORGOTTEN_MAX, NODES_MAX, RACK_BYTES_MAX,
+};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, put_text};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
@@ -21,14 +23,16 @@ pub mod balance;
 mod earlier;
 mod groups;
 mod plan;
+mod racks;
 mod removal;
 mod spread;
 
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
 const FORGOTTEN: u8 = 3;
-/// Added to a node's encoded state if its number of shards follows. The bits below it are free for
-/// other facts about a node.
+/// Added to a node's encoded state if its number of shards follows.
 const HAS_SHARDS: u8 = 0x80;
+/// The same for its rack.
+const HAS_RACK: u8 = 0x40;
 
 /// The nodes of a cluster, and the groups that each of them holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +63,8 @@ pub struct LayoutNode {
     /// Its number of shards when it was last seen. 0 until then, and below
     /// `SHARDS_FROM`.
     pub shards: u16,
+    /// Its rack when it was last seen. Empty if it has none, and as long as `shards` is 0.
+    pub rack: String,
     pub state: NodeState,
 }
 
@@ -106,6 +112,20 @@ impl Layout {
             forgotten: BTreeSet::new(),
             groups: (0..groups.max(1)).map(RaftGroupId).map(place).collect(),
         }
+    }
+
+    /// The layout of a new cluster of these nodes that takes over all groups from a backup. The
+    /// first groups lie where [`Layout::formed`] puts them, because a start looks for them there.
+    pub fn restored_on(&self, nodes: &[NodeId]) -> Layout {
+        let mut next =
+            Layout { epoch: self.epoch + 1, ..Layout::formed(self.formed_groups, nodes) };
+        for (group, old) in self.groups.iter().enumerate().skip(next.groups.len()) {
+            let count = usize::from(old.copies).clamp(1, nodes.len());
+            let born = Vec::from_iter(nodes.iter().copied().cycle().skip(group).take(count));
+            let nodes = if old.nodes.is_empty() { Vec::new() } else { born.clone() };
+            next.groups.push(GroupPlace { born, nodes, copies: old.copies });
+        }
+        next
     }
 
     /// The nodes that should hold a group. There are none if the group doesn't exist.
@@ -193,6 +213,7 @@ impl Layout {
     /// epoch u64 | formed groups u32
     /// nodes u32, ascending, each: id u32 | state u8 | directory 16 bytes | host string | port u16
     ///     | shards u16, if 128 is added to the state
+    ///     | rack string, if 64 is added to the state
     ///     followed by the forgotten nodes, ascending, each: id u32 | 3 u8
     /// groups u32, each: copies u16 | born u32, u32 each | nodes u32, u32 each
     /// ```
@@ -202,7 +223,9 @@ impl Layout {
         put_count(out, self.nodes.len() + self.forgotten.len());
         for (id, node) in &self.nodes {
             out.extend(id.0.to_le_bytes());
-            out.push(node.state as u8 | if node.shards > 0 { HAS_SHARDS } else { 0 });
+            let has_shards = if node.shards > 0 { HAS_SHARDS } else { 0 };
+            let has_rack = if node.rack.is_empty() { 0 } else { HAS_RACK };
+            out.push(node.state as u8 | has_shards | has_rack);
             out.extend(node.directory.to_le_bytes());
             // An empty host means that there is no address.
             let (host, port) = node.address.as_ref().map_or(("", 0), |(host, port)| (host, *port));
@@ -210,6 +233,9 @@ impl Layout {
             out.extend(port.to_le_bytes());
             if node.shards > 0 {
                 out.extend(node.shards.to_le_bytes());
+            }
+            if !node.rack.is_empty() {
+                put_text(out, &node.rack);
             }
         }
         for id in &self.forgotten {
@@ -247,7 +273,7 @@ fn read_known_nodes(
     for _ in 0..reader.count("nodes", NODES_MAX + NODES_FORGOTTEN_MAX)? {
         let id = NodeId(reader.u32()?);
         let tag = reader.u8()?;
-        let state = match tag & !HAS_SHARDS {
+        let state = match tag & !(HAS_SHARDS | HAS_RACK) {
             0 => Some(NodeState::Member),
             1 => Some(NodeState::Draining),
             2 => Some(NodeState::Leaving),
@@ -270,10 +296,12 @@ fn read_known_nodes(
         let host = reader.text(HOST_BYTES_MAX)?.to_owned();
         let address = Some((host, reader.u16()?)).filter(|(host, _)| !host.is_empty());
         let shards = if tag & HAS_SHARDS == 0 { None } else { Some(reader.u16()?) };
-        if shards == Some(0) {
-            return Err(DecodeError::Inconsistent(format!("node {id} has no shards")));
+        let rack = if tag & HAS_RACK == 0 { None } else { Some(reader.text(RACK_BYTES_MAX)?) };
+        if shards == Some(0) || rack == Some("") {
+            return Err(DecodeError::Inconsistent(format!("node {id} lacks its shards or rack")));
         }
-        nodes.insert(id, LayoutNode { address, directory, shards: shards.unwrap_or(0), state });
+        let (shards, rack) = (shards.unwrap_or(0), rack.unwrap_or_default().to_owned());
+        nodes.insert(id, LayoutNode { address, directory, shards, rack, state });
     }
     Ok((nodes, forgotten))
 }

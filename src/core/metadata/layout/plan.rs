@@ -40,7 +40,10 @@ impl Layout {
                 place.nodes.push(id);
             }
         }
-        next.plan(self, &|_, _, to| to == id);
+        // Where racks count, the node gets its share once it has told its own.
+        if !self.has_racks() {
+            next.plan(self, &|_, _, to| to == id);
+        }
         Ok(next)
     }
 
@@ -215,11 +218,11 @@ pub(super) mod tests {
         assert_eq!(sorted(&layout, 1), nodes(&[7, 8, 9]));
         let single = one.with_groups(1, 1, |_| true).unwrap();
         assert_eq!(add(&add(&single, 8), 9).groups[2].nodes.len(), 1, "as it was asked for");
-        assert_eq!(layout.copies_default(), 3);
+        assert_eq!(layout.copies_default(false), 3);
         // In a cluster with one group, only a topic that asks for another number of replicas gets
         // more groups.
         let five = Layout::formed(1, &nodes(&[1, 2, 3, 4, 5]));
-        assert_eq!((five.copies_default(), five.copies_usual()), (5, 3));
+        assert_eq!((five.copies_default(false), five.copies_usual()), (5, 3));
     }
 
     #[test]

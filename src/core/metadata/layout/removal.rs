@@ -174,7 +174,7 @@ mod tests {
             groups.filter(|group| layout.is_given_up(*group)).count()
         };
         assert_eq!((given_up(&layout), given_up(&next)), (0, 1));
-        assert_eq!(next.groups_of(1, &[]).len(), 2);
+        assert_eq!(next.groups_of(1, &[], false).len(), 2);
         // The group stays given up, because the node that had it may come back.
         let grown = next.with_node(NodeId(4), "h", 9092).unwrap();
         assert_eq!(given_up(&grown), 1);

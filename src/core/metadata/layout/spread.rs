@@ -30,13 +30,20 @@ struct Load {
     of_kind: usize,
     /// All its groups.
     of_shard: usize,
+    /// Its node's groups of that kind.
+    of_node_kind: usize,
     /// All groups of its node.
     of_node: usize,
 }
 
 impl Load {
     fn with_one_more(self) -> Load {
-        Load { of_kind: self.of_kind + 1, of_shard: self.of_shard + 1, of_node: self.of_node + 1 }
+        Load {
+            of_kind: self.of_kind + 1,
+            of_shard: self.of_shard + 1,
+            of_node_kind: self.of_node_kind + 1,
+            of_node: self.of_node + 1,
+        }
     }
 }
 
@@ -44,6 +51,7 @@ struct Node {
     id: NodeId,
     shards: Range<usize>,
     load: usize,
+    load_of_kind: usize,
 }
 
 impl Node {
@@ -76,6 +84,8 @@ struct Spread<'a> {
     layout: &'a mut Layout,
     duty: Duty,
     may_move: MayMove<'a>,
+    /// Whether moves must keep replicas in different racks.
+    minds_racks: bool,
     nodes: Vec<Node>,
     shards: Vec<Shard>,
 }
@@ -97,9 +107,11 @@ impl Layout {
         }
     }
 
-    /// The number of a group's replicas. The catalog's group counts as one of the usual kind.
+    /// The number of a group's replicas. The catalog's group counts as one of the usual kind,
+    /// or as a kind of its own from the level on at which it gets no partitions.
     fn kind_of(&self, group: RaftGroupId) -> usize {
         match &self.groups[group.0 as usize] {
+            place if place.copies == 0 && self.knows_shards() => usize::MAX,
             place if place.copies == 0 => self.copies_usual(),
             place => place.nodes.len(),
         }
@@ -118,10 +130,11 @@ impl<'a> Spread<'a> {
                 let count = usize::from(layout.shards_of(*id)).min(layout.groups.len());
                 let own = shards.len()..shards.len() + count;
                 shards.resize(own.end, Shard { node: nodes.len(), groups: Vec::new(), load: 0 });
-                nodes.push(Node { id: *id, shards: own, load: 0 });
+                nodes.push(Node { id: *id, shards: own, load: 0, load_of_kind: 0 });
             }
         }
-        Spread { layout, duty, may_move, nodes, shards }
+        let minds_racks = duty == Duty::Holds && layout.has_racks();
+        Spread { layout, duty, may_move, minds_racks, nodes, shards }
     }
 
     /// Enters all groups in the loads of their shards.
@@ -148,12 +161,14 @@ impl<'a> Spread<'a> {
             shard.groups.extend(is_of_kind.then_some(group));
             shard.load += 1;
             self.nodes[node].load += 1;
+            self.nodes[node].load_of_kind += usize::from(is_of_kind);
         }
     }
 
     fn load(&self, shard: usize) -> Load {
         let Shard { node, groups, load } = &self.shards[shard];
-        Load { of_kind: groups.len(), of_shard: *load, of_node: self.nodes[*node].load }
+        let Node { load: of_node, load_of_kind: of_node_kind, .. } = self.nodes[*node];
+        Load { of_kind: groups.len(), of_shard: *load, of_node_kind, of_node }
     }
 
     /// Takes groups from the shards that have too many, the busiest first. Returns whether any
@@ -187,7 +202,11 @@ impl<'a> Spread<'a> {
         let mut giver = 0;
         while let Some(&(from, _)) = reached.get(giver) {
             let known = reached.len();
-            for step in self.moves_from(from) {
+            // Two moves of one group may each keep its replicas apart, and together not.
+            let chain = std::iter::successors(reached[giver].1, |(giver, _)| reached[*giver].1);
+            let moved = chain.take_while(|_| self.minds_racks).map(|(_, step)| step.group);
+            let moved = Vec::from_iter(moved);
+            for step in self.moves_from(from).filter(|step| !moved.contains(&step.group)) {
                 if !std::mem::replace(&mut is_tried[step.to], true) {
                     reached.push((step.to, Some((giver, step))));
                 }
@@ -221,6 +240,7 @@ impl<'a> Spread<'a> {
             let takers = self.nodes.iter().filter(move |node| {
                 holders.contains(&node.id) == (self.duty == Duty::Leads)
                     && (self.may_move)(group, giver, node.id)
+                    && !(self.minds_racks && self.layout.crowding(group, giver, node.id) > 0)
             });
             takers.map(move |node| Move { group, from, to: node.shard_of(group) })
         })
@@ -241,9 +261,11 @@ impl<'a> Spread<'a> {
         self.shards[from].groups.retain(|it| *it != group);
         self.shards[from].load -= 1;
         self.nodes[giver].load -= 1;
+        self.nodes[giver].load_of_kind -= 1;
         self.shards[to].groups.push(group);
         self.shards[to].load += 1;
         self.nodes[taker].load += 1;
+        self.nodes[taker].load_of_kind += 1;
         let (giver, taker) = (self.nodes[giver].id, self.nodes[taker].id);
         match self.duty {
             Duty::Leads => self.layout.put_first(group.0 as usize, taker),

@@ -41,6 +41,10 @@ pub struct ShardConfig {
     pub directory: u128,
     /// Where clients should connect to.
     pub endpoints: Endpoints,
+    /// The zone or rack that this node is in. Empty if it has none.
+    pub rack: String,
+    /// The random number of the backup that this node was restored from, or 0.
+    pub origin: u64,
     /// The path of the data directory, for clients that ask for it.
     pub data_directory: String,
     pub segment_bytes: u64,
@@ -115,6 +119,8 @@ pub(crate) mod tests {
             elsewhere: Vec::new(),
             directory: 1,
             endpoints: Endpoints::unnamed("0", 9092),
+            rack: String::new(),
+            origin: 0,
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES_MIN,
             journal_cache_bytes: 1 << 20,

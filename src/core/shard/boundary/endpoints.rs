@@ -3,7 +3,11 @@
 use hutong_protocol::limits::LISTENERS_MAX;
 use hutong_protocol::model::ids::ListenerId;
 
-/// The address that the clients of one listener are told for shard 0. Shard s is at `port + s`.
+/// Stands for the shard's number in the host of a listener that has one port for all shards.
+pub const SHARD_IN_HOST: &str = "{shard}";
+
+/// The address that the clients of one listener are told for shard 0. Shard s is at `port + s`,
+/// unless the host has [`SHARD_IN_HOST`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The listener's name. It is empty for a node of release 0.1.0, which has a single listener

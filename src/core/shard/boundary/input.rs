@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::dense::Report;
 use crate::journal::source::GroupFiles;
 use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::request_ids::ReplyTo;
 pub use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{
     ConnectionId, ListenerId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
@@ -66,6 +67,8 @@ pub enum Input<P> {
     DirectoryMarked { level: FeatureLevel, result: Result<(), IoFailure> },
     /// `Output::MeasureDisk` is done. `space` is `None` if the system doesn't know the size.
     DiskMeasured { space: Option<DiskSpace> },
+    /// `Output::ReadFiles` is done. The result has the answer's bytes, or a sentence.
+    FilesRead { reply: ReplyTo, result: Result<Vec<u8>, String> },
     /// The node stops. The shard must finish everything in progress, and then return
     /// `Output::Stopped`.
     Shutdown,

@@ -103,6 +103,8 @@ pub struct Leader {
 pub struct Node {
     pub endpoints: Endpoints,
     pub shards: u16,
+    /// Empty if it has none.
+    pub rack: String,
     /// Whether any shard of this node is connected to it.
     pub is_up: bool,
 }

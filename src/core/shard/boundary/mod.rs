@@ -8,11 +8,13 @@
 //! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
+//! - `files`: a backup's questions about the files of a group
 
 pub mod access;
 pub mod config;
 pub mod endpoints;
 pub mod ends;
+pub mod files;
 pub mod input;
 pub mod message;
 pub mod output;

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use crate::dense::{Job, Lane};
 use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::request_ids::ReplyTo;
 use hutong_protocol::model::ids::{
     ConnectionId, DenseId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
 };
@@ -91,6 +93,9 @@ pub enum Output<P> {
     MarkDirectory { level: FeatureLevel },
     /// Find out how large the disk is, and how much of it is free.
     MeasureDisk,
+    /// Answer a backup's question about the files of a group, away from the shard's thread. It gets
+    /// exactly one `Input::FilesRead`. A shard has up to `FILE_PARTS_IN_FLIGHT_MAX` under way.
+    ReadFiles { reply: ReplyTo, group: RaftGroupId, question: FileQuestion },
     /// Write a line into the log.
     Log { level: LogLevel, line: String },
     /// This shard has its groups and its catalog, and serves clients. It says so only once.

@@ -32,7 +32,8 @@
 //! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the cluster level
 //! - `admin/acls`, `admin/users`, `admin/quotas`: describe and change ACLs, users and quotas
 //! - `admin/share_offsets`: alters and deletes the offsets of share groups
-//! - `admin/reassignments`: ListPartitionReassignments. The list is always empty
+//! - `admin/reassignments`: AlterPartitionReassignments and ListPartitionReassignments
+//! - `admin/elections`: ElectLeaders
 //! - `consumer_groups/find`: FindCoordinator: which broker coordinates a consumer group
 //! - `consumer_groups/classic`, `consumer_groups/consumer`: the requests of the classic protocol
 //!   and of the new one

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::metadata::Layout;
+use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
+use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
@@ -31,13 +32,17 @@ pub struct Cluster {
     cluster_id: String,
     /// All nodes of the cluster, in ascending order.
     members: Vec<NodeId>,
-    /// The nodes that should hold each group, according to the layout.
+    /// The nodes that should hold each group, according to the layout. The first should lead it.
     holders: Vec<Vec<NodeId>>,
     /// The known addresses of the nodes.
     addresses: Vec<NodeAddress>,
     /// All nodes that this one has heard of, itself included. A node may be here before the layout
     /// that adds it has arrived, and after it was removed.
     nodes: BTreeMap<NodeId, Node>,
+    /// The racks of the nodes that have one, also of those that this node hasn't heard of.
+    racks: BTreeMap<NodeId, String>,
+    /// The name of each shard, for the hosts of listeners with one port.
+    shard_hosts: BTreeMap<String, Vec<String>>,
     /// Each group's latest known leader.
     leaders: Vec<Option<Leader>>,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
@@ -62,12 +67,14 @@ pub struct Broker<'a> {
     pub id: i32,
     pub host: &'a str,
     pub port: i32,
+    pub rack: Option<&'a str>,
 }
 
 impl Cluster {
     /// The cluster as a node knows it after its start. No group has a known leader yet.
     pub fn new(config: &ShardConfig) -> Cluster {
-        let own = Node { endpoints: config.endpoints.clone(), shards: config.shards, is_up: true };
+        let (endpoints, rack) = (config.endpoints.clone(), config.rack.clone());
+        let own = Node { endpoints, shards: config.shards, rack, is_up: true };
         let formed = Layout::formed(config.groups, &config.formed);
         let mut cluster = Cluster {
             node: config.node,
@@ -75,7 +82,9 @@ impl Cluster {
             cluster_id: config.cluster_id.clone(),
             members: config.nodes.iter().map(|address| address.node).collect(),
             addresses: config.nodes.clone(),
-            nodes: BTreeMap::from([(config.node, own)]),
+            nodes: BTreeMap::new(),
+            racks: BTreeMap::new(),
+            shard_hosts: BTreeMap::new(),
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
             has_transactions: false,
@@ -86,7 +95,7 @@ impl Cluster {
             resigned: BTreeSet::new(),
             reaches_majority: false,
         };
-        cluster.count_reached();
+        cluster.learn_node(config.node, own);
         cluster
     }
 
@@ -121,7 +130,25 @@ impl Cluster {
         let groups = self.leaders.len().max(layout.groups.len());
         self.leaders.resize(groups, None);
         self.holders = layout.groups.iter().map(|place| place.nodes.clone()).collect();
+        for (group, holders) in layout.group_ids().zip(&mut self.holders) {
+            let first = layout.first(group);
+            holders.sort_by_key(|node| Some(*node) != first);
+        }
+        let rack = |(id, node): (&NodeId, &LayoutNode)| {
+            (*id, self.nodes.get(id).map_or(&node.rack, |heard| &heard.rack).clone())
+        };
+        self.racks = layout.nodes.iter().map(rack).filter(|(_, rack)| !rack.is_empty()).collect();
         self.count_reached();
+    }
+
+    /// Whether any node has a rack.
+    pub(crate) fn has_racks(&self) -> bool {
+        !self.racks.is_empty()
+    }
+
+    /// A node's rack. It is empty if the node has none.
+    pub(crate) fn rack_of(&self, node: NodeId) -> &str {
+        self.racks.get(&node).map_or("", String::as_str)
     }
 
     /// What is known of a node, if it is a member of the cluster.
@@ -175,7 +202,17 @@ impl Cluster {
 
     /// Records what is known of a node. Returns whether that is new.
     pub(crate) fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
+        self.racks.insert(id, node.rack.clone());
+        self.racks.retain(|_, rack| !rack.is_empty());
         let is_news = self.nodes.insert(id, node.clone()) != Some(node);
+        self.shard_hosts.clear();
+        for node in self.nodes.values() {
+            for at in node.endpoints.all().iter().filter(|at| at.host.contains(SHARD_IN_HOST)) {
+                let hosts = self.shard_hosts.entry(at.host.clone()).or_default();
+                let more = hosts.len()..node.shards.into();
+                hosts.extend(more.map(|shard| at.host.replace(SHARD_IN_HOST, &shard.to_string())));
+            }
+        }
         self.count_reached();
         is_news
     }
@@ -200,6 +237,12 @@ impl Cluster {
     pub(crate) fn leading(&self, group: RaftGroupId) -> Option<Leader> {
         let leader = *self.leaders.get(group.0 as usize)?;
         leader.filter(|_| !self.resigned.contains(&group))
+    }
+
+    /// Whether the node that should lead a group runs and leads it.
+    pub(crate) fn is_led_as_preferred(&self, group: RaftGroupId) -> bool {
+        let leader = self.leading(group).map(|leader| leader.node).filter(|node| self.is_up(*node));
+        leader.is_some() && leader.as_ref() == self.holders(group).first()
     }
 
     /// The broker that leads a group, and its leader epoch, for clients. It is always one of
@@ -247,7 +290,7 @@ impl Cluster {
             node_id: broker.id,
             host: broker.host,
             port: broker.port,
-            rack: None,
+            rack: broker.rack,
         })
     }
 
@@ -319,9 +362,11 @@ impl Cluster {
             Some((address.node, &at.host, at.port, node.shards, node.is_up))
         });
         nodes.flat_map(|(node, host, port, shards, is_up)| {
+            let rack = self.racks.get(&node).map(String::as_str);
+            let names = self.shard_hosts.get(host);
             (0..shards).map(move |shard| {
-                let id = broker_id(node, ShardId(shard));
-                (Broker { id, host, port: i32::from(port) + i32::from(shard) }, is_up)
+                let (host, port) = address_of(names, host, port, shard);
+                (Broker { id: broker_id(node, ShardId(shard)), host, port, rack }, is_up)
             })
         })
     }
@@ -377,9 +422,10 @@ impl Cluster {
     pub(crate) fn own_listeners(&self) -> String {
         let listeners = (0..).map(ListenerId).zip(self.own().endpoints.all()).map(|(id, at)| {
             let name = self.listener_name(id);
-            let port = u32::from(at.port) + u32::from(self.shard.0);
+            let names = self.shard_hosts.get(&at.host);
+            let (host, port) = address_of(names, &at.host, at.port, self.shard.0);
             let brackets = if at.host.contains(':') { ("[", "]") } else { ("", "") };
-            format!("{name}://{}{}{}:{port}", brackets.0, at.host, brackets.1)
+            format!("{name}://{}{host}{}:{port}", brackets.0, brackets.1)
         });
         listeners.collect::<Vec<_>>().join(",")
     }
@@ -431,6 +477,19 @@ impl Cluster {
     }
 }
 
+/// The address of a shard: its own name if it has one, and otherwise its own port.
+fn address_of<'a>(
+    names: Option<&'a Vec<String>>,
+    host: &'a str,
+    port: u16,
+    shard: u16,
+) -> (&'a str, i32) {
+    match names.and_then(|names| names.get(usize::from(shard))) {
+        Some(name) => (name, port.into()),
+        None => (host, i32::from(port) + i32::from(shard)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -441,7 +500,12 @@ mod tests {
 
     /// A reachable node that doesn't tell the name of its listener.
     fn node(id: u32, shards: u16) -> Node {
-        Node { endpoints: Endpoints::unnamed(id.to_string(), 9092), shards, is_up: true }
+        Node {
+            endpoints: Endpoints::unnamed(id.to_string(), 9092),
+            shards,
+            rack: String::new(),
+            is_up: true,
+        }
     }
 
     /// The settings of node 0, which has formed a cluster alone.
@@ -521,7 +585,7 @@ mod tests {
         ];
         for (id, endpoints) in (1..).zip(known) {
             let endpoints = Endpoints::new(endpoints).unwrap();
-            cluster.learn_node(NodeId(id), Node { endpoints, shards: 1, is_up: true });
+            cluster.learn_node(NodeId(id), Node { endpoints, ..node(id, 1) });
         }
         // Node 3 has release 0.1.0, which has one listener for all clients.
         cluster.learn_node(NodeId(3), node(3, 1));
@@ -534,6 +598,16 @@ mod tests {
         assert_eq!(cluster.broker_ids().collect::<Vec<_>>(), [0, 1000, 2000, 3000]);
         assert!(cluster.hint(Some((2000, 1)), ListenerId(1)).is_none(), "it has no such listener");
         assert_eq!(cluster.own_listeners(), "INSIDE://0:9092,OUTSIDE://0.example:443");
+    }
+
+    #[test]
+    fn the_shards_behind_one_port_are_told_by_name_with_their_rack() {
+        let endpoints = Endpoints::unnamed("s{shard}.example", 443);
+        let cluster =
+            Cluster::new(&ShardConfig { endpoints, shards: 2, rack: "a".into(), ..config() });
+        let told = Vec::from_iter(cluster.brokers(FIRST).map(|it| (it.host, it.port, it.rack)));
+        assert_eq!(told, [("s0.example", 443, Some("a")), ("s1.example", 443, Some("a"))]);
+        assert_eq!(cluster.own_listeners(), "PLAINTEXT://s0.example:443");
     }
 
     #[test]

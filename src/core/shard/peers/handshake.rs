@@ -37,6 +37,8 @@ pub fn own_hello(config: &ShardConfig) -> Hello {
         formed: config.formed.clone(),
         oldest: PEER_PROTOCOL_OLDEST,
         release: name.clone(),
+        rack: config.rack.clone(),
+        origin: config.origin,
         levels: FeatureLevels {
             known: *level,
             formed: config.formed_level,
@@ -68,7 +70,7 @@ impl<P> Peers<P> {
 
     /// The shards of a node that run groups of this shard, or would run them.
     pub(super) fn places_on(&self, node: NodeId) -> BTreeSet<Place> {
-        let known = self.shards.get(&node).copied();
+        let known = self.facts.get(&node).map(|(shards, _)| *shards);
         let shards = known.unwrap_or(self.hello.shards);
         let groups = self.groups.iter();
         groups.map(|group| Place { node, shard: shard_of_group(*group, shards) }).collect()
@@ -189,7 +191,7 @@ impl<P> Peers<P> {
             self.close(old, now);
             self.up.insert(place, connection);
         }
-        self.shards.insert(hello.node, hello.shards);
+        self.facts.insert(hello.node, (hello.shards, hello.rack.clone()));
         self.addresses.entry(hello.node).or_insert_with(|| {
             let at = hello.endpoints.first();
             NodeAddress { node: hello.node, host: at.host.clone(), port: at.port, directory }
@@ -199,6 +201,7 @@ impl<P> Peers<P> {
             node: hello.node,
             shards: hello.shards,
             endpoints: hello.endpoints.clone(),
+            rack: hello.rack.clone(),
         });
     }
 }

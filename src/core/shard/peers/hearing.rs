@@ -25,7 +25,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug)]
 pub enum PeerEvent {
     /// A node is connected.
-    Up { node: NodeId, shards: u16, endpoints: Endpoints },
+    Up { node: NodeId, shards: u16, endpoints: Endpoints, rack: String },
     /// The last connection to a node was closed.
     Down { node: NodeId },
     /// A Raft message for a group, and where to send the answer.

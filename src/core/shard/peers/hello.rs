@@ -8,13 +8,16 @@ use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
 use crate::shard::peers::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, nodes, put_nodes, put_text,
 };
-use hutong_protocol::limits::SHARDS_MAX;
+use hutong_protocol::limits::{RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// The first version whose hello has the oldest version that a node speaks, its release and its
 /// levels.
 pub const RANGES_FROM: u16 = 8;
+
+/// The first version whose hello has the rack and the origin.
+const RACKS_FROM: u16 = 9;
 
 /// The node id in the hello of a tool, or of a node that hasn't joined or isn't open yet. Such a
 /// sender may only send a `Visit`, ask about journals and the layout, and offer entries for damaged
@@ -49,6 +52,10 @@ pub struct Hello {
     /// The name of its release, for log lines and messages.
     pub release: String,
     pub levels: FeatureLevels,
+    /// Empty if the node has none.
+    pub rack: String,
+    /// The random number of the backup that the node was restored from, or 0.
+    pub origin: u64,
 }
 
 /// The cluster levels that a node knows.
@@ -93,6 +100,8 @@ impl Hello {
             oldest: PEER_PROTOCOL_OLDEST,
             release: Release::this().name,
             levels: FeatureLevels::FIRST,
+            rack: String::new(),
+            origin: 0,
         }
     }
 
@@ -135,6 +144,10 @@ impl Hello {
                 out.extend(port.to_le_bytes());
             }
         }
+        if self.version >= RACKS_FROM {
+            put_text(&self.rack, out);
+            out.extend(self.origin.to_le_bytes());
+        }
     }
 
     /// Of a hello in a later version, only the known fields are read. New fields come last.
@@ -159,6 +172,8 @@ impl Hello {
             oldest: version,
             release: String::new(),
             levels: FeatureLevels::FIRST,
+            rack: String::new(),
+            origin: 0,
         };
         if version >= RANGES_FROM {
             hello.oldest = reader.u16()?;
@@ -178,8 +193,14 @@ impl Hello {
             let endpoints = endpoints.collect::<Result<_, NotUnderstood>>()?;
             hello.endpoints = Endpoints::new(endpoints).ok_or(NotUnderstood)?;
         }
-        // Other shards calculate with these numbers.
-        if !(1..=SHARDS_MAX).contains(&hello.shards) || hello.shard.0 >= hello.shards {
+        if version >= RACKS_FROM {
+            (hello.rack, hello.origin) = (reader.text()?, reader.u64()?);
+        }
+        // Other shards calculate with these numbers, and the layout stores the rack.
+        if !(1..=SHARDS_MAX).contains(&hello.shards)
+            || hello.shard.0 >= hello.shards
+            || hello.rack.len() > RACK_BYTES_MAX
+        {
             return Err(NotUnderstood);
         }
         let is_known = (PEER_PROTOCOL_OLDEST..=PROTOCOL_VERSION).contains(&version);
@@ -243,6 +264,8 @@ pub(super) mod tests {
             formed: vec![NodeId(1), NodeId(3)],
             oldest: PEER_PROTOCOL_OLDEST,
             release: "0.2.0 (abc)".into(),
+            rack: "a".into(),
+            origin: 5,
             levels: FeatureLevels {
                 known: FeatureLevel(5),
                 formed: FeatureLevel(1),
@@ -283,7 +306,8 @@ pub(super) mod tests {
         assert!(bytes.ends_with(&[&b"\x09\0localhost\x84\x23"[..], &formed].concat()));
         let endpoints = Endpoints::unnamed("localhost", 9092);
         let (release, levels) = (String::new(), FeatureLevels::FIRST);
-        let known = Hello { oldest: 7, release, levels, endpoints, ..oldest };
+        let (rack, origin) = Default::default();
+        let known = Hello { oldest: 7, release, levels, endpoints, rack, origin, ..oldest };
         assert_eq!(Request::decode(&bytes), Ok(Request::Hello(known)));
         assert_eq!(Request::decode(&[&bytes[..], &[0]].concat()), Err(NotUnderstood));
     }

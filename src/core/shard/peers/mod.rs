@@ -18,6 +18,7 @@
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
 //!   questions about journals and settled records
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
+//! - `backup_wire`: the bytes of a backup's questions about files and committed entries
 //! - `pulse`: a shard's traffic and latencies for the page, and their bytes
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
@@ -49,6 +50,7 @@ use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftG
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 use hutong_protocol::model::time::Time;
 
+pub mod backup_wire;
 mod dials;
 mod fields;
 mod greetings;
@@ -90,8 +92,8 @@ pub struct Peers<P> {
     elsewhere: BTreeMap<NodeId, NodeAddress>,
     /// The random number of each node's data directory, as far as the cluster knows it.
     directories: BTreeMap<NodeId, u128>,
-    /// The number of shards of each node, from its hello.
-    shards: BTreeMap<NodeId, u16>,
+    /// The number of shards and the rack of each node, from its hello.
+    facts: BTreeMap<NodeId, (u16, String)>,
     /// The release of each node, from its latest hello.
     programs: BTreeMap<NodeId, Release>,
     /// Shards that get the next hello in the oldest version of the protocol.
@@ -155,7 +157,7 @@ impl<P> Peers<P> {
             addresses: by_node(others),
             elsewhere: by_node(config.elsewhere.iter()),
             directories: known_directories(config),
-            shards: BTreeMap::new(),
+            facts: BTreeMap::new(),
             programs: BTreeMap::new(),
             of_oldest: BTreeSet::new(),
             groups,
@@ -346,9 +348,10 @@ impl<P> Peers<P> {
         self.programs.get(&node).filter(|_| self.is_up(node))
     }
 
-    /// A node's number of shards, if it is connected.
-    pub(crate) fn shards_of(&self, node: NodeId) -> Option<u16> {
-        self.shards.get(&node).copied().filter(|_| self.is_up(node))
+    /// A node's number of shards and its rack, if it is connected.
+    pub(crate) fn facts_of(&self, node: NodeId) -> Option<(u16, &str)> {
+        let facts = self.facts.get(&node).filter(|_| self.is_up(node));
+        facts.map(|(shards, rack)| (*shards, rack.as_str()))
     }
 
     /// Whether a connection is that of a tool which doesn't speak this version of the protocol.

@@ -118,6 +118,15 @@ fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
             listed(&other.formed)
         ));
     }
+    // Nodes that join later get all their groups from the others.
+    let have_formed = [one, other].iter().all(|it| it.formed.contains(&it.node));
+    if have_formed && one.origin != other.origin {
+        return Some(format!(
+            "nodes {} and {} weren't restored from the same backup: run the same 'hutong cluster \
+             restore' for all nodes in --peers, each into an empty data directory",
+            one.node, other.node
+        ));
+    }
     let fit = one.groups == other.groups && one.segment_bytes == other.segment_bytes;
     (!fit).then(|| {
         format!(

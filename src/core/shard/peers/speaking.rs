@@ -189,7 +189,7 @@ impl<P> Peers<P> {
 
     /// The shard of a node that runs a group, or would run it.
     pub(super) fn shard_of(&self, node: NodeId, group: RaftGroupId) -> ShardId {
-        let shards = self.shards.get(&node).copied().unwrap_or(self.hello.shards);
+        let shards = self.facts.get(&node).map_or(self.hello.shards, |(shards, _)| *shards);
         shard_of_group(group, shards)
     }
 

@@ -12,6 +12,7 @@
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
+use crate::shard::boundary::files::FileQuestion;
 use crate::shard::peers::fields::{
     self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
@@ -39,9 +40,11 @@ const ENDS: u8 = 8;
 const RAISE: u8 = 9;
 const PULSE: u8 = 10;
 const BALANCE: u8 = 11;
+const FILES: u8 = 12;
+const CUT: u8 = 13;
 
-/// The first version of the protocol with [`Change::Balance`], and with the nodes' numbers of
-/// shards in a layout.
+/// The first version of the protocol with [`Change::Balance`], with the requests of a backup, and
+/// with the nodes' numbers of shards and racks in a layout.
 pub const BALANCE_FROM: u16 = 9;
 
 /// A request.
@@ -58,6 +61,11 @@ pub enum Visit {
     Ends { group: RaftGroupId, from: u32 },
     /// Asks for the shard's [`Pulse`](super::pulse::Pulse).
     Pulse,
+    /// Asks about the files of a group.
+    Files { group: RaftGroupId, question: FileQuestion },
+    /// Asks for the shard's [`GroupCut`](super::backup_wire::GroupCut)s. For so many milliseconds
+    /// from now, the shard lets no client end a transaction.
+    Cut { hold_ms: u32 },
     /// A request in another version of the protocol.
     Foreign { version: u16 },
 }
@@ -102,6 +110,36 @@ pub struct Formation {
 }
 
 impl Change {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Change::Add { node, host, port } => {
+                put_node(ADD, *node, out);
+                put_text(host, out);
+                out.extend(port.to_le_bytes());
+            }
+            Change::Remove { node } => put_node(REMOVE, *node, out),
+            Change::Forget { node } => put_node(FORGET, *node, out),
+            Change::Drain { node, drains } => {
+                put_node(DRAIN, *node, out);
+                out.push(u8::from(*drains));
+            }
+            Change::AddGroups { count, copies } => {
+                out.push(ADD_GROUPS);
+                out.extend(count.to_le_bytes());
+                out.extend(copies.to_le_bytes());
+            }
+            Change::Transfer { group, to } => {
+                out.push(TRANSFER);
+                out.extend(group.0.to_le_bytes());
+                out.extend(to.0.to_le_bytes());
+            }
+            Change::Balance { epoch } => {
+                out.push(BALANCE);
+                out.extend(epoch.to_le_bytes());
+            }
+        }
+    }
+
     /// The layout after this change.
     ///
     /// # Errors
@@ -145,7 +183,9 @@ impl Visit {
             Visit::Foreign { version } => *version,
             Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
             Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
-            Visit::Change(Change::Balance { .. }) => BALANCE_FROM,
+            Visit::Change(Change::Balance { .. }) | Visit::Files { .. } | Visit::Cut { .. } => {
+                BALANCE_FROM
+            }
             Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
         }
     }
@@ -169,31 +209,15 @@ impl Visit {
                 out.push(RAISE);
                 out.extend(to.0.to_le_bytes());
             }
-            Visit::Change(Change::Add { node, host, port }) => {
-                out.push(ADD);
-                out.extend(node.0.to_le_bytes());
-                put_text(host, &mut out);
-                out.extend(port.to_le_bytes());
-            }
-            Visit::Change(Change::Remove { node }) => put_node(REMOVE, *node, &mut out),
-            Visit::Change(Change::Forget { node }) => put_node(FORGET, *node, &mut out),
-            Visit::Change(Change::Drain { node, drains }) => {
-                put_node(DRAIN, *node, &mut out);
-                out.push(u8::from(*drains));
-            }
-            Visit::Change(Change::AddGroups { count, copies }) => {
-                out.push(ADD_GROUPS);
-                out.extend(count.to_le_bytes());
-                out.extend(copies.to_le_bytes());
-            }
-            Visit::Change(Change::Transfer { group, to }) => {
-                out.push(TRANSFER);
+            Visit::Change(change) => change.encode(&mut out),
+            Visit::Files { group, question } => {
+                out.push(FILES);
                 out.extend(group.0.to_le_bytes());
-                out.extend(to.0.to_le_bytes());
+                question.encode(&mut out);
             }
-            Visit::Change(Change::Balance { epoch }) => {
-                out.push(BALANCE);
-                out.extend(epoch.to_le_bytes());
+            Visit::Cut { hold_ms } => {
+                out.push(CUT);
+                out.extend(hold_ms.to_le_bytes());
             }
             Visit::Ends { group, from } => {
                 out.push(ENDS);
@@ -246,6 +270,11 @@ impl Visit {
             BALANCE if version >= BALANCE_FROM => {
                 Visit::Change(Change::Balance { epoch: reader.u64()? })
             }
+            FILES if version >= BALANCE_FROM => Visit::Files {
+                group: reader.group()?,
+                question: FileQuestion::decode(&mut reader)?,
+            },
+            CUT if version >= BALANCE_FROM => Visit::Cut { hold_ms: reader.u32()? },
             ENDS => Visit::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
             _ => return Err(NotUnderstood),
         };
@@ -404,7 +433,7 @@ mod tests {
 
     #[test]
     fn visits_come_back_as_they_were_and_cuts_are_errors() {
-        let node = NodeId(4);
+        let (node, file) = (NodeId(4), crate::shard::boundary::files::GroupFile::Checkpoint);
         for visit in [
             Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(1) },
             Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
@@ -418,6 +447,12 @@ mod tests {
             Visit::Change(Change::Balance { epoch: 7 << 40 }),
             Visit::Ends { group: RaftGroupId(3), from: 4096 },
             Visit::Pulse,
+            Visit::Cut { hold_ms: 7 },
+            Visit::Files { group: RaftGroupId(3), question: FileQuestion::List },
+            Visit::Files {
+                group: RaftGroupId(3),
+                question: FileQuestion::Read { file, at: 9, bytes: 8 },
+            },
         ] {
             let bytes = visit.encode();
             assert_eq!(Visit::decode(&bytes), Ok(visit));

@@ -16,7 +16,10 @@
 //! - `counting`: whether this node's replica counts for the majority, and how far it lags
 //! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
 //!   not lead
+//! - `readers`: which followers consumers may read from
 //! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
+
+use std::collections::BTreeMap;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::input::IoFailure;
@@ -27,7 +30,8 @@ use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
-use hutong_protocol::model::ids::{SegmentId, WriteId};
+use hutong_protocol::model::ids::{NodeId, SegmentId, WriteId};
+use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Time;
 
 pub mod catch_up;
@@ -36,8 +40,21 @@ mod feed;
 pub mod fitness;
 pub mod follow;
 pub mod groups;
+mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;
+
+/// What a member knows for consumers of followers.
+#[derive(Debug, Default)]
+struct Readers {
+    /// Whether this node is a follower that serves consumers.
+    may_read: bool,
+    /// The last committed entry at the last two notes, the older first.
+    committed: [LogIndex; 2],
+    next_note: Time,
+    /// Until when the leader takes each follower for alive.
+    heard_until: BTreeMap<NodeId, Time>,
+}
 
 /// One group of this shard.
 pub struct RaftGroup<P> {
@@ -48,6 +65,7 @@ pub struct RaftGroup<P> {
     /// Which nodes have disks too slow to lead this group. This node may be one of them.
     pub fitness: Fitness,
     lag: Lag,
+    readers: Readers,
     /// Set while the group is being filled from a snapshot.
     pub filling: Option<Box<Filling>>,
     /// At how many checks in a row records were found to lie in segments that don't exist.
@@ -64,6 +82,7 @@ impl<P: Page> RaftGroup<P> {
             snapshots: Snapshots::default(),
             fitness: Fitness::default(),
             lag: Lag::default(),
+            readers: Readers::default(),
             filling: None,
             lacked_segments: 0,
         }

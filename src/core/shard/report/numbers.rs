@@ -54,6 +54,8 @@ pub struct ShardNumbers {
     /// is the stage's name.
     pub stages: Vec<(&'static str, Histogram<u64>)>,
     pub groups: Vec<GroupNumbers>,
+    /// Each rack, with the number of groups that its loss would stop. Only shard 0 has them.
+    pub racks: Vec<(String, usize)>,
 }
 
 /// The numbers of one group.
@@ -122,7 +124,10 @@ impl<P: Page> Shard<P> {
             stages.add(&group.log.metrics.stages);
         }
         let traffic = &self.connections.traffic;
+        let layout = self.control.layout().filter(|_| self.config.shard.0 == 0);
+        let racks = layout.into_iter().flat_map(|layout| layout.stopped_by_rack());
         ShardNumbers {
+            racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,
             connections: self.connections.count(),
             held_connections: self.intake.queue_waiters.len(),

@@ -12,6 +12,8 @@ pub struct Surroundings {
     pub others: Vec<NodeAddress>,
     /// Whether a client's rights may depend on its address.
     pub acls_name_hosts: bool,
+    /// What the loss of one rack would stop, if anything.
+    pub rack_warning: Option<String>,
 }
 
 impl<P: Page> Shard<P> {
@@ -45,6 +47,7 @@ impl<P: Page> Shard<P> {
         self.control.has_catalog().then(|| Surroundings {
             others: others.filter(|it| self.cluster.is_up(it.node)).cloned().collect(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
+            rack_warning: self.control.catalog.layout().rack_warning(),
         })
     }
 }

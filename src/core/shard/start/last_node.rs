@@ -66,6 +66,9 @@ pub struct Alone {
     pub emptied_coordinators: Vec<RaftGroupId>,
     /// Whether any partition has a record.
     pub has_records: bool,
+    pub partitions: usize,
+    pub consumer_groups: usize,
+    pub users: usize,
 }
 
 /// The state with which a group begins.
@@ -119,6 +122,18 @@ impl LastNode<'_> {
         })
     }
 
+    /// Does the same for a backup of a whole cluster. This node holds all its groups.
+    ///
+    /// # Errors
+    /// A sentence: the files can't be trusted.
+    pub fn of_cluster(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+    ) -> Result<Alone, String> {
+        self.begin_anew(files, source, |layout, _| Ok(layout.restored_on(&[self.node])))
+    }
+
     fn begin_anew(
         &self,
         files: &[GroupFiles],
@@ -159,6 +174,7 @@ impl LastNode<'_> {
         let mut alone = Alone::without(&new, gone, &catalog);
         for (group, mut checkpoint) in settled.into_iter().filter(|(it, _)| all.contains(it)) {
             forget_unknown(&mut checkpoint, &catalog);
+            alone.consumer_groups += checkpoint.stores.consumer_groups.groups().count();
             alone.has_records |=
                 checkpoint.partitions.iter().any(|it| it.log_start() < it.log_end());
             if group == CATALOG_GROUP {
@@ -225,6 +241,8 @@ impl Alone {
             emptied_in_part,
             coordinators,
             emptied_coordinators,
+            partitions: catalog.partition_count(),
+            users: catalog.access().users.len(),
             ..Alone::default()
         }
     }
@@ -246,6 +264,18 @@ impl Alone {
     pub fn lacks_coordinator_of(&self, id: &str) -> bool {
         self.emptied_coordinators.contains(&coordinator_of(id, self.coordinators))
     }
+}
+
+/// Moves the catalog in the checkpoint of a backup's group 0 to a new cluster of these nodes, and
+/// returns its layout.
+///
+/// # Errors
+/// A sentence: the checkpoint has no catalog that fits.
+pub fn restore_catalog(checkpoint: &mut Checkpoint, nodes: &[NodeId]) -> Result<Layout, String> {
+    let catalog = checkpoint.catalog.as_mut().ok_or("it has no catalog")?;
+    let layout = Box::new(catalog.layout().restored_on(nodes));
+    catalog.apply(&Command::SetLayout { layout }).map_err(|error| error.to_string())?;
+    Ok(catalog.layout().clone())
 }
 
 /// Applies all entries of a journal, and makes `node` the group's only member. `commands` gets

@@ -16,6 +16,7 @@ impl<P: Page> Shard<P> {
             Request::Fetch(it) => {
                 let (fetches, mut context) = self.fetching();
                 fetches.on_fetch(time, ticket, &it, &mut context);
+                self.fetches.hurry_followers(&mut self.groups);
             }
             Request::ListOffsets(it) => {
                 let (fetches, mut context) = self.fetching();
@@ -118,6 +119,8 @@ impl<P: Page> Shard<P> {
             Request::AlterUserScramCredentials(it) => self.admin(now).alter_users(ticket, &it),
             Request::DescribeClientQuotas(it) => self.admin(now).describe_quotas(ticket, &it),
             Request::AlterClientQuotas(it) => self.admin(now).alter_quotas(ticket, &it),
+            Request::ElectLeaders(it) => self.admin(now).elect_leaders(ticket, &it),
+            Request::AlterPartitionReassignments(it) => self.admin(now).reassign(ticket, &it),
             Request::ListPartitionReassignments(_) => self.admin(now).list_reassignments(ticket),
         }
     }

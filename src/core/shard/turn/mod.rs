@@ -51,7 +51,7 @@ mod snapshots;
 mod timers;
 mod transactions;
 mod upkeep;
-mod visits;
+pub mod visits;
 
 impl<P: Page> Shard<P> {
     /// Does one turn.

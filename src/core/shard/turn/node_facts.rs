@@ -1,5 +1,5 @@
 //! The leader of group 0 records in the layout what it has seen of each node: the random id of its
-//! data directory, and its number of shards.
+//! data directory, its number of shards and its rack.
 //!
 //! By the id, the others can tell if a node comes back with an empty directory. By the number, the
 //! planner knows on which shard a group runs, also while the node is down.
@@ -33,22 +33,22 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// The next layout, if a node has another number of shards than the present one says. Groups
-    /// may move with it, so it waits until they have leaders.
+    /// The next layout, if a node has other shards or another rack than the present one says.
+    /// Groups may move with it, so it waits until they have leaders.
     fn with_seen_shards(&mut self) -> Option<Layout> {
         let catalog = &self.control.catalog;
         if catalog.level() < SHARDS_FROM {
             return None;
         }
         let seen = |node| match node == self.config.node {
-            true => Some(self.config.shards),
-            false => self.peers.shards_of(node),
+            true => Some((self.config.shards, self.config.rack.as_str())),
+            false => self.peers.facts_of(node),
         };
-        let next = catalog.layout().with_shards(seen, self.config.formed_level >= SHARDS_FROM)?;
+        let next = catalog.layout().with_facts(seen, self.config.formed_level >= SHARDS_FROM)?;
         let next = self.all_led(catalog.layout(), next).ok()?;
         if next.balanced(|_| true).is_ok_and(|balanced| balanced.groups != next.groups) {
-            let line = "some shards have more groups than their share: 'hutong cluster balance' \
-                        spreads them evenly";
+            let line = "some shards or racks have more groups than their share: 'hutong cluster \
+                        balance' spreads them evenly";
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line: line.into() });
         }
         Some(next)

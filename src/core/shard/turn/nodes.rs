@@ -63,11 +63,26 @@ impl<P: Page> Shard<P> {
                 }
             }
             self.nudge_leaders(now.time);
+            self.tend_readers(now.time);
+            if self.admin_requests.has_elections() {
+                self.admin(now).look_at_elections();
+            }
             self.tend_members(now.time);
             self.balance().move_leaders(now.time);
             self.peers.send_held();
         }
         self.hear_peers(now);
+    }
+
+    /// Keeps track of which replicas consumers may read in their own racks.
+    fn tend_readers(&mut self, now: Time) {
+        if self.cluster.has_racks() {
+            for group in self.groups.iter_mut() {
+                if group.tend_readers(now) {
+                    self.fetches.on_led_elsewhere(group.log.id);
+                }
+            }
+        }
     }
 
     fn hear_peers(&mut self, now: Now) {
@@ -134,8 +149,8 @@ impl<P: Page> Shard<P> {
 
     fn on_peer_event(&mut self, event: PeerEvent, now: Now) {
         match event {
-            PeerEvent::Up { node: id, shards, endpoints } => {
-                self.spread_node(id, Node { endpoints, shards, is_up: true });
+            PeerEvent::Up { node: id, shards, endpoints, rack } => {
+                self.spread_node(id, Node { endpoints, shards, rack, is_up: true });
                 self.tell_leads_to(id);
             }
             PeerEvent::Down { node } => self.on_node_down(node, now),

@@ -1,18 +1,32 @@
 //! Answers visitors: `hutong cluster`, nodes that want to join, and other nodes that collect
 //! metrics.
 
+use std::collections::BTreeMap;
+
 use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::metadata::layout::balance;
 use crate::shard::Shard;
+use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
+use crate::shard::peers::backup_wire::GroupCut;
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::limits::{CUT_HOLD_MS_MAX, FILE_PARTS_IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
+
+/// What backups of the cluster have asked of this shard.
+#[derive(Debug, Default)]
+pub(crate) struct Backups {
+    /// How many questions about files the runtime is answering.
+    file_reads: usize,
+    /// Until when each backup holds the ends of transactions.
+    holds: BTreeMap<ConnectionId, Time>,
+}
 
 impl<P: Page> Shard<P> {
     pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
@@ -31,6 +45,15 @@ impl<P: Page> Shard<P> {
                 Some(part.map(|part| part.encode()).map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
+            Visit::Cut { hold_ms } => Some(Ok(self.cut(reply.connection, hold_ms, now))),
+            Visit::Files { .. } if self.backups.file_reads == FILE_PARTS_IN_FLIGHT_MAX => {
+                Some(Err("other backups read its files: try again when they are done".into()))
+            }
+            Visit::Files { group, question } => {
+                self.backups.file_reads += 1;
+                self.outputs.push_back(Output::ReadFiles { reply, group, question });
+                None
+            }
             Visit::Foreign { version } => Some(Err(format!(
                 "whoever asks speaks version {version} of the peer protocol, and node {} versions \
                  {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",
@@ -74,6 +97,35 @@ impl<P: Page> Shard<P> {
         if let Some(answer) = answer {
             self.peers.answer(reply, |out| visit::put_answer(&answer, out));
         }
+    }
+
+    /// Tells a backup the last committed entries. While no transaction ends, the records of those
+    /// that have ended are in the committed entries of all groups, whenever these are asked for.
+    fn cut(&mut self, of: ConnectionId, hold_ms: u32, now: Time) -> Vec<u8> {
+        let holds = &mut self.backups.holds;
+        holds.insert(of, now.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
+        holds.retain(|_, until| now < *until);
+        self.transactions.held_until = holds.values().copied().max().unwrap_or_default();
+        let mut out = Vec::new();
+        for group in self.groups.iter().filter(|group| !group.is_filling()) {
+            let replica = &group.log.replica;
+            let cut = GroupCut {
+                group: group.log.id,
+                term: replica.term(),
+                committed: replica.committed_index(),
+                voters: replica.voters().len() as u16,
+                leads: group.log.is_serving(),
+                counts: group.uncounted().is_none(),
+            };
+            cut.encode(&mut out);
+        }
+        out
+    }
+
+    /// The runtime has answered a backup's question about files.
+    pub(super) fn on_files_read(&mut self, reply: ReplyTo, result: &Result<Vec<u8>, String>) {
+        self.backups.file_reads -= 1;
+        self.peers.answer(reply, |out| visit::put_answer(result, out));
     }
 
     /// Returns the next layout if each group that it takes a node from has a leader, because the

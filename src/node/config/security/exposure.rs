@@ -90,7 +90,11 @@ impl Exposure {
 }
 
 fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {
-    let mut hosts: Vec<&str> = open.iter().map(|it| it.reach.advertise_host.as_str()).collect();
+    let host = |it: &&Listener| match it.reach.advertise_host.split_once('.') {
+        Some((_, domain)) if it.reach.has_one_port() => format!("'*.{domain}'"),
+        _ => it.reach.advertise_host.clone(),
+    };
+    let mut hosts: Vec<String> = open.iter().map(host).collect();
     hosts.dedup();
     let make = |dir: &str, hosts: &str| {
         format!("hutong cert create-ca {dir} && hutong cert create-node {dir} --host {hosts}")

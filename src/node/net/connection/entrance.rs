@@ -24,16 +24,16 @@ use hutong_tls::server::{HANDSHAKE_BYTE, NOT_TLS_ALERT, PLAIN_ON_TLS, TLS_ON_PLA
 use hutong_tls::session::Session;
 
 /// How long a whole handshake may take.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most bytes in one read before the handshake is done.
-const HANDSHAKE_READ_BYTES: usize = 16 << 10;
+pub(crate) const HANDSHAKE_READ_BYTES: usize = 16 << 10;
 /// How long a refused client has to read its alert, and how often it is read meanwhile.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const LINGER_READS_MAX: usize = 16;
 
 impl Connection {
     /// Does everything that comes before the first frame of an accepted connection.
-    pub(super) async fn enter(&self, io: &ShardIo) -> Result<(), Ended> {
+    pub(super) async fn enter(&self, io: &ShardIo, first: Vec<u8>) -> Result<(), Ended> {
         let protocol = io.tls.borrow().node.listener(self.listener).1;
         if protocol.has_tls() {
             self.expect_handshake(io);
@@ -44,7 +44,7 @@ impl Connection {
             return Ok(());
         }
         // The box keeps the state of a handshake out of the memory of idle connections.
-        let secured = Box::pin(or(self.until_dead(), self.secure(io, protocol.has_tls())));
+        let secured = Box::pin(or(self.until_dead(), self.secure(io, protocol.has_tls(), first)));
         let Some(peer) = secured.await? else { return Ok(()) };
         self.handshake_by.set(None);
         if peer == TlsPeer::Node {
@@ -92,11 +92,19 @@ impl Connection {
     }
 
     /// Does the handshake, and returns who is there. `None` means that plain text follows.
-    async fn secure(&self, io: &ShardIo, expects_tls: bool) -> Result<Option<TlsPeer>, Ended> {
+    async fn secure(
+        &self,
+        io: &ShardIo,
+        expects_tls: bool,
+        first: Vec<u8>,
+    ) -> Result<Option<TlsPeer>, Ended> {
         // The core hears of the connection first, and may close it before it costs a handshake.
         io.inbox.turn_done().await;
         // Health checks connect and leave without a byte. That is no failed handshake.
-        let is_tls = self.next_byte().await.map_err(|_| Ended)? == HANDSHAKE_BYTE;
+        let is_tls = match first.first() {
+            Some(byte) => *byte,
+            None => self.next_byte().await.map_err(|_| Ended)?,
+        } == HANDSHAKE_BYTE;
         match (is_tls, expects_tls) {
             (false, false) => return Ok(None),
             (true, false) => self.expect_handshake(io),
@@ -105,7 +113,7 @@ impl Connection {
         // The core holds back addresses that connect too often.
         self.may_read(io).await?;
         let shaken = match is_tls {
-            true => self.shake_hands(io).await,
+            true => self.shake_hands(io, first).await,
             false => self.send(&NOT_TLS_ALERT).await.and(Err(mistake(PLAIN_ON_TLS))),
         };
         match shaken {
@@ -130,7 +138,11 @@ impl Connection {
         }
     }
 
-    async fn shake_hands(&self, io: &ShardIo) -> io::Result<(Session, TlsPeer)> {
+    async fn shake_hands(
+        &self,
+        io: &ShardIo,
+        mut first: Vec<u8>,
+    ) -> io::Result<(Session, TlsPeer)> {
         let threads = io.access.borrow().handshakes().expect("this listener may shake hands");
         let mut handshake = Box::new(io.tls.borrow_mut().begin(self.listener));
         loop {
@@ -138,7 +150,10 @@ impl Connection {
             // A place is only taken when bytes are there, and is never held while the other side
             // is waited for.
             let place = if is_cheap { None } else { Some(io.handshakes.reserve(1).await) };
-            let wire = self.receive(io, <[u8]>::to_vec).await?;
+            let wire = match std::mem::take(&mut first) {
+                none if none.is_empty() => self.receive(io, <[u8]>::to_vec).await?,
+                first => first,
+            };
             let step = move || {
                 let mut reply = Vec::new();
                 (handshake.step(&wire, &mut reply), reply, handshake)

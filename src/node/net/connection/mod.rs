@@ -6,7 +6,7 @@
 //! found by a regular check of all connections. Timers would have to be set and cleared for every
 //! frame.
 
-mod entrance;
+pub(super) mod entrance;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -95,13 +95,15 @@ struct Ended;
 impl Connection {
     /// Reports a connection to the core and starts its two tasks. If `lack` names a limit that was
     /// reached, the connection ends soon. It stays if it comes from another node, or if there is
-    /// room when its first frame arrives.
+    /// room when its first frame arrives. `first` are bytes of a TLS handshake that were read
+    /// already.
     pub fn start(
         io: &Rc<ShardIo>,
         id: ConnectionId,
         transport: impl Into<Transport>,
         listener: ListenerId,
         lack: Option<Lack>,
+        first: Vec<u8>,
     ) {
         let dialed = id.0 & DIALED_CONNECTION != 0;
         let transport: Transport = transport.into();
@@ -147,7 +149,7 @@ impl Connection {
         .detach();
         let io = io.clone();
         spawn_local(async move {
-            let _ = connection.read_all(&io).await;
+            let _ = connection.read_all(&io, first).await;
             connection.end_task(&io);
         })
         .detach();
@@ -257,9 +259,9 @@ impl Connection {
         io.inbox.push(Input::ConnectionClosed { connection: self.id });
     }
 
-    async fn read_all(&self, io: &Rc<ShardIo>) -> Result<(), Ended> {
+    async fn read_all(&self, io: &Rc<ShardIo>, first: Vec<u8>) -> Result<(), Ended> {
         if !self.dialed {
-            self.enter(io).await?;
+            self.enter(io, first).await?;
         }
         let mut partial = Partial::default();
         let mut progress = 0;

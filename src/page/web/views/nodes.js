@@ -18,6 +18,7 @@ const COLUMNS = [
   { title: "Node", key: "node", cell: (row) => row.node },
   { title: "State", cell: state },
   { title: "Address", cell: (row) => visible(row.address) },
+  { title: "Rack", cell: (row) => visible(row.rack ?? UNKNOWN) },
   { title: "Release", cell: (row) => visible(row.pulse?.release ?? UNKNOWN) },
   numbers("Shards", "shards"),
   figure("Groups led", ({ pulse }) => pulse && `${pulse.led} of ${pulse.groups}`),

@@ -16,7 +16,7 @@ const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
 const named = (nodes) =>
   nodes.length === 1 ? `Node ${nodes} is` : `Nodes ${nodes.join(", ")} are`;
 
-function ofNodes({ nodes, down, full, journals, leaderless, filling }) {
+function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }) {
   const isLost = down.length > 0 && (leaderless > 0 || 2 * down.length >= nodes);
   const stopped = leaderless
     ? `${count(leaderless)} of ${plural(journals, "journal")}`
@@ -35,6 +35,7 @@ function ofNodes({ nodes, down, full, journals, leaderless, filling }) {
         `${named(full)} out of disk space, so records are refused. Free some space, or shorten`,
         " a topic's retention.",
       ),
+    racks && line("warn", `Mind the racks: ${visible(racks)}.`),
     ...Object.entries(filling).map(([node, [bytes, all]]) => {
       const far = all ? `: ${size(bytes)} of ${size(all)}` : "";
       return line("warn", `Replicas on node ${node} are being filled${far}. They don't vote yet.`);

@@ -48,6 +48,7 @@ fn partitions() -> [(FetchPartitionHeader, &'static [u8]); 4] {
             last_stable_offset: 999,
             log_start_offset: 5,
             current_leader: None,
+            preferred_replica: -1,
             records_bytes: records.len(),
         };
         (header, records)

@@ -47,8 +47,8 @@ impl Generator<'_> {
                 let count = self.count(nullable);
                 (0..count).for_each(|_| self.string(false));
             }
-            Kind::Integers(bytes) => {
-                let count = self.count(false);
+            kind @ (Kind::Integers(bytes) | Kind::NullableIntegers(bytes)) => {
+                let count = self.count(matches!(kind, Kind::NullableIntegers(_)));
                 (0..count * bytes).for_each(|byte| self.out.push(byte as u8));
             }
             Kind::Bytes => {

@@ -104,6 +104,8 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         elsewhere: Vec::new(),
         directory: 1 + node as u128,
         endpoints: Endpoints::unnamed(format!("node-{node}"), BASE_PORT),
+        rack: String::new(),
+        origin: 0,
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,

@@ -55,6 +55,8 @@ impl Cluster {
             elsewhere: Vec::new(),
             directory: 1 + node as u128,
             endpoints: Endpoints::unnamed(node.to_string(), 9092),
+            rack: String::new(),
+            origin: 0,
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES,
             journal_cache_bytes: 16 << 20,

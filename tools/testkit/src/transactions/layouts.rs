@@ -1,7 +1,11 @@
 //! The clusters that the tests run on. They differ in how far a member is from the coordinator.
 
+use std::cell::Cell;
+
 use hutong_core::shard::ShardConfig;
+use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::release::FeatureLevel;
 
 use super::producer::{Producer, Protocol};
 use crate::cluster::Cluster;
@@ -29,7 +33,8 @@ pub enum Layout {
     Shards,
     /// Three nodes with one group.
     Replicated,
-    /// Three nodes with three groups. Each node leads one of them.
+    /// Three nodes with three groups. Each node leads one of them. The topic is older than the
+    /// cluster's level, so it has a partition in group 0.
     Nodes,
 }
 
@@ -45,10 +50,15 @@ impl Layout {
 
     /// The same with another configuration.
     pub fn start_with(self, change: impl Fn(&mut ShardConfig)) -> Cluster {
+        let level = Cell::new(FeatureLevel::FIRST);
         let nodes = |count, groups| {
             Cluster::boot(count, |_, config| {
                 config.groups = groups;
                 change(config);
+                level.set(config.formed_level);
+                if self == Layout::Nodes && config.formed_level >= FeatureLevel::ZONES {
+                    (config.formed_level, config.marked_level) = (FeatureLevel(2), FeatureLevel(2));
+                }
             })
         };
         let mut cluster = match self {
@@ -60,6 +70,9 @@ impl Layout {
         };
         cluster.wait_for_preferred_leaders();
         cluster.create_topic_at(0, "t", 3);
+        if cluster.catalog().level() < level.get() {
+            cluster.visit(0, &Visit::Raise { to: level.get() }).expect("the level rises");
+        }
         cluster.run_ms(10);
         cluster
     }

@@ -5,6 +5,17 @@ use proptest::prelude::*;
 use super::*;
 use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
+impl Layout {
+    /// Notes nodes without racks.
+    pub(in crate::metadata) fn with_shards(
+        &self,
+        seen: impl Fn(NodeId) -> Option<u16>,
+        is_formed_so: bool,
+    ) -> Option<Layout> {
+        self.with_facts(|node| Some((seen(node)?, "")), is_formed_so)
+    }
+}
+
 /// A layout without numbers of shards. Its nodes are numbered from 1.
 pub fn formed(groups: u32, nodes: u32) -> Layout {
     Layout::formed(groups, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
@@ -20,7 +31,7 @@ pub fn add(layout: &Layout, node: u32) -> Layout {
     layout.with_node(NodeId(node), "h", 9092).unwrap()
 }
 
-fn remove(layout: &Layout, node: u32) -> Layout {
+pub fn remove(layout: &Layout, node: u32) -> Layout {
     layout.without_node(NodeId(node), |_| true, |_| Vec::new()).unwrap()
 }
 
@@ -47,15 +58,15 @@ fn led(layout: &Layout) -> Vec<Vec<usize>> {
 }
 
 /// Group 0 isn't counted.
-fn held(layout: &Layout) -> Vec<Vec<usize>> {
+pub fn held(layout: &Layout) -> Vec<Vec<usize>> {
     count(layout, |group| if group.0 == 0 { vec![] } else { layout.holders(group).to_vec() })
 }
 
-fn by_node(counts: &[Vec<usize>]) -> Vec<usize> {
+pub fn by_node(counts: &[Vec<usize>]) -> Vec<usize> {
     counts.iter().map(|shards| shards.iter().sum()).collect()
 }
 
-fn is_even(counts: &[usize]) -> bool {
+pub fn is_even(counts: &[usize]) -> bool {
     counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1
 }
 
@@ -152,12 +163,26 @@ fn only_the_replicas_of_a_removed_node_move() {
 }
 
 #[test]
-fn the_groups_of_a_topic_with_other_replicas_are_led_by_all_shards() {
+fn a_topic_with_other_replicas_gets_one_group_for_each_node() {
     for (nodes, shards, copies) in [(3, 6, 1), (3, 6, 2), (8, 4, 1), (8, 4, 2), (4, 8, 4)] {
         let layout = seen(&vec![shards; nodes], true);
-        let more = layout.with_groups_of(copies, &[]).unwrap().unwrap();
+        let more = layout.with_groups_of(copies, &[], true).unwrap().unwrap();
         assert_eq!(more.groups[..layout.groups.len()], layout.groups);
-        assert!(led(&more).concat().iter().all(|count| *count == 2), "{:?}", led(&more));
+        assert_eq!(by_node(&led(&more)), vec![usize::from(shards) + 1; nodes]);
+    }
+}
+
+#[test]
+fn with_the_default_groups_each_shard_leads_records_and_each_node_of_twice_as_many() {
+    for (nodes, shards) in [(3, 1), (3, 2), (3, 6), (4, 4), (5, 2), (12, 16)] {
+        let layout = formed(1 + nodes * u32::from(shards.max(2)), nodes);
+        let layout = layout.with_shards(|_| Some(shards), true).unwrap();
+        let records = |layout: &Layout| {
+            count(layout, |group| layout.first(group).filter(|_| group.0 > 0).into_iter().collect())
+        };
+        assert!(!records(&layout).concat().contains(&0), "{nodes} x {shards}");
+        let grown = (1..=nodes).fold(layout, |layout, node| add(&layout, nodes + node));
+        assert!(!by_node(&records(&grown)).contains(&0), "{nodes} x {shards}");
     }
 }
 
@@ -165,7 +190,7 @@ fn the_groups_of_a_topic_with_other_replicas_are_led_by_all_shards() {
 #[test]
 fn the_groups_of_a_topic_are_where_they_always_were() {
     let made = |layout: Layout| {
-        let more = layout.with_groups_of(2, &[]).unwrap().unwrap();
+        let more = layout.with_groups_of(2, &[], false).unwrap().unwrap();
         let ids = |group| more.holders(RaftGroupId(group)).iter().map(|node| node.0).collect();
         (9..18).map(ids).collect::<Vec<Vec<u32>>>()
     };
@@ -173,7 +198,7 @@ fn the_groups_of_a_topic_are_where_they_always_were() {
     assert_eq!(made(formed(9, 3)), by_node);
     // That rule also spreads the leaders of the groups that were there.
     let uneven = formed(3, 3).preferring(RaftGroupId(1), NodeId(1)).unwrap();
-    let more = uneven.with_groups_of(1, &[]).unwrap().unwrap();
+    let more = uneven.with_groups_of(1, &[], false).unwrap().unwrap();
     assert_eq!(more.first(RaftGroupId(1)), Some(NodeId(2)));
     let by_shard = [[1, 2], [2, 3], [3, 1], [3, 1], [1, 2], [2, 3], [2, 3], [3, 1], [1, 2]];
     assert_eq!(made(seen(&[3, 3, 3], true)), by_shard);

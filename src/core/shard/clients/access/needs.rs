@@ -69,7 +69,9 @@ needs! {
     SaslAuthenticate {}
     CreatePartitions { topic: Alter }
     DeleteGroups { group: Delete }
+    ElectLeaders { cluster: Alter }
     IncrementalAlterConfigs { topic: AlterConfigs, group: AlterConfigs, cluster: AlterConfigs }
+    AlterPartitionReassignments { cluster: Alter }
     ListPartitionReassignments { cluster: Describe }
     OffsetDelete { group: Delete, topic: Read }
     DescribeClientQuotas { cluster: DescribeConfigs }

@@ -29,6 +29,7 @@ use hutong_protocol::kafka::authorized_operations::{
     CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::partition_group::with_group;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
@@ -121,6 +122,7 @@ impl<P: Page> Admin<'_, P> {
                 .with_node_id(BrokerId(broker.id))
                 .with_host(text(broker.host))
                 .with_port(broker.port)
+                .with_rack(broker.rack.map(text))
         });
         let response = MetadataResponse::default()
             .with_brokers(brokers.collect())
@@ -264,6 +266,7 @@ impl<P: Page> Admin<'_, P> {
                         .with_broker_id(BrokerId(broker.id))
                         .with_host(text(broker.host))
                         .with_port(broker.port)
+                        .with_rack(broker.rack.map(text))
                         .with_is_fenced(!is_up)
                 });
             response.brokers = brokers.collect();
@@ -334,7 +337,7 @@ impl<P: Page> Admin<'_, P> {
         let partitions = partitions.map(|(number, placement)| {
             let (error, leader, epoch) = self.leader_of(placement, asker);
             let (replicas, in_sync, offline) = self.replicas_of(placement);
-            DescribeTopicPartitionsResponsePartition::default()
+            with_group(DescribeTopicPartitionsResponsePartition::default(), placement.group)
                 .with_error_code(error.code())
                 .with_partition_index(number as i32)
                 .with_leader_id(leader)

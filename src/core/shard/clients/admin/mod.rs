@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsResponse, CreateAclsResponse, CreatePartitionsResponse,
     CreateTopicsResponse, DeleteAclsResponse, DeleteRecordsResponse,
     DeleteShareGroupOffsetsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
-    IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
+    ElectLeadersResponse, IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -46,6 +46,7 @@ use hutong_protocol::model::time::{Now, Time};
 pub mod acls;
 pub mod configs;
 pub mod describe;
+mod elections;
 pub mod features;
 pub mod log_dirs;
 pub mod quorum;
@@ -87,6 +88,8 @@ pub struct AdminRequests {
     /// most.
     log_dirs: Vec<(Ticket, DescribeLogDirsRequest)>,
     quorum: QuorumRequests,
+    /// What the ElectLeaders requests among `requests` wait for.
+    elections: BTreeMap<usize, elections::Election>,
 }
 
 #[derive(Debug)]
@@ -114,6 +117,7 @@ pub enum Response {
     AlterQuotas(AlterClientQuotasResponse),
     AlterShareOffsets(AlterShareGroupOffsetsResponse),
     DeleteShareOffsets(DeleteShareGroupOffsetsResponse),
+    ElectLeaders(ElectLeadersResponse),
 }
 
 /// The timeout for changes of settings, because these requests have no field for it.
@@ -208,6 +212,7 @@ impl AdminRequests {
         let Some(request) = self.requests.remove(&id) else { return };
         let AdminRequest { ticket, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
+        self.elections.remove(&id);
         match &response {
             Response::CreateTopics(response) => connections.respond(ticket, response),
             Response::DeleteTopics(response) => connections.respond(ticket, response),
@@ -221,6 +226,7 @@ impl AdminRequests {
             Response::AlterQuotas(response) => connections.respond(ticket, response),
             Response::AlterShareOffsets(response) => connections.respond(ticket, response),
             Response::DeleteShareOffsets(response) => connections.respond(ticket, response),
+            Response::ElectLeaders(response) => connections.respond(ticket, response),
             Response::UpdateFeatures(response) => {
                 let response = features::in_version(response, ticket.version());
                 connections.respond(ticket, &response);
@@ -235,6 +241,11 @@ impl AdminRequests {
         {
             self.finish(id, connections);
         }
+    }
+
+    /// Whether a request waits for preferred leaders.
+    pub(crate) fn has_elections(&self) -> bool {
+        !self.elections.is_empty()
     }
 
     /// The next deadline of a request.
@@ -342,8 +353,8 @@ impl Response {
             Response::DeleteAcls(response) => {
                 return acls::fill_deleted(response, &outcome(result));
             }
-            // The parts of this request are log starts and not commands. See `records`.
-            Response::DeleteRecords(_) => return,
+            // The parts of these requests are log starts and groups, and not commands.
+            Response::DeleteRecords(_) | Response::ElectLeaders(_) => return,
         };
         (*code, *message) = outcome(result);
     }

@@ -52,7 +52,7 @@ impl<P: Page> Admin<'_, P> {
                         self.log_fewer_copies(topic, &command);
                         self.log_assignment(&topic.name, &topic.assignments, &command);
                     }
-                    let copies = self.control.catalog.layout().copies_default();
+                    let copies = self.control.catalog.copies_default();
                     let all = self.control.catalog.for_all_topics();
                     describe_created(&mut result, &command, copies as i16, all);
                     let rights = self.rights().for_api(ApiKey::DescribeConfigs);

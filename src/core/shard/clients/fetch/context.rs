@@ -10,6 +10,7 @@ use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::Cluster;
 use crate::shard::repair::Repairs;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, MemorySizes};
@@ -78,6 +79,16 @@ pub(crate) fn check_leader<P: Page>(
     if !group.log.is_serving() {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
     }
+    check_epoch(group, placement, epoch)
+}
+
+/// Checks that a replica has a partition, and is in the epoch that the client expects.
+#[inline]
+pub(super) fn check_epoch<P: Page>(
+    group: &RaftGroup<P>,
+    placement: PartitionPlacement,
+    epoch: i32,
+) -> ErrorCode {
     let own = group.log.replica.term().0 as i32;
     match epoch {
         _ if group.log.partitions.slot(placement.key).is_none() => {

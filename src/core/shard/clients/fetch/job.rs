@@ -12,6 +12,7 @@ use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_queues::ReadFor;
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
+use crate::shard::clients::fetch::racks::check_rack;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
 use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
@@ -196,6 +197,7 @@ impl<P: Page> Job<P> {
         let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let committed_only = request.isolation_level == READ_COMMITTED;
         fetch.topics.push((named, partitions.len()));
+        let (rack, connection) = (request.rack_id.as_str(), fetch.ticket.connection());
         self.progress.parts.extend(partitions.map(|(partition, wanted)| {
             let placement = topic.ok().and_then(|topic| place(topic, partition));
             let error = match placement {
@@ -203,7 +205,19 @@ impl<P: Page> Job<P> {
                 None => missing,
             };
             let key = placement.map_or(PartitionKey(0), |placement| placement.key);
-            FetchPartition::new(partition, placement, error, wanted.asked(key, committed_only))
+            let asked = wanted.asked(key, committed_only);
+            let mut part = FetchPartition::new(partition, placement, error, asked);
+            if !rack.is_empty()
+                && let Some(placement) = placement
+            {
+                check_rack(
+                    &mut part,
+                    (placement, wanted.leader_epoch),
+                    (rack, connection),
+                    context,
+                );
+            }
+            part
         }));
     }
 }

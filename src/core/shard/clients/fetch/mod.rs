@@ -18,6 +18,7 @@
 //! - `job`: a request, with the partitions and the budget that follow from it
 //! - `long_poll`: a fetch that found too few records waits
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
+//! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
 //! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch
 //! - `for_queues`: reads for share groups, which answer by themselves
@@ -45,6 +46,7 @@ use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::clients::fetch::session_cache::SessionCache;
 use crate::shard::clients::fetch::source::RecordSource;
 use crate::shard::counters::FetchMetrics;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::NO_SESSION;
@@ -64,6 +66,7 @@ mod job;
 pub mod list_offsets;
 mod long_poll;
 mod progress;
+mod racks;
 mod reader;
 mod response;
 mod session;
@@ -99,6 +102,8 @@ pub(crate) struct Fetches<P> {
     stirred: Vec<PartId>,
     /// The reads for queues that are done.
     found: Vec<(ReadFor, Result<Found<P>, ErrorCode>)>,
+    /// The groups whose consumers were just sent to followers.
+    sent_away: Vec<RaftGroupId>,
     session_cache: SessionCache,
     metrics: FetchMetrics,
 }
@@ -117,6 +122,7 @@ impl<P> Fetches<P> {
             ready: Vec::new(),
             stirred: Vec::new(),
             found: Vec::new(),
+            sent_away: Vec::new(),
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
         }
@@ -161,7 +167,20 @@ impl<P: Page> Fetches<P> {
             NO_SESSION => self.jobs[id].add_request(request, context),
             _ => self.attach(id, session_id, request, context),
         }
+        if !request.rack_id.is_empty() {
+            let away = self.jobs[id].progress.parts.iter().filter(|it| it.preferred_replica >= 0);
+            self.sent_away.extend(away.filter_map(|part| part.group_id));
+        }
         self.run(id, now, context);
+    }
+
+    /// Lets followers hear of each commit at once, if consumers were just sent to them.
+    pub(crate) fn hurry_followers(&mut self, groups: &mut RaftGroups<P>) {
+        while let Some(group) = self.sent_away.pop() {
+            if let Some(group) = groups.get_mut(group) {
+                group.log.replica.hurry_term();
+            }
+        }
     }
 
     /// Begins a ListOffsets request that must read batches.
@@ -331,7 +350,9 @@ impl<P: Page> Fetches<P> {
 
     fn count(&mut self, job: &Job<P>, context: &mut FetchContext<'_, P>) {
         for part in &job.progress.parts {
-            context.connections.traffic.error(FETCH_INDEX, part.error);
+            if part.preferred_replica < 0 {
+                context.connections.traffic.error(FETCH_INDEX, part.error);
+            }
             let Some(reader) = &part.reader else { continue };
             if !part.error.is_none() || reader.bytes == 0 {
                 continue;

@@ -123,6 +123,9 @@ pub struct FetchPartition<P> {
     pub partition: i32,
     pub group_id: Option<RaftGroupId>,
     pub error: ErrorCode,
+    /// The follower that its consumer is sent to, or -1. The error then only keeps it from being
+    /// read.
+    pub preferred_replica: i32,
     /// The reader is only created when there is something to read. A long poll may name 100,000
     /// partitions, and needs none.
     pub reader: Option<Box<PartitionReader<P>>>,
@@ -151,6 +154,7 @@ impl<P: Page> FetchPartition<P> {
             group_id,
             error,
             reader: None,
+            preferred_replica: -1,
             lacks: None,
             lacked: None,
             needs_block: false,
@@ -171,6 +175,7 @@ impl<P: Page> FetchPartition<P> {
             group_id: Some(placement.group),
             error: ErrorCode::NONE,
             reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
+            preferred_replica: -1,
             lacks: None,
             lacked: None,
             needs_block: false,

@@ -89,11 +89,19 @@ pub(crate) fn partition_header<P: Page>(
         header.last_stable_offset = partition.stable_offset().0;
         header.log_start_offset = partition.log_start().0;
     }
+    let group = || part.group_id.and_then(|id| context.groups.get(id));
+    let is_led_here = || group().is_some_and(|group| group.log.is_serving());
     match part.error {
         ErrorCode::NONE => {
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
-        ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+        _ if part.preferred_replica >= 0 => {
+            (header.error, header.preferred_replica) = (ErrorCode::NONE, part.preferred_replica);
+        }
+        ErrorCode::OFFSET_OUT_OF_RANGE if is_led_here() => {}
+        // A follower may lack offsets that exist, and its consumer would give up its position.
+        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::OFFSET_OUT_OF_RANGE => {
+            header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             header.current_leader = part.group_id.and_then(|id| context.cluster.other_leader(id));
         }
         ErrorCode::FENCED_LEADER_EPOCH => {

@@ -132,7 +132,10 @@ impl FetchSession {
         context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) {
-        let led = context.groups.iter().filter(|group| group.log.is_serving());
+        let names_rack = !request.rack_id.is_empty();
+        let led = context.groups.iter();
+        let led =
+            led.filter(|group| group.log.is_serving() || names_rack && group.serves_own_rack());
         let checked = Some(Checked {
             catalog_version: context.catalog.version,
             led: led.map(|group| (group.log.id, group.log.replica.term())).collect(),
@@ -214,7 +217,7 @@ impl FetchSession {
         let cached = self.partitions.get_mut(&name).expect("a new request detaches the job");
         let offsets = [header.high_watermark, header.last_stable_offset, header.log_start_offset];
         // An error is told each time, and so is its end.
-        let told = header.error.is_none().then_some(offsets);
+        let told = part.error.is_none().then_some(offsets);
         let is_changed = std::mem::replace(&mut cached.told, told) != told || told.is_none();
         if header.records_bytes > 0 {
             // The others come first next time, or a busy partition could fill each response.
@@ -225,7 +228,7 @@ impl FetchSession {
             return true;
         }
         if let Some(group_id) = part.group_id
-            && header.error.is_none()
+            && part.error.is_none()
             && header.high_watermark == part.from().0
         {
             self.awake.remove(&cached.turn);

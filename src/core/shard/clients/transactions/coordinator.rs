@@ -75,6 +75,9 @@ impl<P: Page> Transacting<'_, P> {
             Ok(coordinator) => coordinator,
             Err(code) => return self.respond(ticket, Reply::End, Err(code)),
         };
+        if self.now.time < self.state.held_until {
+            return self.respond(ticket, Reply::End, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+        }
         if protocol == Protocol::V1 && self.shuts_out(ticket, coordinator, id, producer) {
             return;
         }

@@ -28,6 +28,8 @@ use hutong_protocol::model::time::{Now, Time};
 pub struct Transactions {
     /// Whether the shard has had to do with transactions. Before that, a turn skips their phases.
     pub is_used: bool,
+    /// Until then no client may end a transaction, because a backup makes its cut.
+    pub held_until: Time,
     /// Encoded messages for groups that run on this shard, here or on another node.
     pub(super) inbox: Vec<(RaftGroupId, Bytes, Hop)>,
     pub(crate) waitlist: Waitlist<Reply>,

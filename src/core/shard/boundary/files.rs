@@ -1,0 +1,29 @@
+//! A backup's questions about the files of a group. The core only passes them on.
+
+use std::collections::BTreeMap;
+
+use hutong_protocol::model::ids::{DenseId, SegmentId};
+
+/// A file of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupFile {
+    Checkpoint,
+    Segment(SegmentId),
+    Dense(DenseId),
+}
+
+/// Tells two files of one name apart, by inode, size and time of the last write.
+pub type Identity = [u64; 3];
+
+/// The files of a group.
+pub type Listing = BTreeMap<GroupFile, Identity>;
+
+/// A question about the files of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileQuestion {
+    /// Asks for a [`Listing`].
+    List,
+    /// Asks for bytes of a file. The answer has the file's identity and then the bytes, as far as
+    /// the file has them. It is empty if the file doesn't exist.
+    Read { file: GroupFile, at: u64, bytes: u32 },
+}

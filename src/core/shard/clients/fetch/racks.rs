@@ -1,0 +1,39 @@
+//! Consumers that name their rack (KIP-392). The leader sends them to a follower there, and that
+//! serves them as long as it keeps up.
+
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::shard::clients::fetch::context::{FetchContext, check_epoch};
+use crate::shard::clients::fetch::progress::FetchPartition;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::ConnectionId;
+
+/// Checks a partition of a consumer in `rack` again, after the checks of a leader.
+#[cold]
+pub(super) fn check_rack<P: Page>(
+    part: &mut FetchPartition<P>,
+    (placement, epoch): (PartitionPlacement, i32),
+    (rack, connection): (&str, ConnectionId),
+    context: &FetchContext<'_, P>,
+) {
+    let Some(group) = context.groups.get(placement.group) else { return };
+    let cluster = context.cluster;
+    if cluster.rack_of(cluster.node()) == rack {
+        if part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && group.serves_own_rack() {
+            part.error = check_epoch(group, placement, epoch);
+        }
+        return;
+    }
+    // Only the leader can say that an offset is out of range.
+    let partition = part.partition_in(context.groups).filter(|_| part.error.is_none());
+    if !partition.is_some_and(|it| (it.log_start()..=it.high_watermark()).contains(&part.from())) {
+        return;
+    }
+    let listener = context.connections.listener(connection);
+    let followers = group.readable_followers(context.connections.now());
+    let near = followers.filter(|node| cluster.rack_of(*node) == rack && cluster.is_up(*node));
+    let mut brokers = near.map(|node| cluster.replica_of(placement.group, node));
+    if let Some(broker) = brokers.find(|broker| cluster.has_listener(*broker, listener)) {
+        (part.error, part.preferred_replica) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, broker);
+    }
+}

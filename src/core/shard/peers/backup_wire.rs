@@ -1,0 +1,127 @@
+//! The bytes of the questions of `hutong cluster backup`, and of their answers. It asks a node for
+//! the files of a group, and all shards for a *cut*: their last committed entries.
+
+use crate::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
+use hutong_protocol::limits::FILE_PART_BYTES_MAX;
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Term};
+
+/// What a shard says of one of its groups for a cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupCut {
+    pub group: RaftGroupId,
+    pub term: Term,
+    pub committed: LogIndex,
+    /// The number of the group's voters.
+    pub voters: u16,
+    /// Whether this node leads the group, and has committed an entry of its term.
+    pub leads: bool,
+    /// Whether it is a voter that keeps up with the leader.
+    pub counts: bool,
+}
+
+impl GroupFile {
+    fn encode(self, out: &mut Vec<u8>) {
+        let (kind, number) = match self {
+            GroupFile::Checkpoint => (0, 0),
+            GroupFile::Segment(segment) => (1, segment.0),
+            GroupFile::Dense(file) => (2, file.0.into()),
+        };
+        out.push(kind);
+        out.extend(number.to_le_bytes());
+    }
+
+    fn decode(reader: &mut PeerFields<'_>) -> Result<GroupFile, NotUnderstood> {
+        Ok(match (reader.u8()?, reader.u64()?) {
+            (0, 0) => GroupFile::Checkpoint,
+            (1, number) => GroupFile::Segment(SegmentId(number)),
+            (2, number) => GroupFile::Dense(DenseId(number.try_into().or(Err(NotUnderstood))?)),
+            _ => return Err(NotUnderstood),
+        })
+    }
+}
+
+impl FileQuestion {
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
+        out.push(u8::from(self != FileQuestion::List));
+        if let FileQuestion::Read { file, at, bytes } = self {
+            file.encode(out);
+            out.extend(at.to_le_bytes());
+            out.extend(bytes.to_le_bytes());
+        }
+    }
+
+    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<FileQuestion, NotUnderstood> {
+        if reader.u8()? == 0 {
+            return Ok(FileQuestion::List);
+        }
+        let (file, at, bytes) = (GroupFile::decode(reader)?, reader.u64()?, reader.u32()?);
+        let is_small = bytes as usize <= FILE_PART_BYTES_MAX;
+        is_small.then_some(FileQuestion::Read { file, at, bytes }).ok_or(NotUnderstood)
+    }
+}
+
+/// Appends the identity of a file.
+pub fn put_identity(identity: Identity, out: &mut Vec<u8>) {
+    out.extend(identity.iter().flat_map(|number| number.to_le_bytes()));
+}
+
+fn identity(reader: &mut PeerFields<'_>) -> Result<Identity, NotUnderstood> {
+    Ok([reader.u64()?, reader.u64()?, reader.u64()?])
+}
+
+/// Reads the answer to [`FileQuestion::Read`], if the file exists.
+///
+/// # Errors
+/// If it is invalid. The same is true for the other answers.
+pub fn file_part(bytes: &[u8]) -> Result<(Identity, &[u8]), NotUnderstood> {
+    let mut reader = PeerFields::new(bytes);
+    Ok((identity(&mut reader)?, reader.rest))
+}
+
+/// The answer to [`FileQuestion::List`].
+pub fn encode_listing(listing: &Listing) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (file, identity) in listing {
+        file.encode(&mut out);
+        put_identity(*identity, &mut out);
+    }
+    out
+}
+
+/// Reads that answer.
+pub fn listing(bytes: &[u8]) -> Result<Listing, NotUnderstood> {
+    let (mut reader, mut listing) = (PeerFields::new(bytes), Listing::new());
+    while !reader.rest.is_empty() {
+        listing.insert(GroupFile::decode(&mut reader)?, identity(&mut reader)?);
+    }
+    Ok(listing)
+}
+
+impl GroupCut {
+    /// Appends its bytes.
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        out.extend(self.group.0.to_le_bytes());
+        out.extend(self.term.0.to_le_bytes());
+        out.extend(self.committed.0.to_le_bytes());
+        out.extend(self.voters.to_le_bytes());
+        out.extend([self.leads, self.counts].map(u8::from));
+    }
+
+    /// Reads the answer of a shard.
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupCut>, NotUnderstood> {
+        let (mut reader, mut all) = (PeerFields::new(bytes), Vec::new());
+        while !reader.rest.is_empty() {
+            all.push(GroupCut {
+                group: reader.group()?,
+                term: reader.term()?,
+                committed: LogIndex(reader.u64()?),
+                voters: reader.u16()?,
+                leads: reader.u8()? != 0,
+                counts: reader.u8()? != 0,
+            });
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,50 @@
+//! Which followers consumers may read from, so that records needn't leave their racks (KIP-392).
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::time::Time;
+
+/// How often the leader notes what is committed. A follower must have the note before the last.
+const NOTE_INTERVAL: Duration = Duration::from_millis(500);
+/// Raft forgets in each election timeout whom it has heard. The next heartbeat comes within this
+/// time.
+const HEARD_FOR: Duration = Duration::from_millis(150);
+
+impl<P: Page> RaftGroup<P> {
+    /// Called with each tick. Returns whether the consumers that read here must go to the leader.
+    pub(crate) fn tend_readers(&mut self, now: Time) -> bool {
+        let committed = self.log.replica.committed_index();
+        if self.readers.next_note <= now {
+            self.readers.committed = [self.readers.committed[1], committed];
+            self.readers.next_note = now + NOTE_INTERVAL;
+        }
+        let (replica, heard_until) = (&self.log.replica, &mut self.readers.heard_until);
+        heard_until.retain(|_, until| now < *until);
+        let heard = replica.voters().iter().filter(|node| replica.hears(**node));
+        heard_until.extend(heard.map(|node| (*node, now + HEARD_FOR)));
+        let may_read = !self.log.replica.is_leader()
+            && self.hears_leader()
+            && self.is_current()
+            && self.uncounted().is_none();
+        std::mem::replace(&mut self.readers.may_read, may_read) && !may_read
+    }
+
+    /// Whether this node is a follower that serves the consumers of its rack.
+    pub(crate) fn serves_own_rack(&self) -> bool {
+        self.readers.may_read && !self.is_filling()
+    }
+
+    /// The followers to which this leader may send consumers.
+    pub(crate) fn readable_followers(&self, now: Time) -> impl Iterator<Item = NodeId> {
+        let replica = &self.log.replica;
+        replica.voters().iter().copied().filter(move |node| {
+            self.readers.heard_until.contains_key(node)
+                && replica.matched(*node) >= self.readers.committed[0]
+                && self.fitness.is_fit(*node, now)
+                && !self.snapshots.needs(*node)
+        })
+    }
+}

@@ -1,0 +1,150 @@
+//! The copy of one group in a backup of the cluster.
+
+use std::fs;
+use std::path::Path;
+use std::rc::Rc;
+
+use anyhow::{Result, anyhow, ensure};
+
+use super::place::GroupContents;
+use super::shards::Shard;
+use crate::backup::dense_copy::DenseCopy;
+use crate::backup::journal_copy::JournalCopy;
+use crate::backup::live_source::Pace;
+use crate::backup::source::{self, Directory, Source, path_of};
+use crate::backup::target::Target;
+use crate::os::aligned::AlignedMemory;
+use hutong_core::shard::boundary::files::GroupFile;
+use hutong_core::shard::log::checkpoint;
+use hutong_core::shard::peers::backup_wire::GroupCut;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::{DenseId, NodeId, SegmentId};
+
+/// The node that the files of a backup belong to, whichever nodes they came from.
+pub(super) const BACKUP_NODE: NodeId = NodeId(0);
+
+/// A group that is being copied from one of its replicas.
+pub(super) struct GroupCopy {
+    pub from: Shard,
+    journal: JournalCopy,
+    pub dense: DenseCopy,
+}
+
+impl GroupCopy {
+    /// Begins a copy. It takes over all that it can from an `earlier` one in that directory.
+    pub fn new(
+        from: &Shard,
+        led: GroupCut,
+        target: &Target,
+        earlier: Option<(&Path, &GroupContents)>,
+    ) -> Result<GroupCopy> {
+        let (group, source): (_, Rc<dyn Source>) = (led.group, Rc::new(from.clone()));
+        let journal = JournalCopy::new(
+            source.clone(),
+            BACKUP_NODE,
+            from.hello().segment_bytes,
+            group,
+            target,
+        )?;
+        let mut copy = GroupCopy {
+            from: from.clone(),
+            journal,
+            dense: DenseCopy::new(source, group, target.room()),
+        };
+        for file in source::list(target.path(), group)?.into_keys() {
+            fs::remove_file(path_of(target.path(), group, file))
+                .map_err(|it| target.failed(&it))?;
+        }
+        let Some((dir, earlier)) = earlier.filter(|it| it.1.directory == from.hello().directory)
+        else {
+            return Ok(copy);
+        };
+        let is_continued = earlier.last.index <= led.committed.0 && copy.has_last_of(dir, earlier);
+        let mut dense = Vec::new();
+        for file in source::list(dir, group).unwrap_or_default().into_keys() {
+            match file {
+                GroupFile::Dense(id) if earlier.dense.contains_key(&id.0) => {
+                    dense.push((id, earlier.dense[&id.0]))
+                }
+                GroupFile::Segment(_) if is_continued => {}
+                _ => continue,
+            }
+            let (old, new) = (path_of(dir, group, file), path_of(target.path(), group, file));
+            // Some file systems have no hard links.
+            let copied = |_| fs::copy(&old, &new).and_then(|_| fs::File::open(&new)?.sync_all());
+            fs::hard_link(&old, &new).or_else(copied).map_err(|it| target.failed(&it))?;
+        }
+        copy.dense.resume(dense.into_iter().collect());
+        if is_continued {
+            copy.journal.resume(earlier.last);
+        }
+        Ok(copy)
+    }
+
+    /// Whether the node has the last entry of an earlier backup. It may have deleted it, or have
+    /// gone another way from an old copy of its directory. The first block has the checksum.
+    fn has_last_of(&self, dir: &Path, earlier: &GroupContents) -> bool {
+        let Some(at) = earlier.last.at else { return false };
+        let (group, segment_bytes) = (self.journal.group(), self.from.hello().segment_bytes);
+        let block = |source: &dyn Source| {
+            let file =
+                source.open(group, GroupFile::Segment(SegmentId(at / segment_bytes))).ok()?;
+            let mut block = AlignedMemory::zeroed(ENTRY_ALIGN_BYTES);
+            file.read_at(block.bytes_mut(), at % segment_bytes).ok()?;
+            Some(block.bytes().to_vec())
+        };
+        block(&*Directory::of(dir, BACKUP_NODE)).is_some_and(|own| Some(own) == block(&self.from))
+    }
+
+    /// Copies the journal as far as it was committed. Then takes the checkpoint, and the dense
+    /// files that there are after that, so that both are older than any later cut.
+    pub fn prepare(&mut self, led: GroupCut, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
+        self.dense.catch_up(pace)?;
+        self.journal.go_on(Some(led.committed), pace)?;
+        self.journal.trim()?;
+        if let Some(bytes) = self.from.checkpoint(led.group)? {
+            checkpoint::decode(&bytes)
+                .map_err(|why| anyhow!("can't copy group {} of {}: {why}", led.group, self.from))?;
+            target.write(&target.group(led.group)?, "checkpoint", &bytes)?;
+        }
+        self.dense.hold()?;
+        self.dense.finish(pace)
+    }
+
+    /// Copies the journal up to the cut.
+    pub fn end(&mut self, cut: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
+        let has_begun_anew = self.journal.go_on(Some(cut.committed), pace)?;
+        ensure!(
+            !has_begun_anew,
+            "group {} of {} lets go of its journal faster than it can be copied: allow more with \
+             --per-second, raise --journal-bytes, or try again when less is produced",
+            cut.group,
+            self.from
+        );
+        Ok(())
+    }
+
+    /// Lets the copy of the journal begin again.
+    pub fn forget_journal(&mut self, target: &Target) -> Result<()> {
+        let (from, segment_bytes) = (Rc::new(self.from.clone()), self.from.hello().segment_bytes);
+        self.journal =
+            JournalCopy::new(from, BACKUP_NODE, segment_bytes, self.journal.group(), target)?;
+        Ok(())
+    }
+
+    /// Whether the copy ends with the entry of the cut. A former leader may have another there.
+    pub fn ends_at(&self, cut: GroupCut) -> bool {
+        let last = self.journal.tail();
+        (last.index, last.term) == (cut.committed.0, cut.term.0)
+    }
+
+    /// What the next backup must know of it.
+    pub fn contents(&self) -> GroupContents {
+        let dense = self.dense.intact().into_iter().map(|(DenseId(id), identity)| (id, identity));
+        GroupContents {
+            directory: self.from.hello().directory,
+            last: self.journal.tail(),
+            dense: dense.collect(),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The directory that has the backups of a cluster.
+//!
+//! ```text
+//! PLACE/lock                 flock, so that only one backup is made at a time
+//! PLACE/partial/             the backup that is being made
+//! PLACE/000007/backup.json   what the seventh backup holds
+//! PLACE/000007/group-N/      as in a data directory
+//! ```
+//!
+//! A backup shares the files that it has in common with the one before it, by hard links. So a
+//! segment may have entries of a later backup behind those that `backup.json` names.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use nix::fcntl::{Flock, FlockArg};
+use serde::{Deserialize, Serialize};
+
+use crate::backup::journal_copy::Tail;
+use crate::data_dir::{create_private_dir, directory_text, names_in, unless_gone};
+use crate::os::aligned::sync_dir;
+use hutong_core::shard::boundary::files::Identity;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The file that describes a backup. It is written last.
+pub(super) const CONTENTS: &str = "backup.json";
+const PARTIAL: &str = "partial";
+
+/// What a backup holds.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Contents {
+    /// The cluster's level. Releases that don't support it can't read the backup.
+    pub level: u16,
+    pub cluster_id: String,
+    /// A random number, by which restored nodes know that they have the same backup.
+    pub id: u64,
+    /// When its journals ended, in milliseconds since 1970.
+    pub made_at_ms: i64,
+    pub segment_bytes: u64,
+    pub topics: usize,
+    pub partitions: usize,
+    pub consumer_groups: usize,
+    pub users: usize,
+    /// The size of its journals and dense files.
+    pub bytes: u64,
+    pub(super) groups: BTreeMap<u32, GroupContents>,
+}
+
+/// What a backup holds of one group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct GroupContents {
+    /// The data directory that it was read from. Each node has dense files of its own.
+    #[serde(with = "directory_text")]
+    pub directory: u128,
+    pub last: Tail,
+    pub dense: BTreeMap<u32, Identity>,
+}
+
+/// A place in which a backup is being made.
+pub(super) struct Place {
+    path: PathBuf,
+    _lock: Flock<File>,
+}
+
+impl Contents {
+    /// Reads the backup in a directory, or the newest one in a place. Returns its directory, too.
+    pub(super) fn read(path: &Path) -> Result<(PathBuf, Contents)> {
+        let newest = numbers(path)?.pop().map(|number| path.join(name(number)));
+        let dir = newest.unwrap_or(path.to_path_buf());
+        let file = dir.join(CONTENTS);
+        let bytes = unless_gone(fs::read(&file))
+            .with_context(|| format!("can't read {}", file.display()))?;
+        let bytes = bytes.with_context(|| {
+            format!(
+                "{} has no backup: name the directory that 'hutong cluster backup' was given",
+                dir.display()
+            )
+        })?;
+        let cure = "move its directory away, so that an earlier backup is taken";
+        let contents: Contents = serde_json::from_slice(&bytes)
+            .map_err(|why| anyhow!("{} is damaged ({why}): {cure}", file.display()))?;
+        ensure!(
+            FeatureLevel(contents.level) <= FeatureLevel::NEWEST,
+            "{} is of a later release than this one: use that release",
+            dir.display()
+        );
+        Ok((dir, contents))
+    }
+}
+
+impl Place {
+    /// Creates or takes the directory, and removes what is left of a backup that was cut off.
+    pub fn open(path: &Path) -> Result<Place> {
+        let shown = path.display();
+        let above = path.parent().filter(|above| !above.as_os_str().is_empty());
+        if let Some(above) = above.filter(|above| !above.exists()) {
+            bail!(
+                "can't make {shown}: make {} first, or mount the disk that belongs there",
+                above.display()
+            );
+        }
+        create_private_dir(path).with_context(|| format!("can't make {shown}"))?;
+        let names = names_in(path)?;
+        let is_ours = names.iter().any(|name| name == "lock")
+            && !names.iter().any(|name| name == "hutong.json");
+        ensure!(
+            is_ours || names.iter().all(|name| name == "lost+found"),
+            "{shown} has other files than backups: name a new directory"
+        );
+        let lock =
+            File::create(path.join("lock")).with_context(|| format!("can't write to {shown}"))?;
+        let Ok(_lock) = Flock::lock(lock, FlockArg::LockExclusiveNonblock) else {
+            bail!("another backup writes to {shown}: try again when it is done");
+        };
+        let place = Place { path: path.to_path_buf(), _lock };
+        place.remove_partial()?;
+        Ok(place)
+    }
+
+    /// The directory of the backup that is being made.
+    pub fn partial(&self) -> PathBuf {
+        self.path.join(PARTIAL)
+    }
+
+    fn remove_partial(&self) -> Result<()> {
+        let removed = unless_gone(fs::remove_dir_all(self.partial()));
+        removed.map(drop).with_context(|| format!("can't remove {}", self.partial().display()))
+    }
+
+    /// The newest backup, if there is one.
+    pub fn newest(&self) -> Result<Option<(PathBuf, Contents)>> {
+        (!numbers(&self.path)?.is_empty()).then(|| Contents::read(&self.path)).transpose()
+    }
+
+    /// Gives the new backup its number, and removes all but the newest `keep`. Returns its
+    /// directory.
+    pub fn finish(&self, keep: usize) -> Result<PathBuf> {
+        let older = numbers(&self.path)?;
+        let dir = self.path.join(name(older.last().map_or(1, |last| last + 1)));
+        let failed = || format!("can't write to {}", self.path.display());
+        fs::rename(self.partial(), &dir)
+            .and_then(|()| sync_dir(&self.path))
+            .with_context(failed)?;
+        for number in older.iter().rev().skip(keep.saturating_sub(1)) {
+            // So no backup is left in part.
+            fs::rename(self.path.join(name(*number)), self.partial()).with_context(failed)?;
+            self.remove_partial()?;
+        }
+        Ok(dir)
+    }
+}
+
+fn name(number: u64) -> String {
+    format!("{number:06}")
+}
+
+/// The numbers of the backups in a place, in ascending order.
+fn numbers(path: &Path) -> Result<Vec<u64>> {
+    let names = names_in(path)?.into_iter();
+    let mut numbers =
+        Vec::from_iter(names.filter_map(|it| it.parse().ok().filter(|n| name(*n) == it)));
+    numbers.sort_unstable();
+    Ok(numbers)
+}

@@ -1,0 +1,219 @@
+//! Asks the shards of a cluster for their files, and for the entries at which a backup ends.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use anyhow::{Context, Error, Result, anyhow, ensure};
+
+use crate::backup::source::{OpenFile, Source};
+use crate::net::node_connection::{Dialer, NodeConnection};
+use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use hutong_core::shard::peers::backup_wire::{self, GroupCut};
+use hutong_core::shard::peers::hello::Hello;
+use hutong_core::shard::peers::visit::{BALANCE_FROM, Visit};
+use hutong_core::shard::peers::wire::{self, Request};
+use hutong_protocol::limits::CUT_HOLD_MS_MAX;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
+
+const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wrong";
+
+/// A shard that has answered.
+#[derive(Clone)]
+pub(super) struct Shard(Rc<Link>);
+
+struct Link {
+    dial: Box<dyn Fn() -> Result<NodeConnection>>,
+    hello: Hello,
+    connection: RefCell<Option<NodeConnection>>,
+}
+
+/// What each shard has said of each of its groups.
+pub(super) struct Survey(Vec<(Shard, Vec<GroupCut>)>);
+
+/// A file of another machine. Only a segment may change while it is read.
+struct FarFile {
+    shard: Shard,
+    group: RaftGroupId,
+    file: GroupFile,
+    identity: Identity,
+}
+
+impl Shard {
+    /// Connects to a shard.
+    pub fn open(dialer: &Dialer, host: &str, port: u16, timeout: Duration) -> Result<Shard> {
+        let (dialer, host) = (dialer.clone(), host.to_owned());
+        let dial = Box::new(move || NodeConnection::open_by(&dialer, &host, port, "", timeout));
+        let connection = dial()?;
+        let hello = connection.hello.clone();
+        Ok(Shard(Rc::new(Link { dial, hello, connection: RefCell::new(Some(connection)) })))
+    }
+
+    pub fn hello(&self) -> &Hello {
+        &self.0.hello
+    }
+
+    /// Checks that its cluster can be backed up.
+    pub fn check_level(&self) -> Result<()> {
+        let (hello, needed) = (self.hello(), FeatureLevel::ZONES);
+        ensure!(
+            hello.version >= BALANCE_FROM && hello.levels.marked >= needed,
+            "a backup of the whole cluster needs cluster level {needed}: raise it with 'hutong \
+             cluster upgrade', or copy single nodes with 'hutong backup'"
+        );
+        Ok(())
+    }
+
+    /// Asks on a new connection if the old one fails, since a node closes those that are silent.
+    fn with<T>(&self, ask: impl Fn(&mut NodeConnection) -> Result<T>) -> Result<T> {
+        let mut kept = self.0.connection.borrow_mut();
+        if let Some(Ok(answer)) = kept.as_mut().map(&ask) {
+            return Ok(answer);
+        }
+        *kept = None;
+        let mut connection = (self.0.dial)()?;
+        let is_same = connection.hello.incarnation == self.0.hello.incarnation;
+        ensure!(is_same, "{self} has restarted");
+        let answer = ask(&mut connection)?;
+        *kept = Some(connection);
+        Ok(answer)
+    }
+
+    fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
+        self.with(|node| node.visit(visit.clone()))?.map_err(|why| anyhow!("{self}: {why}"))
+    }
+
+    fn cut(&self, hold_ms: u32) -> Result<Vec<GroupCut>> {
+        Ok(GroupCut::decode_all(&self.visit(&Visit::Cut { hold_ms })?)?)
+    }
+
+    fn read(
+        &self,
+        group: RaftGroupId,
+        file: GroupFile,
+        at: u64,
+        into: &mut [u8],
+    ) -> io::Result<(Identity, usize)> {
+        let question = FileQuestion::Read { file, at, bytes: into.len() as u32 };
+        let answer = self.visit(&Visit::Files { group, question });
+        let answer = answer.map_err(|why| io::Error::other(format!("{why:#}")))?;
+        if answer.is_empty() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        let (identity, bytes) = backup_wire::file_part(&answer).map_err(io::Error::other)?;
+        into.get_mut(..bytes.len()).ok_or(io::ErrorKind::InvalidData)?.copy_from_slice(bytes);
+        Ok((identity, bytes.len()))
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {}", self.node())
+    }
+}
+
+impl Source for Shard {
+    fn node(&self) -> NodeId {
+        self.hello().node
+    }
+
+    fn list(&self, group: RaftGroupId) -> Result<Listing> {
+        Ok(backup_wire::listing(
+            &self.visit(&Visit::Files { group, question: FileQuestion::List })?,
+        )?)
+    }
+
+    fn open(&self, group: RaftGroupId, file: GroupFile) -> io::Result<Box<dyn OpenFile>> {
+        let (identity, _) = self.read(group, file, 0, &mut [])?;
+        Ok(Box::new(FarFile { shard: self.clone(), group, file, identity }))
+    }
+}
+
+impl OpenFile for FarFile {
+    fn identity(&self) -> io::Result<Identity> {
+        self.read_at(&mut [], 0).map(|_| self.identity)
+    }
+
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        let (identity, read) = self.shard.read(self.group, self.file, at, into)?;
+        match identity == self.identity || matches!(self.file, GroupFile::Segment(_)) {
+            true => Ok(read),
+            false => Err(io::Error::other("it was replaced while it was read")),
+        }
+    }
+}
+
+impl Survey {
+    /// Asks these shards in their order, and leaves out those that don't answer.
+    ///
+    /// # Errors
+    /// If none does.
+    pub fn of(shards: impl IntoIterator<Item = Result<Shard>>, hold_ms: u32) -> Result<Survey> {
+        let (mut told, mut problem) = (Vec::new(), Error::msg("no node answers"));
+        for shard in shards {
+            match shard.and_then(|shard| Ok((shard.cut(hold_ms)?, shard))) {
+                Ok((groups, shard)) => told.push((shard, groups)),
+                Err(error) => problem = error,
+            }
+        }
+        if told.is_empty() { Err(problem) } else { Ok(Survey(told)) }
+    }
+
+    fn shards(&self) -> impl Iterator<Item = Result<Shard>> {
+        self.0.iter().map(|(shard, _)| Ok(shard.clone()))
+    }
+
+    /// The replicas of a group that have answered.
+    pub fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = (&Shard, GroupCut)> {
+        let all =
+            self.0.iter().flat_map(|(shard, groups)| groups.iter().map(move |it| (shard, *it)));
+        all.filter(move |(_, cut)| cut.group == group)
+    }
+
+    /// The leader of a group.
+    pub fn leader(&self, group: RaftGroupId) -> Result<(&Shard, GroupCut)> {
+        let leaders = self.replicas(group).filter(|(_, cut)| cut.leads);
+        leaders
+            .max_by_key(|(_, cut)| cut.term)
+            .with_context(|| format!("group {group} has no leader that answers: {WHEN_WELL}"))
+    }
+
+    /// What the leader of each of the cluster's groups has said.
+    pub fn leaders(&self) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
+        let (controller, _) = self.leader(CATALOG_GROUP)?;
+        let layout = wire::layout(&controller.with(|node| node.ask(&Request::Layout))?)?;
+        let layout = layout.with_context(|| format!("{controller} was just started: try again"))?;
+        let groups = layout.group_ids().filter(|group| !layout.is_given_up(*group));
+        groups.map(|group| Ok((group, self.leader(group)?.1))).collect()
+    }
+
+    /// The last committed entries of all groups, at a time when no transaction can end. The first
+    /// round of questions stops them, the second gets the entries, and the third lets them go on.
+    pub fn cut(&self) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
+        let began = Instant::now();
+        let mut held = Survey::of(self.shards(), CUT_HOLD_MS_MAX)?;
+        // So the catalog knows every topic that has records in another group.
+        held.0.sort_by_key(|(_, groups)| {
+            groups.iter().any(|it| it.group == CATALOG_GROUP && it.leads)
+        });
+        let cut = Survey::of(held.shards(), CUT_HOLD_MS_MAX)?;
+        let took = began.elapsed();
+        let after = Survey::of(held.shards(), 0)?;
+        ensure!(
+            took.as_millis() < CUT_HOLD_MS_MAX.into(),
+            "the nodes took {took:.0?} to answer: try again with less load"
+        );
+        let leaders = cut.leaders()?;
+        for (group, led) in &leaders {
+            // Another leader would have let transactions end, and a majority would know its term.
+            let loyal = after.replicas(*group).filter(|(_, it)| it.counts && it.term == led.term);
+            let is_same =
+                held.leader(*group)?.1.term == led.term && 2 * loyal.count() > led.voters.into();
+            ensure!(is_same, "group {group} is changing its leader: {WHEN_WELL}");
+        }
+        Ok(leaders)
+    }
+}

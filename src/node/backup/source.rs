@@ -1,0 +1,177 @@
+//! Where a copy reads from: a data directory on this machine, or a node that answers for its own.
+
+use std::fs::{self, File, Metadata, OpenOptions};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::{fmt, io};
+
+use anyhow::{Context, Result};
+use nix::libc;
+
+use crate::data_dir::{
+    dense_of_name, dense_path, group_dir, names_in, segment_of_name, segment_path, unless_gone,
+};
+use crate::os::aligned::AlignedMemory;
+use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use hutong_core::shard::peers::backup_wire::{encode_listing, put_identity};
+use hutong_protocol::limits::FILE_PART_BYTES_MAX;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+
+/// The files of a node that may run.
+pub(crate) trait Source: fmt::Display {
+    /// The node that the headers of the segments name.
+    fn node(&self) -> NodeId;
+
+    /// The segments and the dense files of a group.
+    fn list(&self, group: RaftGroupId) -> Result<Listing>;
+
+    /// Opens a file.
+    fn open(&self, group: RaftGroupId, file: GroupFile) -> io::Result<Box<dyn OpenFile>>;
+
+    /// A group's vote file, if it can be had.
+    fn vote(&self, _: RaftGroupId) -> VoteFile {
+        VoteFile::default()
+    }
+
+    /// A group's checkpoint, if it has one.
+    fn checkpoint(&self, group: RaftGroupId) -> Result<Option<Vec<u8>>> {
+        let read = || -> io::Result<Vec<u8>> {
+            let (file, mut bytes) = (self.open(group, GroupFile::Checkpoint)?, Vec::new());
+            let mut piece = AlignedMemory::zeroed(FILE_PART_BYTES_MAX);
+            loop {
+                let read = file.read_at(piece.bytes_mut(), bytes.len() as u64)?;
+                bytes.extend(&piece.bytes()[..read]);
+                if read < FILE_PART_BYTES_MAX {
+                    return Ok(bytes);
+                }
+            }
+        };
+        unless_gone(read())
+            .with_context(|| format!("can't read the checkpoint of group {group} of {self}"))
+    }
+}
+
+/// A file of a source.
+pub(crate) trait OpenFile {
+    /// What tells it from another of its name.
+    fn identity(&self) -> io::Result<Identity>;
+
+    /// Fills aligned memory, unless the file ends first. Returns how many bytes it has read.
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize>;
+}
+
+/// A data directory.
+pub(crate) struct Directory {
+    path: PathBuf,
+    node: NodeId,
+}
+
+impl Directory {
+    pub(crate) fn of(path: &Path, node: NodeId) -> Rc<dyn Source> {
+        Rc::new(Directory { path: path.to_path_buf(), node })
+    }
+}
+
+impl fmt::Display for Directory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path.display().fmt(f)
+    }
+}
+
+impl Source for Directory {
+    fn node(&self) -> NodeId {
+        self.node
+    }
+
+    fn list(&self, group: RaftGroupId) -> Result<Listing> {
+        list(&self.path, group)
+    }
+
+    fn open(&self, group: RaftGroupId, file: GroupFile) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(open(&path_of(&self.path, group, file))?))
+    }
+
+    fn vote(&self, group: RaftGroupId) -> VoteFile {
+        let file = fs::read(group_dir(&self.path, group).join("vote"));
+        VoteFile::decode(&file.unwrap_or_default()).unwrap_or_default()
+    }
+}
+
+impl OpenFile for File {
+    fn identity(&self) -> io::Result<Identity> {
+        Ok(identity(&self.metadata()?))
+    }
+
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        loop {
+            match FileExt::read_at(self, into, at) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => return read,
+            }
+        }
+    }
+}
+
+/// The path of a group's file.
+pub(super) fn path_of(data_dir: &Path, group: RaftGroupId, file: GroupFile) -> PathBuf {
+    match file {
+        GroupFile::Checkpoint => group_dir(data_dir, group).join("checkpoint"),
+        GroupFile::Segment(segment) => segment_path(data_dir, group, segment),
+        GroupFile::Dense(file) => dense_path(data_dir, group, file),
+    }
+}
+
+fn identity(file: &Metadata) -> Identity {
+    let written = file.mtime().wrapping_mul(1_000_000_000).wrapping_add(file.mtime_nsec());
+    [file.ino(), file.len(), written as u64]
+}
+
+/// The segments and the dense files of a group in a directory.
+pub(super) fn list(data_dir: &Path, group: RaftGroupId) -> Result<Listing> {
+    let mut listing = Listing::new();
+    for name in names_in(&group_dir(data_dir, group))? {
+        let segment = segment_of_name(&name, "segment-").map(GroupFile::Segment);
+        let Some(file) = segment.or(dense_of_name(&name).map(GroupFile::Dense)) else { continue };
+        let path = path_of(data_dir, group, file);
+        let found = unless_gone(fs::metadata(&path));
+        let found = found.with_context(|| format!("can't open {}", path.display()))?;
+        listing.extend(found.map(|found| (file, identity(&found))));
+    }
+    Ok(listing)
+}
+
+/// Opens a file for direct reads, which leave the page cache alone.
+fn open(path: &Path) -> io::Result<File> {
+    match OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path) {
+        // The file system has no direct I/O.
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => File::open(path),
+        opened => opened,
+    }
+}
+
+/// A node's answer to a backup that runs elsewhere.
+///
+/// # Errors
+/// A sentence: a file can't be read.
+pub(crate) fn answer(
+    data_dir: &Path,
+    group: RaftGroupId,
+    question: FileQuestion,
+) -> Result<Vec<u8>> {
+    let FileQuestion::Read { file, at, bytes } = question else {
+        return Ok(encode_listing(&list(data_dir, group)?));
+    };
+    let path = path_of(data_dir, group, file);
+    let read = || -> io::Result<Vec<u8>> {
+        let (file, mut piece) = (open(&path)?, AlignedMemory::zeroed(FILE_PART_BYTES_MAX));
+        let read = OpenFile::read_at(&file, &mut piece.bytes_mut()[..bytes as usize], at)?;
+        let mut out = Vec::new();
+        put_identity(file.identity()?, &mut out);
+        out.extend(&piece.bytes()[..read]);
+        Ok(out)
+    };
+    let found = unless_gone(read()).with_context(|| format!("can't read {}", path.display()))?;
+    Ok(found.unwrap_or_default())
+}

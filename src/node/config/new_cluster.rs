@@ -1,0 +1,66 @@
+//! The groups and the segments that a new cluster gets unless options say otherwise. All its nodes
+//! must come to the same numbers.
+
+use super::Config;
+use hutong_core::metadata::placement::REPLICAS_DEFAULT;
+use hutong_protocol::limits::{
+    GROUPS_MAX, JOURNAL_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MIN,
+};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// This leaves room for the groups of topics with other numbers of replicas.
+const GROUPS_DEFAULT_MAX: u32 = 512;
+
+impl Config {
+    /// The number of groups of a new data directory.
+    pub(crate) fn groups_of_new_dir(&self) -> u32 {
+        let (nodes, shards) = (self.peers.len().max(1) as u32, u32::from(self.shards));
+        self.groups.unwrap_or(match nodes > 1 && self.level_of_new_dir() >= FeatureLevel::ZONES {
+            // Group 0 gets no partitions. With two groups for each node, twice as many nodes can
+            // each lead one.
+            true => (1 + nodes * shards.max(2)).min(GROUPS_DEFAULT_MAX),
+            false => (nodes * shards).min(GROUPS_MAX),
+        })
+    }
+
+    /// The segment size of a new data directory. Each journal keeps at least one segment.
+    pub(crate) fn segment_bytes_of_new_dir(&self) -> u64 {
+        let (nodes, groups) = (self.peers.len().max(1) as u64, u64::from(self.groups_of_new_dir()));
+        let journals = (groups * nodes.min(REPLICAS_DEFAULT as u64)).div_ceil(nodes);
+        let share = self.settling.journal_bytes.max(JOURNAL_BYTES_DEFAULT) / journals;
+        self.segment_bytes.unwrap_or(match self.level_of_new_dir() >= FeatureLevel::ZONES {
+            true => (1 << share.ilog2()).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_DEFAULT),
+            false => SEGMENT_BYTES_DEFAULT,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::RawConfig;
+    use super::*;
+
+    /// The shards, the groups and the MiB of a segment.
+    fn formed(nodes: u32, cpus: usize, more: &str) -> (u16, u32, u64) {
+        let peers =
+            Vec::from_iter((0..nodes).map(|node| format!("{node}@127.0.0.{}:9092", node + 1)));
+        let text = format!("cluster-id = 'c'\npeers = '{}'\n{more}", peers.join(","));
+        let asked =
+            Config::new(RawConfig::from_text(&text).unwrap(), &Vec::from_iter(0..cpus)).unwrap();
+        let config = asked.with_shards(asked.shards_of_new_dir(asked.level_of_new_dir()));
+        assert_eq!(config.cpus, asked.cpus, "a machine's own CPUs stay pinned");
+        (config.shards, config.groups_of_new_dir(), config.segment_bytes_of_new_dir() >> 20)
+    }
+
+    #[test]
+    fn big_machines_get_few_shards_and_small_segments() {
+        assert_eq!(formed(1, 8, ""), (8, 8, 128));
+        assert_eq!(formed(3, 1, ""), (1, 7, 128));
+        assert_eq!(formed(3, 4, ""), (4, 13, 64));
+        assert_eq!(formed(3, 64, ""), (16, 49, 32));
+        assert_eq!(formed(30, 64, ""), (16, 481, 32));
+        assert_eq!(formed(30, 64, "shards = 64"), (64, 512, 32));
+        assert_eq!(formed(3, 64, "journal-bytes = '8GiB'"), (16, 49, 128));
+        assert_eq!(formed(3, 64, "cluster-level = 2"), (64, 192, 128));
+    }
+}
