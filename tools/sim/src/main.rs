@@ -11,7 +11,7 @@ use hutong_sim::{Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
-                  [--large-journals] [--transactions] [--queues]
+                  [--large-journals] [--transactions] [--queues] [--racks]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -24,6 +24,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --transactions
                 run transactions, and little other load
   --queues      let share groups consume all topics, with little other load
+  --racks       put the nodes into three racks that fail, and read from followers
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -116,6 +117,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.queues {
         println!("{}", total.queues);
     }
+    if first.racks {
+        println!("{}", total.racks);
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -169,7 +173,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles) = (false, false, true);
-    let (mut transactions, mut queues) = (false, false);
+    let (mut transactions, mut queues, mut racks) = (false, false, false);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -178,6 +182,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--large-journals" => settles = false,
             "--transactions" => transactions = true,
             "--queues" => queues = true,
+            "--racks" => racks = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -206,7 +211,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
     let first =
-        Options { settles, transactions, queues, print: trace, ..Options::new(from, nodes) };
+        Options { settles, transactions, queues, racks, print: trace, ..Options::new(from, nodes) };
     Ok(Arguments { first, to, jobs, keep_going })
 }
 

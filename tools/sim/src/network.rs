@@ -409,16 +409,17 @@ impl Network {
             // One or two nodes are cut off from all others.
             _ => {
                 let with = if world.random.chance(50) { one } else { two };
-                let inside = |node: usize| node == one || node == with;
-                let all = 0..world.hosts.len();
-                let pairs: Vec<_> = all
-                    .clone()
-                    .flat_map(|a| all.clone().map(move |b| (a, b)))
-                    .filter(|(a, b)| inside(*a) != inside(*b))
-                    .collect();
-                self.silence(world, &pairs, until);
+                self.cut_off(world, &[one, with], until);
             }
         }
+    }
+
+    /// Cuts these nodes off from all others.
+    pub fn cut_off(&mut self, world: &mut World, nodes: &[usize], until: u64) {
+        let all = 0..world.hosts.len();
+        let pairs = all.clone().flat_map(|a| all.clone().map(move |b| (a, b)));
+        let pairs = Vec::from_iter(pairs.filter(|(a, b)| nodes.contains(a) != nodes.contains(b)));
+        self.silence(world, &pairs, until);
     }
 
     fn silence(&mut self, world: &mut World, pairs: &[(usize, usize)], until: u64) {

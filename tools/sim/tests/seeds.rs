@@ -197,3 +197,14 @@ fn seeds_with_queues_pass_and_do_everything_to_their_records() {
         all_pass_with(fresh(1), options);
     }
 }
+
+#[test]
+fn seeds_with_racks_pass_and_read_from_followers() {
+    for (nodes, transactions) in [(3, true), (6, false)] {
+        let options = Options { racks: true, transactions, ..Options::new(0, nodes) };
+        let counts = all_pass_with(1..3, options).racks;
+        let mut expected = counts.named().filter(|it| !transactions || !it.1.starts_with("audits"));
+        assert!(expected.all(|(count, _)| count > 0), "{counts}");
+    }
+    all_pass_with(fresh(1), Options { racks: true, ..Options::new(0, 3) });
+}

@@ -81,6 +81,8 @@ pub enum Fault {
     Pause,
     /// Connections between nodes are closed, or transfer nothing for a while.
     Cut,
+    /// All nodes of a rack are killed, or cut off from the others.
+    Rack,
     /// A client loses its connection.
     Disconnect,
 }

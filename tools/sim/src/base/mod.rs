@@ -15,7 +15,7 @@ mod trace;
 pub use events::{Event, Events, Fault, ShardEvent};
 pub use ids::{PartitionId, Place, name};
 pub use lie::Lie;
-pub use plan::{MS, Options, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
+pub use plan::{MS, Options, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
 pub use random::Random;
 pub use report::Report;
 pub use trace::Trace;

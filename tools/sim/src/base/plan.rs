@@ -20,6 +20,8 @@ const SEGMENT_BYTES_SMALL: u64 = 12 << 20;
 pub const SEGMENT_BYTES_TINY: u64 = 3 << 20;
 /// Just enough for a full entry and the reserve for a full disk.
 const SEGMENT_BYTES_LEAST: u64 = 3 << 19;
+/// The racks of a run that has some.
+pub const RACKS: [&str; 3] = ["a", "b", "c"];
 /// More than a run writes.
 const JOURNAL_BYTES_LARGE: u64 = 1 << 40;
 
@@ -37,6 +39,8 @@ pub struct Options {
     pub transactions: bool,
     /// Whether share groups consume all topics.
     pub queues: bool,
+    /// Whether the nodes are in three racks, which fail as a whole, and consumers name racks.
+    pub racks: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -44,15 +48,19 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        let (transactions, queues, print) = (false, false, false);
-        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions, queues, print }
+        let [transactions, queues, racks, print] = [false; 4];
+        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions, queues, racks, print }
     }
 
     /// Says that the run has failed, and how to replay it.
     pub fn failure(&self, why: &str) -> String {
         let Options { seed, nodes, .. } = self;
         let journals = if self.settles { "" } else { " --large-journals" };
-        let loads = [(self.transactions, " --transactions"), (self.queues, " --queues")];
+        let loads = [
+            (self.transactions, " --transactions"),
+            (self.queues, " --queues"),
+            (self.racks, " --racks"),
+        ];
         let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
         format!(
             "seed {seed} failed: {why}\n\
@@ -150,6 +158,8 @@ pub struct Plan {
     /// Set in a run with transactions.
     pub transactions: Option<Load>,
     pub share_groups: usize,
+    /// Each node's rack. Empty in a run without racks.
+    pub racks: Vec<&'static str>,
 }
 
 /// The circumstances of settling and compaction.
@@ -262,6 +272,7 @@ impl Plan {
             settling: Settling::OFF,
             transactions: None,
             share_groups: 0,
+            racks: Vec::new(),
         };
         if nodes > 1 {
             plan.becomes_cluster(random);
@@ -360,6 +371,18 @@ impl Plan {
             // A queue can't get past records that nobody can repair.
             (self.rot_every, self.settling.damage_every) = (RARE, RARE);
         }
+    }
+
+    /// Puts the first nodes into racks so that neighbours share one, and the others into any.
+    pub fn in_racks(&mut self, random: &mut Random) {
+        self.racks = (0..self.nodes).map(|node| RACKS[node * RACKS.len() / self.nodes]).collect();
+        self.racks.extend((0..self.spares).map(|_| random.pick(&RACKS)));
+        self.consumers += 2;
+    }
+
+    /// A node's rack. It is empty if the node has none.
+    pub fn rack_of(&self, node: usize) -> &'static str {
+        self.racks.get(node).copied().unwrap_or_default()
     }
 
     /// Whether there are several nodes.

@@ -14,6 +14,7 @@ pub struct Report {
     pub dense: DenseCounts,
     pub transactions: TransactionCounts,
     pub queues: QueueCounts,
+    pub racks: RackCounts,
 }
 
 impl Report {
@@ -26,6 +27,7 @@ impl Report {
         self.dense.add(other.dense);
         self.transactions.add(other.transactions);
         self.queues.add(other.queues);
+        self.racks.add(other.racks);
     }
 }
 
@@ -181,5 +183,16 @@ counts! {
         delayed: "delayed",
         accepted: "accepted",
         letters: "dead letters",
+    }
+}
+
+counts! {
+    /// What has happened in racks.
+    RackCounts {
+        lost: "racks killed or cut off",
+        /// Audits that have read everything while a whole rack was down.
+        audits: "audits without a rack",
+        sent: "consumers sent to followers",
+        read: "answers with records from followers",
     }
 }

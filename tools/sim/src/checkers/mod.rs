@@ -95,9 +95,9 @@ impl Checks {
         Ok(elected)
     }
 
-    /// A client has fetched records.
-    pub fn fetched(&mut self, node: usize, part: &FetchedPart) -> Result<(), String> {
-        self.visibility.fetched(node, part)?;
+    /// A client has fetched records from this leader, or from a follower.
+    pub fn fetched(&mut self, leader: Option<usize>, part: &FetchedPart) -> Result<(), String> {
+        self.visibility.fetched(leader, part)?;
         let new = self.offsets.fetched(part)?;
         for fetched in new {
             self.durability.seen(part.partition, &fetched)?;

@@ -74,9 +74,11 @@ impl Visibility {
         Ok(())
     }
 
-    /// Checks a Fetch response.
-    pub fn fetched(&mut self, node: usize, part: &FetchedPart) -> Result<(), String> {
-        self.told(node, part.partition, Some(part.log_start), Some(part.high_watermark))?;
+    /// Checks a Fetch response. A follower may tell earlier ends after a restart.
+    pub fn fetched(&mut self, leader: Option<usize>, part: &FetchedPart) -> Result<(), String> {
+        if let Some(node) = leader {
+            self.told(node, part.partition, Some(part.log_start), Some(part.high_watermark))?;
+        }
         match part.records.last() {
             Some(last) if last.offset >= part.high_watermark => Err(format!(
                 "visibility: {} gave offset {} with the high watermark at {}",

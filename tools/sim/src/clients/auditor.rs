@@ -14,7 +14,8 @@ use hutong_protocol::kafka::record_batch::Producer;
 
 /// The first auditor's number as a producer.
 const PRODUCER: u32 = 1_000_000;
-const FETCH: Fetch = Fetch { version: 12, wait_ms: 500, bytes_max: 1 << 20, committed: false };
+const FETCH: Fetch =
+    Fetch { version: 12, wait_ms: 500, bytes_max: 1 << 20, committed: false, rack: "" };
 
 /// An auditor.
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
 //! A consumer: follows the partitions of one shard with long polls, and sometimes reads old records
-//! again.
+//! again. One that is in a rack also reads from the followers there.
 
 use std::collections::BTreeMap;
 
-use crate::base::{MS, PartitionId, Random};
+use crate::base::{MS, PartitionId, RACKS};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{Fetch, list_offsets};
 use crate::kafka::{EARLIEST, FetchSession, LATEST, Reply};
@@ -19,13 +19,18 @@ pub struct Consumer {
 
 impl Consumer {
     /// A consumer with random settings. It may read `committed` records only.
-    pub fn new(committed: bool, random: &mut Random) -> Consumer {
-        let fetch = Fetch {
+    pub fn new(committed: bool, world: &mut World) -> Consumer {
+        let random = &mut world.random;
+        let mut fetch = Fetch {
             version: random.pick(&[5, 7, 11, 12, 13, 16]),
             wait_ms: random.pick(&[0, 50, 500, 2000]),
             bytes_max: random.pick(&[1, 5000, 1 << 20]),
             committed,
+            rack: "",
         };
+        if !world.plan.racks.is_empty() && random.chance(80) {
+            (fetch.rack, fetch.version) = (random.pick(&RACKS), fetch.version.max(11));
+        }
         Consumer { fetch, positions: BTreeMap::new(), session: FetchSession::default() }
     }
 }
@@ -41,7 +46,9 @@ impl Behaviour for Consumer {
             return again;
         }
         let Some(id) = link.roam(world, 2) else { return again };
-        let mut here = world.topics.led_by(world.connections[&id].place);
+        let (place, rack) = (world.connections[&id].place, self.fetch.rack);
+        let is_near = !rack.is_empty() && world.plan.rack_of(place.node) == rack;
+        let mut here = if is_near { world.held_at(place) } else { world.topics.led_by(place) };
         if here.is_empty() {
             link.hang_up(world);
             return again;

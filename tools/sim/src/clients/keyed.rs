@@ -223,7 +223,8 @@ impl Behaviour for Reader {
             self.offset = world.random.below(end as u64) as i64;
         }
         let bytes_max = if self.audits { 1 << 20 } else { world.random.pick(&[1, 3000, 100_000]) };
-        let fetch = Fetch { version: 12, wait_ms: 100, bytes_max, committed: self.committed };
+        let fetch =
+            Fetch { version: 12, wait_ms: 100, bytes_max, committed: self.committed, rack: "" };
         fetch.send(world, id, &[(partition, self.offset)], None);
         again
     }

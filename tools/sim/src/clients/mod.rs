@@ -70,7 +70,7 @@ impl Clients {
             self.add(Producer::new(number, &mut world.random), world);
         }
         for _ in 0..world.plan.consumers {
-            self.add(Consumer::new(false, &mut world.random), world);
+            self.add(Consumer::new(false, world), world);
         }
         if world.random.chance(30) {
             self.add(Vandal, world);
@@ -124,7 +124,7 @@ impl Clients {
             }
             self.add(Transactor::new(world, self.0.len(), id, Job::Load { member }), world);
         }
-        self.add(Consumer::new(true, &mut world.random), world);
+        self.add(Consumer::new(true, world), world);
         self.add(Reader::committed(), world);
     }
 

@@ -34,7 +34,7 @@ impl Behaviour for Operator {
         self.waiting_since = None;
         let (place, visit) = match world.next_rise() {
             Some(rise) => rise,
-            None if !world.plan.has_changes() => return again,
+            None if !world.plan.has_changes() && world.is_loaded() => return again,
             None if world.is_loaded() && world.now < self.next_at => return again,
             None => {
                 let Some(change) = world.next_change() else { return again };

@@ -72,6 +72,8 @@ pub struct Fetch {
     pub bytes_max: i32,
     /// Whether it asks for committed records only.
     pub committed: bool,
+    /// The consumer's rack, or nothing.
+    pub rack: &'static str,
 }
 
 impl Fetch {
@@ -83,7 +85,7 @@ impl Fetch {
         wanted: &[(PartitionId, i64)],
         session: Option<&FetchSession>,
     ) {
-        let Fetch { version, wait_ms, bytes_max, committed } = self;
+        let Fetch { version, wait_ms, bytes_max, committed, rack } = self;
         let wanted = by_topic(wanted, |(partition, _)| *partition);
         let topics = wanted.iter().map(|wanted| {
             let partitions = wanted.iter().map(|((_, number), offset)| {
@@ -106,10 +108,11 @@ impl Fetch {
             .with_isolation_level(i8::from(committed))
             .with_max_bytes(4 << 20)
             .with_session_epoch(-1)
+            .with_rack_id(text(rack))
             .with_topics(topics.collect());
         let session = session.map(|session| session.shorten(connection, &mut request));
         let wait = wait_ms as u64 * MS;
-        let what = What::Fetch { wanted: wanted.concat(), wait, committed, session };
+        let what = What::Fetch { wanted: wanted.concat(), wait, committed, rack, session };
         world.ask(connection, version, what, Some(wait), &request);
     }
 }

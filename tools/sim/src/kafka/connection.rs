@@ -31,6 +31,7 @@ pub enum What {
         wait: u64,
         /// Whether it asks for committed records only.
         committed: bool,
+        rack: &'static str,
         session: Option<FetchSession>,
     },
     ListOffsets {

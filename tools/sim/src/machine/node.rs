@@ -104,7 +104,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         elsewhere: Vec::new(),
         directory: 1 + node as u128,
         endpoints: Endpoints::unnamed(format!("node-{node}"), BASE_PORT),
-        rack: String::new(),
+        rack: plan.rack_of(node).into(),
         origin: 0,
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,

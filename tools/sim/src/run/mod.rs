@@ -14,6 +14,7 @@ use crate::clients::Clients;
 use crate::clients::operator::Operator;
 use crate::faults::losses::Losses;
 use crate::network::Network;
+use crate::run::processes::RACK_FAULT_EVERY;
 use crate::run::restore::Backup;
 use crate::world::{Phase, World};
 use hutong_core::shard::input::Input;
@@ -49,6 +50,9 @@ impl Run {
             (plan.pause_every, Fault::Pause),
         ] {
             world.after(every, Event::Fault(fault));
+        }
+        if options.racks {
+            world.after(RACK_FAULT_EVERY, Event::Fault(Fault::Rack));
         }
         world.events.push(plan.wipe_at, Event::Fault(Fault::Wipe));
         world.events.push(losses.first_at(), Event::Fault(Fault::Lose));
@@ -128,6 +132,7 @@ impl Run {
             Fault::Step => world.set_clock(),
             Fault::Pause => world.pause_node(),
             Fault::Cut => self.network.cut(world),
+            Fault::Rack => self.lose_rack()?,
             Fault::Disconnect => self.clients.disconnect_someone(world),
             Fault::Wipe => {
                 let Some(node) = world.choose_wiped() else { return Ok(()) };

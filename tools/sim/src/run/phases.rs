@@ -136,14 +136,18 @@ impl Run {
                 self.crash_all()?;
                 self.audit(2);
             }
-            // Any single node may fail.
+            // Any single node may fail, and so may a rack if the layout says so.
             2 if self.world.plan.nodes > 2 && !self.world.plan.is_brief() => {
-                let Some(node) = self.world.dispensable_node() else {
+                let nodes = self.world.dispensable_rack();
+                let Some(nodes) = nodes.or_else(|| Some(vec![self.world.dispensable_node()?]))
+                else {
                     self.world.phase = Phase::Done;
                     return Ok(());
                 };
-                self.world.hosts[node].is_gone = true;
-                self.crash(node)?;
+                for node in nodes {
+                    self.world.hosts[node].is_gone = true;
+                    self.crash(node)?;
+                }
                 self.audit(3);
             }
             _ => self.world.phase = Phase::Done,

@@ -1,10 +1,13 @@
 //! Ends the processes of nodes, and starts them.
 
-use crate::base::{Event, Fault, MS, Place, SECOND};
+use crate::base::{Event, Fault, MS, Place, RACKS, SECOND};
 use crate::machine::{Life, Node};
 use crate::run::Run;
 use crate::world::{Phase, World};
 use hutong_protocol::model::release::FeatureLevel;
+
+/// The mean time between two faults of a whole rack.
+pub const RACK_FAULT_EVERY: u64 = 10 * SECOND;
 
 impl Run {
     /// Kills a node or stops it cleanly.
@@ -22,6 +25,21 @@ impl Run {
             return Ok(());
         }
         self.crash(node)
+    }
+
+    /// Kills the nodes of a rack, or cuts them off from the others. Clients still reach them then.
+    pub fn lose_rack(&mut self) -> Result<(), String> {
+        let world = &mut self.world;
+        world.after(RACK_FAULT_EVERY, Event::Fault(Fault::Rack));
+        world.report.racks.lost += 1;
+        let rack = world.random.pick(&RACKS);
+        let nodes = world.nodes_in(rack);
+        if world.random.chance(50) {
+            return nodes.into_iter().try_for_each(|node| self.crash(node));
+        }
+        let until = world.now + world.random.around(3 * SECOND);
+        self.network.cut_off(world, &nodes, until);
+        Ok(())
     }
 
     /// Kills all processes.

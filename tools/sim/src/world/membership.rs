@@ -135,7 +135,11 @@ impl World {
             return Some(Change::Forget { node });
         }
         if !self.is_loaded() {
-            return None;
+            // A cluster that gets racks by an upgrade, or loses a node while others are down, says
+            // that it needs a balance.
+            let is_told = layout.rack_warning().is_some_and(|it| it.contains("cluster balance"));
+            let is_due = is_told || self.releases.may_rise() && self.replicas_apart().is_err();
+            return is_due.then_some(Change::Balance { epoch: layout.epoch });
         }
         let members = in_state(&layout, NodeState::Member);
         let draining = in_state(&layout, NodeState::Draining);
@@ -306,6 +310,7 @@ impl World {
             }
         }
         self.layout_followed()?;
+        self.replicas_apart()?;
         for (number, host) in self.hosts.iter().enumerate() {
             for group in host.disk.groups_here().filter(|_| host.node.is_some()) {
                 if !self.layout().holders(group).contains(&id(number)) {

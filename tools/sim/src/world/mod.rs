@@ -3,13 +3,15 @@
 //! `inputs` gets inputs and turns to the shards. `connections` carries the clients' requests, and
 //! `replies` reads and checks the responses. `storage` does the driver's work on disks, and `jobs`
 //! that on dense files, into which `job_bugs` plants bugs. `repair` mends journals before a start.
-//! `membership` follows the cluster's nodes and groups, and `releases` its level.
+//! `membership` follows the cluster's nodes and groups, `racks` where they are, and `releases` its
+//! level.
 
 mod connections;
 mod inputs;
 mod job_bugs;
 mod jobs;
 mod membership;
+mod racks;
 mod releases;
 mod repair;
 mod replies;
@@ -105,6 +107,9 @@ impl World {
         }
         if options.queues {
             plan.queues(&mut random);
+        }
+        if options.racks {
+            plan.in_racks(&mut random);
         }
         plan.may_keep(options.seed);
         plan.provoke(options.lie);

@@ -7,6 +7,7 @@ mod shares;
 mod transactions;
 
 use bytes::Bytes;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{
     CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, FetchResponse,
     IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse, MetadataResponse,
@@ -244,29 +245,22 @@ impl World {
     }
 
     fn read_fetch(&mut self, asked: &Asked, response: &FetchResponse) -> Result<Reply, String> {
-        let What::Fetch { wanted, wait, committed, session } = &asked.what else {
-            unreachable!("it is the answer to a fetch")
-        };
-        let Some(session) = session else {
-            return self.fetched(asked, wanted, *wait, *committed, response);
+        let What::Fetch { session: Some(session), .. } = &asked.what else {
+            return self.fetched(asked, response);
         };
         let (next, full) = session.complete(response)?;
         self.report.incremental_fetches += u64::from(session.is_incremental() && full.is_some());
         let reply = match full {
-            Some(full) => self.fetched(asked, wanted, *wait, *committed, &full)?,
+            Some(full) => self.fetched(asked, &full)?,
             None => Reply::Done,
         };
         Ok(Reply::InSession(next, Box::new(reply)))
     }
 
-    fn fetched(
-        &mut self,
-        asked: &Asked,
-        wanted: &[(PartitionId, i64)],
-        wait: u64,
-        committed: bool,
-        response: &FetchResponse,
-    ) -> Result<Reply, String> {
+    fn fetched(&mut self, asked: &Asked, response: &FetchResponse) -> Result<Reply, String> {
+        let &What::Fetch { ref wanted, wait, committed, rack, .. } = &asked.what else {
+            unreachable!("it is the answer to a fetch")
+        };
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let (mut next, mut fetched) = (Vec::new(), Vec::new());
         let mut quiet = true;
@@ -292,11 +286,13 @@ impl World {
                 // The checks of these records allow no gaps.
                 records: if has_gaps { Vec::new() } else { wire::records(batches)? },
             };
-            let code = ErrorCode(part.error_code);
+            let code = self.fetch_error(rack, part)?;
             quiet &= code.is_none() && batches.is_empty();
             let next_offset = match code {
                 ErrorCode::NONE => {
-                    self.checks.fetched(asked.place.node, &checked)?;
+                    let follows = !rack.is_empty() && self.follows(asked.place.node, partition);
+                    self.report.racks.read += u64::from(follows && !batches.is_empty());
+                    self.checks.fetched((!follows).then_some(asked.place.node), &checked)?;
                     self.report.counts.fetched += checked.records.len() as u64;
                     let end = self.checker().check_served(asked, &checked, batches)?;
                     self.checker().check_isolation(&checked, part)?;
@@ -312,7 +308,7 @@ impl World {
                 ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::KAFKA_STORAGE_ERROR
                     if *from < checked.log_start =>
                 {
-                    self.checks.visibility.fetched(asked.place.node, &checked)?;
+                    self.checks.visibility.fetched(Some(asked.place.node), &checked)?;
                     checked.log_start
                 }
                 _ => {
@@ -327,6 +323,20 @@ impl World {
             self.check_empty_answer(asked, wait)?;
         }
         Ok(Reply::Fetch(next, fetched))
+    }
+
+    /// The error of a partition. A consumer that is sent to a follower must leave, too.
+    fn fetch_error(&mut self, rack: &str, part: &PartitionData) -> Result<ErrorCode, String> {
+        if part.preferred_read_replica.0 < 0 {
+            return Ok(ErrorCode(part.error_code));
+        }
+        let to = self.plan.rack_of(Place::of_broker(part.preferred_read_replica.0).node);
+        let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
+        if rack.is_empty() || to != rack || has_records || part.error_code != 0 {
+            return Err(format!("racks: a consumer in '{rack}' is told {part:?}"));
+        }
+        self.report.racks.sent += 1;
+        Ok(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 
     fn check_empty_answer(&self, asked: &Asked, wait: u64) -> Result<(), String> {
