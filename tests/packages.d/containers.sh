@@ -117,6 +117,14 @@ test_kubernetes() {
         start_pod $node
         eventually is_ready $node
     done
+    step "kubernetes: a pod comes back without its volume"
+    podman pod rm --force --time 0 hutong-2 >/dev/null
+    rm -r "$work/pods/data-2"
+    eventually as_admin cluster remove 2
+    start_pod 2
+    eventually as_admin cluster add 3@hutong-2.nodes.hutong.svc:9092
+    eventually is_ready 2
+    podman pod rm --force --time 0 hutong-1 >/dev/null
     eventually prints $'0\n1\n2' as_admin consume orders --from beginning --until-end
     podman pod rm --all --force --time 0 >/dev/null
 }

@@ -71,7 +71,7 @@ func login(file string) []kgo.Opt {
 	if keystore, has := properties["ssl.keystore.location"]; has {
 		config.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(keystore, keystore))}
 	}
-	options := []kgo.Opt{kgo.SeedBrokers(properties["bootstrap.servers"]), kgo.DialTLSConfig(config)}
+	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(properties["bootstrap.servers"], ",")...), kgo.DialTLSConfig(config), kgo.Rack(properties["client.rack"])}
 
 	switch properties["sasl.mechanism"] {
 	case "SCRAM-SHA-256":

@@ -146,8 +146,10 @@ class Trial:
 
 def sessions(broker: Broker) -> list[int]:
     """How many sessions were renewed on their connection, and how many the broker has ended, which it counts as failed logins."""
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{broker.metrics_address}/metrics") as answer:
-        lines = answer.read().decode().splitlines()
+    lines = []
+    for address in broker.metrics_address.split(","):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/metrics") as answer:
+            lines += answer.read().decode().splitlines()
     metrics = "hutong_logins_repeated_total", 'hutong_logins_total.*result="failed"'
     return [sum(int(line.split()[-1]) for line in lines if re.match(metric, line)) for metric in metrics]
 

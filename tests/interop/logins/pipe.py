@@ -20,6 +20,7 @@ class Login:
         self.ca = properties["ssl.truststore.location"]
         self.keystore = properties.get("ssl.keystore.location")
         self.mechanism = properties.get("sasl.mechanism")
+        self.rack = properties.get("client.rack")
         self.user = jaas.get("username")
         self.password = jaas.get("password")
         self.token = Path(token_url.removeprefix("file:")).read_text() if token_url else ""
@@ -34,6 +35,7 @@ class Login:
             "sasl.mechanism": self.mechanism,
             "sasl.username": self.user,
             "sasl.password": self.password,
+            "client.rack": self.rack,
         }
         return {name: value for name, value in settings.items() if value}
 

@@ -5,7 +5,9 @@ import { batches, main, show } from './pipe.js'
 
 function options({ bootstrap, tls, mechanism, username, password, token }) {
   const sasl = token ? { mechanism, token } : { mechanism, username, password }
-  return { clientId: 'interop', bootstrapBrokers: [bootstrap], tls, ...(mechanism && { sasl }) }
+  // Without this it sends no server name, which a listener with one port needs.
+  const tlsServerName = !/^[\d.]+:/.test(bootstrap)
+  return { clientId: 'interop', bootstrapBrokers: [bootstrap], tls, tlsServerName, ...(mechanism && { sasl }) }
 }
 
 async function produce(login, topic) {
