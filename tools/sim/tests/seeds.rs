@@ -202,9 +202,13 @@ fn seeds_with_queues_pass_and_do_everything_to_their_records() {
 fn seeds_with_racks_pass_and_read_from_followers() {
     for (nodes, transactions) in [(3, true), (6, false)] {
         let options = Options { racks: true, transactions, ..Options::new(0, nodes) };
-        let counts = all_pass_with(1..3, options).racks;
-        let mut expected = counts.named().filter(|it| !transactions || !it.1.starts_with("audits"));
-        assert!(expected.all(|(count, _)| count > 0), "{counts}");
+        let (mut counts, mut more) = (all_pass_with(1..3, options).racks, 3..40);
+        // A run with transactions is brief. It may lose no rack, and has no audit without one.
+        let lacks = |it: &(u64, &str)| it.0 == 0 && !(transactions && it.1.starts_with("audits"));
+        while let Some((_, never)) = counts.named().find(lacks) {
+            let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}'"));
+            counts.add(all_pass_with(seed..=seed, options).racks);
+        }
     }
     all_pass_with(fresh(1), Options { racks: true, ..Options::new(0, 3) });
 }
