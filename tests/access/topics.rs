@@ -298,3 +298,22 @@ fn a_long_poll_gets_no_records_of_a_forbidden_topic() {
         assert_eq!(format!("{topic:?}").contains("xxxx"), topic.topic.as_str() == "orders");
     }
 }
+
+#[test]
+fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
+    use hutong::kafka::mirror::{Excerpt, MIRROR_ACKS, SOURCE_SETTING};
+    let mut node = Node::guarded();
+    node.must(&create_topic("copy", 1, 1, &[(SOURCE_SETTING, "elsewhere")]));
+    let (mut request, mut excerpt) =
+        (produce(&["copy"], 1).with_acks(MIRROR_ACKS), Excerpt::new(0, 0));
+    excerpt.add_marker(4, 0);
+    request.topic_data[0].partition_data[0].records = Some(excerpt.finish());
+    for (user, right, end) in
+        [("bob", ALTER_CONFIGS, 0), ("ann", WRITE, 0), ("ann", ALTER_CONFIGS, 5)]
+    {
+        node.grant(&[allow(user, right, Topic("copy"))]);
+        let client = node.client(user);
+        let is_denied = errors(&node.ask(client, 11, &request)) == [TOPIC_DENIED];
+        assert_eq!((is_denied, end_of(&mut node, "copy")), (end == 0, end));
+    }
+}

@@ -19,6 +19,7 @@ mod leadership;
 mod levels;
 mod lost_files;
 mod membership;
+mod mirror;
 mod older_copies;
 mod producers;
 mod racks;

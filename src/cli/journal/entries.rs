@@ -41,7 +41,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
             let crc_ok = batches.all(|(range, _)| record_batch::crc_matches(&data[range]));
             json!({
                 "kind": "records", "topic": topic, "partition": partition, "key": run.partition.0,
-                "bytes": run.bytes, "batches": run.batches, "base_offset": run.base_offset.0,
+                "bytes": run.bytes, "batches": run.batch_count(), "base_offset": run.base_offset.0,
                 "last_offset": run.last_offset.0, "max_timestamp": run.max_timestamp,
                 "crc_ok": crc_ok, "markers": markers_to_json(data),
             })

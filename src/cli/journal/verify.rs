@@ -291,7 +291,7 @@ impl Checked {
             if !record_batch::crc_matches(&records[range.clone()]) {
                 return Err(format!("the crc of the record batch at offset {next} is wrong"));
             }
-            if batch.base_offset != next {
+            if batch.base_offset < next || batch.base_offset > next && !run.has_gaps() {
                 let found = batch.base_offset;
                 return Err(format!("a record batch says offset {found} and lies at {next}"));
             }
@@ -299,7 +299,7 @@ impl Checked {
             self.records += u64::try_from(batch.record_count).unwrap_or(0);
         }
         self.batches += u64::from(batches);
-        if end != records.len() || batches != run.batches || next != run.last_offset.0 + 1 {
+        if end != records.len() || batches != run.batch_count() || next != run.last_offset.0 + 1 {
             return Err("its record batches are not those that its directory names".to_owned());
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use crate::dense::Block;
 use crate::dense::format::ReadAt;
+use crate::journal::format::checksum;
 use crate::journal::page::{Page, align_up};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
@@ -23,6 +24,19 @@ const MARKED_BYTES: usize = 24;
 pub fn mark(batches: &[u8]) -> u32 {
     let words = batches.first_chunk::<MARKED_BYTES>().map_or(&[][..], |head| head.as_chunks().0);
     words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
+}
+
+/// The mark of a run that may have gaps. The base offset of a batch behind one doesn't follow from
+/// the batch before, so it goes into the mark.
+pub fn mark_with_gaps(batches: &[u8]) -> u32 {
+    let (mut sum, mut next) = (mark(batches), None);
+    for (_, batch) in record_batch::batches(batches) {
+        if next.is_some_and(|next| next != batch.base_offset) {
+            sum = checksum(&(i128::from(batch.base_offset) << 32 | i128::from(sum)).to_le_bytes());
+        }
+        next = Some(batch.last_offset().saturating_add(1));
+    }
+    sum
 }
 
 /// The memory in which a block is put together.
@@ -154,7 +168,7 @@ impl<M: Memory> Gather<M> {
 }
 
 impl<M: Memory> Gathered<M> {
-    /// The offsets of a block follow each other, and the batches of a run have one leader epoch.
+    /// The offsets of a block rise, and the batches of a run have one leader epoch.
     fn is_intact(&mut self) -> bool {
         if self.filled != self.block.bytes {
             return false;
@@ -163,7 +177,7 @@ impl<M: Memory> Gathered<M> {
         for &(bytes, expected) in &self.runs {
             let (run, mut epoch, mut end) = (&rest[..bytes as usize], None, 0);
             for (range, batch) in record_batch::batches(run) {
-                let follows = next.is_none_or(|next| next == batch.base_offset)
+                let follows = next.is_none_or(|next| next <= batch.base_offset)
                     && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
                 end = range.end;
                 if !follows || !batch.has_crc_of(&run[range]) {
@@ -171,7 +185,7 @@ impl<M: Memory> Gathered<M> {
                 }
                 next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));
             }
-            if end != run.len() || mark(run) != expected {
+            if end != run.len() || mark_with_gaps(run) != expected {
                 return false;
             }
             rest = &rest[end..];

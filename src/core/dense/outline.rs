@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::dense::gather::mark;
+use crate::dense::gather::{mark, mark_with_gaps};
 use crate::journal::format::{Entry, RunKind, SEGMENT_HEADER_BYTES};
 use hutong_protocol::limits::SMALL_RUN_BYTES;
 use hutong_protocol::model::ids::{PartitionKey, SegmentId};
@@ -37,7 +37,8 @@ impl Run {
             let undated = run.max_timestamp < 0;
             let timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
             let offsets = run.base_offset..Offset(run.last_offset.0 + 1);
-            let (key, bytes, mark) = (run.partition, run.bytes, mark(batches));
+            let mark = if run.has_gaps() { mark_with_gaps(batches) } else { mark(batches) };
+            let (key, bytes) = (run.partition, run.bytes);
             (Run { key, at, bytes, mark, offsets, timestamp }, batches)
         })
     }

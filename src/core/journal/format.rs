@@ -154,9 +154,9 @@ pub struct Run {
     pub partition: PartitionKey,
     /// The size of the run's data.
     pub bytes: u32,
-    /// How many record batches it holds.
+    /// How many record batches it holds, and the bit [`Run::HAS_GAPS`].
     pub batches: u32,
-    /// The base offset of its first batch.
+    /// The base offset of its first batch, or where the gap in front of that begins.
     pub base_offset: Offset,
     /// The offset of its last record.
     pub last_offset: Offset,
@@ -165,6 +165,19 @@ pub struct Run {
 }
 
 impl Run {
+    /// Says that some of its offsets belong to no batch. Only a mirror writes such runs.
+    pub const HAS_GAPS: u32 = 1 << 31;
+
+    /// Whether it has that bit.
+    pub fn has_gaps(&self) -> bool {
+        self.batches & Run::HAS_GAPS != 0
+    }
+
+    /// How many record batches it holds.
+    pub fn batch_count(&self) -> u32 {
+        self.batches & !Run::HAS_GAPS
+    }
+
     fn write(&self, into: &mut [u8]) {
         into[0..4].copy_from_slice(&self.kind.code().to_le_bytes());
         into[4..8].copy_from_slice(&self.partition.0.to_le_bytes());

@@ -13,8 +13,8 @@ use super::setting::{
 use super::topic_settings::{
     self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS, DELAY_MS,
     DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES,
-    MIN_LAG_MS, OF_QUEUES, PRIORITIES, RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT,
-    SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
+    MIN_LAG_MS, MIRROR_SOURCE, OF_LEVEL_3, PRIORITIES, RETENTION_BYTES, RETENTION_MS,
+    RETENTION_MS_DEFAULT, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
     TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
@@ -140,6 +140,8 @@ pub struct TopicConfig {
     pub has_queue_headers: bool,
     /// Whether it may get dead letters.
     pub takes_letters: bool,
+    /// Whether it is a copy of a topic elsewhere, to which only a mirror may write.
+    pub is_mirror: bool,
     /// The topic's own settings, with their values as they were written.
     pub raw: BTreeMap<String, String>,
 }
@@ -163,6 +165,7 @@ impl Default for TopicConfig {
             priorities: 1,
             has_queue_headers: false,
             takes_letters: false,
+            is_mirror: false,
             raw: BTreeMap::new(),
         }
     }
@@ -224,12 +227,17 @@ impl TopicConfig {
         TopicConfig::from_map(&raw, all)
     }
 
+    /// The topic that this one is a copy of.
+    pub fn mirror_source(&self) -> Option<&String> {
+        self.raw.get(MIRROR_SOURCE).filter(|_| self.is_mirror)
+    }
+
     /// All settings of a topic, with their values.
     pub fn describe(&self, all: ForAllTopics<'_>) -> Vec<DescribedConfig> {
         let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let is_new = |it: &&Setting| all.level >= FeatureLevel::QUEUES && it.name != TAKES_LETTERS;
-        let more = more.chain(OF_QUEUES.iter().filter(is_new));
+        let more = more.chain(OF_LEVEL_3.iter().filter(is_new));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
         let at_level = topic_settings::at(all.level);
         let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
@@ -267,6 +275,7 @@ impl TopicConfig {
             (DELAY_MAX_MS, Value::Number(ms)) => self.delay_max_ms = ms,
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
+            (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
             // The other settings belong to the cleanup policy, or have no effect.
             _ => {}
         }

@@ -29,6 +29,7 @@ pub(super) const DELAY_MS: &str = "hutong.delay.ms";
 pub(super) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
 pub(super) const PRIORITIES: &str = "hutong.priorities";
 pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub(super) const MIRROR_SOURCE: &str = "hutong.mirror.source";
 
 /// The items of [`CLEANUP_POLICY`].
 pub(super) const COMPACT: &str = "compact";
@@ -52,12 +53,12 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[TOPIC_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
-        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_QUEUES, KEPT_LATER, TOPIC_SETTINGS],
+        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS],
     }
 }
 
-/// The settings that topics have from [`FeatureLevel::QUEUES`] on.
-pub(super) const OF_QUEUES: &[Setting] = &[
+/// The settings of queues and mirrors.
+pub(super) const OF_LEVEL_3: &[Setting] = &[
     long(DELAY_MS, 0, 0).about(
         "How old a record must be before any consumer gets it, in milliseconds. It is added to \
          retention.ms.",
@@ -74,6 +75,10 @@ pub(super) const OF_QUEUES: &[Setting] = &[
     boolean(TAKES_LETTERS, false).about(
         "Whether share groups may put their dead letters into this topic. It then gets a \
          partition beside each partition that they read.",
+    ),
+    text(MIRROR_SOURCE, "", Rule::Any).about(
+        "The topic that this one is a copy of. While it is set, only a mirror can write here. \
+         'hutong mirror run' sets it, and 'hutong mirror promote' removes it.",
     ),
 ];
 

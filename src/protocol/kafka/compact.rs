@@ -21,6 +21,8 @@ use super::record_check::NO_TIMESTAMP;
 use super::records::{RecordFront, record_front, take_record};
 use crate::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
+const LAST_OFFSET_DELTA: Range<usize> = 23..27;
+
 /// What compaction needs to know of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyed<'a> {
@@ -97,6 +99,13 @@ pub fn retain(
     }
 }
 
+/// Lets a whole batch end at this offset, which must be that of its last record.
+pub fn end_at(batch: &mut [u8], header: &BatchHeader, last_offset: i64) {
+    let delta = (last_offset - header.base_offset) as i32;
+    batch[LAST_OFFSET_DELTA].copy_from_slice(&delta.to_be_bytes());
+    update_crc(batch);
+}
+
 /// Checks a batch, and decompresses its records into `scratch` if they are compressed.
 pub(super) fn open(
     batch: &[u8],
@@ -167,7 +176,6 @@ impl Kept {
     /// Makes the old header at the front of `batch` describe the records that follow it now.
     pub(super) fn correct_header(&self, old: &BatchHeader, batch: &mut [u8]) {
         const LENGTH: Range<usize> = 8..12;
-        const LAST_OFFSET_DELTA: Range<usize> = 23..27;
         const RECORD_COUNT: Range<usize> = 57..61;
         let length = (batch.len() - LENGTH_PREFIX_BYTES) as i32;
         batch[LENGTH].copy_from_slice(&length.to_be_bytes());

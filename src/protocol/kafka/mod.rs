@@ -15,6 +15,7 @@
 //! - `unpack`, `partitioner`: the whole records of a batch, and Java's partition of a key, for
 //!   tools
 //! - `control_batch`: the marker that ends a transaction
+//! - `mirror`: batches that keep the offsets of another cluster
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -38,6 +39,7 @@ pub mod fetch;
 pub mod frame;
 pub mod header;
 pub mod leader_hint;
+pub mod mirror;
 pub mod partition_group;
 pub mod partitioner;
 pub mod produce;

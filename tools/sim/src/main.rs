@@ -11,7 +11,7 @@ use hutong_sim::{Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
-                  [--large-journals] [--transactions] [--queues] [--racks]
+                  [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -25,6 +25,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
                 run transactions, and little other load
   --queues      let share groups consume all topics, with little other load
   --racks       put the nodes into three racks that fail, and read from followers
+  --mirror      let mirrors copy a log with gaps, with little other load
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -120,6 +121,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.racks {
         println!("{}", total.racks);
     }
+    if first.mirror {
+        println!("{}", total.mirror);
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -173,7 +177,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles) = (false, false, true);
-    let (mut transactions, mut queues, mut racks) = (false, false, false);
+    let [mut transactions, mut queues, mut racks, mut mirror] = [false; 4];
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -183,6 +187,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--transactions" => transactions = true,
             "--queues" => queues = true,
             "--racks" => racks = true,
+            "--mirror" => mirror = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -210,8 +215,18 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if !(1..=JOBS_MAX).contains(&jobs) {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
-    let first =
-        Options { settles, transactions, queues, racks, print: trace, ..Options::new(from, nodes) };
+    if mirror && transactions {
+        return Err("--mirror doesn't go with --transactions, which write to all topics".into());
+    }
+    let first = Options {
+        settles,
+        transactions,
+        queues,
+        racks,
+        mirror,
+        print: trace,
+        ..Options::new(from, nodes)
+    };
     Ok(Arguments { first, to, jobs, keep_going })
 }
 

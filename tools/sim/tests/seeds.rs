@@ -212,3 +212,14 @@ fn seeds_with_racks_pass_and_read_from_followers() {
     }
     all_pass_with(fresh(1), Options { racks: true, ..Options::new(0, 3) });
 }
+
+#[test]
+fn seeds_with_a_mirror_pass_and_promote_its_topic() {
+    let options = Options { mirror: true, ..Options::new(0, 3) };
+    let (mut counts, mut more) = (all_pass_with(1..3, options).mirror, 3..40);
+    while let Some((_, never)) = counts.named().find(|(count, _)| *count == 0) {
+        let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}'"));
+        counts.add(all_pass_with(seed..=seed, options).mirror);
+    }
+    all_pass_with(fresh(1), options);
+}

@@ -35,6 +35,8 @@ pub struct QueuedBatch {
     pub goes_on: bool,
     /// The transaction that it belongs to.
     pub pass: Option<Pass>,
+    /// Whether its bytes are a mirror's excerpt of batches.
+    pub is_mirrored: bool,
     pub ack_level: AckLevel,
     pub queued_at: Time,
     pub deadline: Time,
@@ -146,6 +148,12 @@ impl RequestQueue {
         let BatchPlace { read, at, bytes } = batch.place;
         let read = &self.reads[(read - self.first_read) as usize].bytes;
         &read[at as usize..(at + bytes) as usize]
+    }
+
+    /// The same bytes, for a caller that keeps them.
+    pub(crate) fn shared_bytes_of(&self, batch: &QueuedBatch) -> Bytes {
+        let read = &self.reads[(batch.place.read - self.first_read) as usize].bytes;
+        read.slice_ref(self.bytes_of(batch))
     }
 
     /// The batch at an index, counted from the front. It must exist.

@@ -41,6 +41,8 @@ pub struct Options {
     pub queues: bool,
     /// Whether the nodes are in three racks, which fail as a whole, and consumers name racks.
     pub racks: bool,
+    /// Whether mirrors copy a made-up log. It doesn't go with `transactions`.
+    pub mirror: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -48,8 +50,18 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        let [transactions, queues, racks, print] = [false; 4];
-        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions, queues, racks, print }
+        let [transactions, queues, racks, mirror, print] = [false; 5];
+        Options {
+            seed,
+            nodes,
+            lie: Lie::Honest,
+            settles: true,
+            transactions,
+            queues,
+            racks,
+            mirror,
+            print,
+        }
     }
 
     /// Says that the run has failed, and how to replay it.
@@ -60,6 +72,7 @@ impl Options {
             (self.transactions, " --transactions"),
             (self.queues, " --queues"),
             (self.racks, " --racks"),
+            (self.mirror, " --mirror"),
         ];
         let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
         format!(

@@ -15,6 +15,7 @@ pub struct Report {
     pub transactions: TransactionCounts,
     pub queues: QueueCounts,
     pub racks: RackCounts,
+    pub mirror: MirrorCounts,
 }
 
 impl Report {
@@ -28,6 +29,7 @@ impl Report {
         self.transactions.add(other.transactions);
         self.queues.add(other.queues);
         self.racks.add(other.racks);
+        self.mirror.add(other.mirror);
     }
 }
 
@@ -194,5 +196,15 @@ counts! {
         audits: "audits without a rack",
         sent: "consumers sent to followers",
         read: "answers with records from followers",
+    }
+}
+
+counts! {
+    /// What has happened to a mirror topic.
+    MirrorCounts {
+        excerpts: "excerpts mirrored",
+        misfits: "refused for their place",
+        refused: "records of producers refused",
+        produced: "taken after a promotion",
     }
 }

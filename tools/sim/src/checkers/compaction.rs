@@ -70,7 +70,8 @@ impl Checker<'_> {
         let mut there = records.iter().skip_while(|record| record.offset < first).peekable();
         let mut lacking = Vec::new();
         for record in &history.records[first as usize..offsets.end as usize] {
-            if there.next_if(|it| it.offset == record.offset).is_some() {
+            if there.next_if(|it| it.offset == record.offset).is_some() || record.role == Role::Gap
+            {
                 continue;
             }
             if let Some(why) = self.must_stay(topic.keyed, history, record) {

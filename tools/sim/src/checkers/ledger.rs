@@ -22,6 +22,8 @@ pub struct Ledger {
     /// Dead letters that weren't checked yet. They are only looked for if there are share groups.
     pub letters: Vec<Letter>,
     pub has_letters: bool,
+    /// Whether a mirror may leave offsets out.
+    pub has_gaps: bool,
 }
 
 /// All that was ever committed in a partition.
@@ -47,6 +49,7 @@ impl History {
         self.records.push(record);
         self.entries.push(entry);
         match record.role {
+            Role::Gap => {}
             Role::Plain => self.note_key(record),
             Role::Transactional => {
                 self.open.entry(record.producer.id).or_default().push(record.offset)
@@ -186,7 +189,12 @@ impl Ledger {
             for (partition, records) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
                 for record in records {
-                    if record.role != Role::Plain && record.is_first {
+                    for offset in
+                        (history.records.len() as i64..record.offset).filter(|_| self.has_gaps)
+                    {
+                        history.push(record.gap_at(offset), entry.position);
+                    }
+                    if record.role != Role::Plain && record.is_first && !self.has_gaps {
                         self.transactional.push((group, partition, record));
                     }
                     history.push(record, entry.position);

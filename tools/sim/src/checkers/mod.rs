@@ -7,7 +7,7 @@
 //! rights and quotas. `compaction` and `manifests` compare dense files with the committed records,
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
-//! rules of transactions, and `shares` those of share groups.
+//! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
 
 pub mod access;
 pub mod compaction;
@@ -21,6 +21,7 @@ pub mod ledger;
 pub mod liveness;
 pub mod majority;
 pub mod manifests;
+pub mod mirror;
 pub mod offsets;
 pub mod order;
 pub mod placement;
@@ -54,6 +55,7 @@ pub struct Checks {
     pub progress: progress::ProgressCheck,
     pub consensus: consensus::Consensus,
     pub majority: majority::Majority,
+    pub mirror: mirror::Source,
     pub shares: shares::Shares,
     pub transactions: transactions::Transactions,
 }

@@ -288,5 +288,5 @@ impl Checker<'_> {
 fn wants(group: &ShareGroup, record: &Record) -> bool {
     // Only the writers of keys set headers, and they use no transactions.
     let is_even = record.role == Role::Plain && record.key.is_some_and(|key| key.is_multiple_of(2));
-    !matches!(record.role, Role::Marker { .. }) && (is_even || !group.filters)
+    !matches!(record.role, Role::Marker { .. } | Role::Gap) && (is_even || !group.filters)
 }

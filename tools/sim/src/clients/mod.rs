@@ -3,7 +3,7 @@
 //!
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
-//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `vandal`, `auditor` and
+//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor` and
 //! `offset_auditor`.
 
 mod admin;
@@ -12,6 +12,7 @@ pub mod behaviour;
 mod consumer;
 mod keyed;
 pub mod member;
+mod mirror;
 mod offset_auditor;
 pub mod operator;
 mod producer;
@@ -31,6 +32,7 @@ use crate::clients::behaviour::{Behaviour, Link};
 use crate::clients::consumer::Consumer;
 use crate::clients::keyed::{Reader, Writer};
 use crate::clients::member::Member;
+use crate::clients::mirror::{Mirror, Owner};
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
 use crate::clients::producer::Producer;
@@ -141,6 +143,16 @@ impl Clients {
         }
     }
 
+    /// Adds the clients of a mirror topic.
+    pub fn begin_mirror(&mut self, world: &mut World) {
+        world.checks.consensus.ledger.has_gaps = true;
+        self.add(Owner::default(), world);
+        self.add(Reader::default(), world);
+        for _ in 0..world.random.between(1, 2) {
+            self.add(Mirror::default(), world);
+        }
+    }
+
     /// The faults have stopped. Each transactional id must be able to commit again.
     pub fn probe_transactions(&mut self, world: &mut World) {
         for id in 0..world.plan.transactions.map_or(0, |load| load.ids) {
@@ -152,7 +164,7 @@ impl Clients {
     pub fn audit(&mut self, world: &mut World, round: u32) {
         self.add(Auditor::new(round), world);
         self.add(OffsetAuditor::new(world.checks.groups.places()), world);
-        if world.plan.settling.topics > 0 {
+        if world.plan.settling.topics > 0 || world.checks.mirror.partition.is_some() {
             self.add(Reader::default().auditing(world), world);
         }
         if world.plan.transactions.is_some() {

@@ -39,6 +39,11 @@ pub enum What {
         timestamp: i64,
         committed: bool,
     },
+    /// A Produce request for a mirror topic.
+    Mirror {
+        partition: PartitionId,
+        acks: i16,
+    },
     InitProducerId,
     /// Any request of a transactional producer.
     Transaction(Box<Question>),
@@ -153,7 +158,7 @@ pub enum Reply {
     /// An error code, or the member's id and epoch. `owns` has the partitions that it should own,
     /// if the coordinator sent them.
     Beaten { code: ErrorCode, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
-    /// The error code of a heartbeat, a commit, an OffsetFetch or a LeaveGroup.
+    /// The error code of a heartbeat, a commit, an OffsetFetch, a LeaveGroup or an excerpt.
     Told { code: ErrorCode },
     /// The records that a consumer of a share group has got, unless it must connect again.
     Shared(Option<Vec<Delivery>>),

@@ -91,7 +91,18 @@ pub struct Record {
 pub enum Role {
     Plain,
     Transactional,
-    Marker { commit: bool },
+    Marker {
+        commit: bool,
+    },
+    /// It stands for an offset that a mirror has left out.
+    Gap,
+}
+
+impl Record {
+    /// An offset in front of this record that has none.
+    pub fn gap_at(self, offset: i64) -> Record {
+        Record { offset, key: None, value: None, role: Role::Gap, ..self }
+    }
 }
 
 /// A string for a request.

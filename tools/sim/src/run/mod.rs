@@ -61,6 +61,9 @@ impl Run {
         world.events.push(plan.settling.damage_every, Event::Fault(Fault::Damage));
         clients.begin_transactions(&mut world);
         clients.begin_queues(&mut world);
+        if options.mirror {
+            clients.begin_mirror(&mut world);
+        }
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
         Run { world, network, clients, losses, backup }
     }

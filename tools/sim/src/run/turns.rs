@@ -59,6 +59,7 @@ impl Run {
         let elected = world.checks.turned(place, &running.shard, world.now)?;
         world.check_level()?;
         world.checker().check_retention()?;
+        world.checker().check_mirror()?;
         world.checks.shares.latest_clock = world.checks.shares.latest_clock.max(now.wallclock.0);
         world.checker().check_letters()?;
         if world.plan.transactions.is_some() || world.plan.share_groups > 0 {

@@ -98,7 +98,8 @@ impl World {
         let mut plan = Plan::new(&mut random, options.nodes);
         plan.secured = access::is_secured(options);
         // Other runs would only cost time in the search for a planted bug of dense files.
-        let must_dwell = options.lie != Lie::Honest || options.transactions || options.queues;
+        let must_dwell =
+            options.lie != Lie::Honest || options.transactions || options.queues || options.mirror;
         if options.settles && (must_dwell || random.chance(80)) {
             plan.settles(&mut random, must_dwell);
         }

@@ -2,7 +2,7 @@
 //! cost a request the test of one bit.
 
 use super::Sessions;
-use super::rights::Asker;
+use super::rights::{Asker, Rights};
 use crate::metadata::Catalog;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
@@ -54,6 +54,13 @@ impl Sessions {
             || self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
     }
 
+    /// The rights of the entered session in a Produce request.
+    pub(crate) fn rights_of_writer<'a>(&'a self, catalog: &'a Catalog) -> Rights<'a> {
+        let (rights, session) = (self.rights(catalog), self.slots.get(self.entered));
+        session
+            .map_or(rights, |it| rights.of(Asker { connection: it.connection, api: PRODUCE_KEY }))
+    }
+
     /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
     /// topic doesn't exist. `topic` is `None` for an unknown id, which no ACL can be about.
     ///
@@ -67,9 +74,8 @@ impl Sessions {
         topic: Option<&[u8]>,
         slot: Option<u32>,
     ) -> Result<(), ErrorCode> {
-        let session = self.slots.get(self.entered).ok_or(ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
-        let asker = Asker { connection: session.connection, api: PRODUCE_KEY };
-        let rights = self.rights(catalog).of(asker);
+        self.slots.get(self.entered).ok_or(ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
+        let rights = self.rights_of_writer(catalog);
         if let Some(id) = transactional_id {
             rights.transactional_id(&String::from_utf8_lossy(id))?;
         }

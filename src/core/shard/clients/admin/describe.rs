@@ -29,6 +29,7 @@ use hutong_protocol::kafka::authorized_operations::{
     CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::partition_group::with_group;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
 use hutong_protocol::model::time::Time;
@@ -114,6 +115,9 @@ impl<P: Page> Admin<'_, P> {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             topic.topic_authorized_operations = self.topic_operations(name);
         }
+        if request.unknown_tagged_fields.contains_key(&SOURCE_TAG) {
+            topics.iter_mut().for_each(|topic| self.add_mirror_source(topic));
+        }
         // Tools that go on to ask every broker name no topic. A lost node would make them fail.
         let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
         let at = if names_topics { self.connections.now() } else { Time::NEVER };
@@ -133,6 +137,13 @@ impl<P: Page> Admin<'_, P> {
             )
             .with_topics(topics);
         self.connections.respond(ticket, &response);
+    }
+
+    fn add_mirror_source(&self, told: &mut MetadataResponseTopic) {
+        let topic = self.control.catalog.topic_by_id(&TopicId(*told.topic_id.as_bytes()));
+        let source =
+            topic.filter(|_| told.error_code == 0).and_then(|it| it.config.mirror_source());
+        told.unknown_tagged_fields.extend(source.map(|it| (SOURCE_TAG, it.clone().into())));
     }
 
     /// The topics that the client may know of.

@@ -42,6 +42,7 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod answers;
 pub mod deleted_topics;
+mod mirror;
 mod transactional;
 
 /// The parts of the shard that a Produce request needs.
@@ -108,6 +109,25 @@ struct Checked {
     max_timestamp: Option<i64>,
     goes_on: bool,
     pass: Option<Pass>,
+    is_mirrored: bool,
+}
+
+impl Checked {
+    /// A plain batch for this partition that waits until it is durable.
+    #[inline(always)]
+    fn at(group: GroupIndex, partition: PartitionSlot, key: PartitionKey) -> Self {
+        Checked {
+            group,
+            partition,
+            key,
+            ack_level: AckLevel::Durable,
+            append_time: false,
+            max_timestamp: None,
+            goes_on: false,
+            pass: None,
+            is_mirrored: false,
+        }
+    }
 }
 
 /// The first version of Produce whose clients know zstd (KIP-110).
@@ -346,16 +366,8 @@ impl<'a, P: Page> Produce<'a, P> {
         let refused = |code, why| ProduceOutcome::Refused(code, why);
         let topic = find_topic(catalog, BY_ID, partition, &mut self.state.last_topic);
         if self.sessions.checks_writes {
-            let slot = topic.map(|_| self.state.last_topic);
-            if TRANSACTIONAL || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
-                let id = request.transactional_id;
-                let name = match BY_ID {
-                    true => topic.map(|topic| topic.name.as_bytes()),
-                    false => Some(partition.topic),
-                };
-                let allowed = self.sessions.may_write(catalog, id, name, slot);
-                allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
-            }
+            let allowed = self.may_write::<TRANSACTIONAL, BY_ID>(request, partition, topic);
+            allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
         }
         let topic =
             topic.ok_or(if BY_ID { UNKNOWN_ID } else { ProduceOutcome::UnknownPartition })?;
@@ -368,6 +380,12 @@ impl<'a, P: Page> Produce<'a, P> {
         let slot = self.groups.at(group).log.partitions.slot(placement.key);
         let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
         let config = &topic.config;
+        if config.is_mirror {
+            let excerpt = &frame[partition.records.clone().unwrap_or_default()];
+            self.check_mirrored(topic, request.acks, excerpt)?;
+            let place = Checked::at(group, slot, placement.key);
+            return Ok((topic, Checked { is_mirrored: true, ..place }));
+        }
         let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
         let ack_level = ack_level
             .ok_or_else(|| refused(ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1 to 5"))?;
@@ -387,15 +405,30 @@ impl<'a, P: Page> Produce<'a, P> {
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
         };
-        let partition = slot;
         let goes_on = batch.base_sequence > 0
             && !self.state.deleted_topics.is_empty()
             && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
             && self.state.deleted_topics.has(&topic.name);
-        Ok((
-            topic,
-            Checked { group, partition, key, ack_level, append_time, max_timestamp, goes_on, pass },
-        ))
+        let place = Checked::at(group, slot, key);
+        Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
+    }
+
+    #[inline(always)]
+    fn may_write<const TRANSACTIONAL: bool, const BY_ID: bool>(
+        &mut self,
+        request: &ProduceRequest<'_>,
+        partition: &ProducePartition<'_>,
+        topic: Option<&Topic>,
+    ) -> Result<(), ErrorCode> {
+        let slot = topic.map(|_| self.state.last_topic);
+        if !TRANSACTIONAL && slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
+            return Ok(());
+        }
+        let name = match BY_ID {
+            true => topic.map(|topic| topic.name.as_bytes()),
+            false => Some(partition.topic),
+        };
+        self.sessions.may_write(self.catalog, request.transactional_id, name, slot)
     }
 
     #[inline(always)]
@@ -432,6 +465,7 @@ impl<'a, P: Page> Produce<'a, P> {
             append_time: checked.append_time,
             goes_on: checked.goes_on,
             pass: checked.pass,
+            is_mirrored: checked.is_mirrored,
             ack_level: checked.ack_level,
             queued_at: now,
             deadline,

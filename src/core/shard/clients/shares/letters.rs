@@ -31,6 +31,9 @@ impl<P: Page> Sharing<'_, P> {
             Some(it) if !it.config.takes_letters => {
                 return Err(Some(format!("set {enable} for topic {name}")));
             }
+            Some(it) if it.config.is_mirror => {
+                return Err(Some(format!("run 'hutong mirror promote {name}'")));
+            }
             Some(it) if it.config.compaction.is_some() => {
                 return Err(Some(format!("set cleanup.policy=delete for topic {name}")));
             }

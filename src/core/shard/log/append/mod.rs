@@ -26,6 +26,7 @@ use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Now;
 
 mod control;
+mod mirror;
 mod own;
 mod transactions;
 
@@ -39,8 +40,8 @@ pub struct Workspace {
     lines: Vec<Run>,
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
-    /// The broker's own batches in this entry: markers and dead letters. Each has the index of its
-    /// run, by which they are sorted.
+    /// The batches in this entry that have their offsets: markers, dead letters and a mirror's.
+    /// Each has the index of its run, by which they are sorted.
     own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
 }
@@ -52,8 +53,8 @@ enum Fate {
         base_offset: Offset,
         next: u32,
     },
-    /// The batch is already in the journal.
-    Duplicate {
+    /// The batch is already in the journal, or among the entry's own batches.
+    Placed {
         base_offset: Offset,
     },
     Refused(ProduceOutcome),
@@ -66,6 +67,8 @@ struct RunInProgress {
     first: u32,
     last: u32,
     line: Run,
+    /// How many of its offsets have no record.
+    unused: i64,
 }
 
 const NONE: u32 = u32::MAX;
@@ -182,6 +185,7 @@ fn decide<P: Page>(log: &mut Log<P>, workspace: &mut Workspace, count: usize, no
                 let (bytes, number) = (log.queue.bytes_of(batch), number as u32);
                 transactions::place_batch(leader, partition, workspace, batch, bytes, number, now)
             }
+            Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, now),
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
@@ -231,7 +235,7 @@ fn place(
     };
     match verdict {
         Verdict::Append => {}
-        Verdict::Duplicate(base_offset) => return Fate::Duplicate { base_offset },
+        Verdict::Duplicate(base_offset) => return Fate::Placed { base_offset },
         Verdict::OutOfOrder => return Fate::Refused(ProduceOutcome::OutOfOrder),
         Verdict::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
     }
@@ -253,8 +257,8 @@ fn place(
             last_offset,
             max_timestamp,
         };
-        let run = RunInProgress { partition: batch.partition, first: number, last: number, line };
-        workspace.runs.push(run);
+        let (partition, first, last) = (batch.partition, number, number);
+        workspace.runs.push(RunInProgress { partition, first, last, line, unused: 0 });
     } else {
         let run = &mut workspace.runs[*slot as usize];
         match workspace.fates.get_mut(run.last as usize) {
@@ -322,7 +326,7 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
         while let [(of, batch), rest @ ..] = own
             && *of as usize == index
         {
-            (at, own) = (at + batch.copy_to(&mut into[at..]), rest);
+            (at, own) = (at + batch.copy_to(&mut into[at..], epoch), rest);
         }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
@@ -363,7 +367,7 @@ fn grow_partitions<P: Page>(
             },
         );
         at += run.line.bytes as usize;
-        let records = run.line.last_offset.0 - run.line.base_offset.0 + 1;
+        let records = run.line.last_offset.0 - run.line.base_offset.0 + 1 - run.unused;
         log.metrics.run(records, run.line.bytes);
         grown.push(Grown {
             partition: run.partition,
@@ -390,7 +394,7 @@ fn dequeue_decided<P: Page>(
         log.metrics.queue_stage(now.time.0.saturating_sub(batch.queued_at.0));
         let (base_offset, append_time) = match *fate {
             Fate::Append { base_offset, .. } if batch.append_time => (base_offset, now.wallclock.0),
-            Fate::Append { base_offset, .. } | Fate::Duplicate { base_offset } => (base_offset, -1),
+            Fate::Append { base_offset, .. } | Fate::Placed { base_offset } => (base_offset, -1),
             Fate::Refused(outcome) => {
                 answered(batch, outcome);
                 continue;

@@ -1,10 +1,12 @@
-//! The broker's own batches in a new entry: the markers of transactions, and dead letters. They
-//! stand in front of the producers' batches of their partition.
+//! The batches in a new entry that no producer has sent: the markers of transactions, dead letters
+//! and a mirror's batches. They stand in front of the producers' batches of their partition.
 
-use super::{NONE, RunInProgress, Workspace, transactions};
+use bytes::Bytes;
+
+use super::{NONE, RunInProgress, Workspace, mirror, transactions};
 use crate::journal::format::{Run, RunKind};
 use crate::shard::log::entry::ControlItem;
-use crate::shard::log::partitions::Partitions;
+use crate::shard::log::partitions::{PartitionSlot, Partitions};
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
 use hutong_protocol::model::ids::PartitionKey;
@@ -17,12 +19,13 @@ use hutong_protocol::model::time::Now;
 pub(super) enum OwnBatch {
     Marker([u8; MARKER_BYTES]),
     Letters(Vec<u8>),
+    Mirrored(Bytes),
 }
 
 impl OwnBatch {
     /// Returns its size.
     #[inline(always)]
-    pub(super) fn copy_to(&self, into: &mut [u8]) -> usize {
+    pub(super) fn copy_to(&self, into: &mut [u8], epoch: i32) -> usize {
         let mut copy = |bytes: &[u8]| {
             into[..bytes.len()].copy_from_slice(bytes);
             bytes.len()
@@ -30,6 +33,7 @@ impl OwnBatch {
         match self {
             OwnBatch::Marker(bytes) => copy(bytes),
             OwnBatch::Letters(bytes) => copy(bytes),
+            OwnBatch::Mirrored(batches) => mirror::copy(batches, into, epoch),
         }
     }
 }
@@ -69,7 +73,25 @@ pub(super) fn place(
     workspace: &mut Workspace,
     term: Term,
 ) -> Option<(u32, Offset)> {
-    let slot = partitions.slot(key)?;
+    let run = run_of(key, partitions.slot(key)?, partitions, workspace);
+    let line = &mut workspace.runs[run as usize].line;
+    let offset = Offset(line.last_offset.0 + 1);
+    line.bytes += batch.len() as u32;
+    line.batches += 1;
+    line.last_offset.0 += i64::from(records);
+    line.max_timestamp = line.max_timestamp.max(max_timestamp);
+    set_base_offset_and_epoch(batch, offset.0, term.0 as i32);
+    Some((run, offset))
+}
+
+/// The index of a partition's run. A new one has no batch yet.
+#[inline(always)]
+pub(super) fn run_of(
+    key: PartitionKey,
+    slot: PartitionSlot,
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+) -> u32 {
     let run = &mut workspace.run_of_slot[slot.0 as usize];
     if *run == NONE {
         *run = workspace.runs.len() as u32;
@@ -81,16 +103,15 @@ pub(super) fn place(
             batches: 0,
             base_offset,
             last_offset: Offset(base_offset.0 - 1),
-            max_timestamp,
+            max_timestamp: i64::MIN,
         };
-        workspace.runs.push(RunInProgress { partition: slot, first: NONE, last: NONE, line });
+        workspace.runs.push(RunInProgress {
+            partition: slot,
+            first: NONE,
+            last: NONE,
+            line,
+            unused: 0,
+        });
     }
-    let line = &mut workspace.runs[*run as usize].line;
-    let offset = Offset(line.last_offset.0 + 1);
-    line.bytes += batch.len() as u32;
-    line.batches += 1;
-    line.last_offset.0 += i64::from(records);
-    line.max_timestamp = line.max_timestamp.max(max_timestamp);
-    set_base_offset_and_epoch(batch, offset.0, term.0 as i32);
-    Some((*run, offset))
+    *run
 }

@@ -125,7 +125,7 @@ fn filter(records: &[Record], aborted: &Aborted, items_per_record: usize) -> Vec
         dropped.extend(begun.take(items_per_record).map(|(_, producer)| *producer));
         match record.role {
             Role::Marker { commit: false } => drop(dropped.remove(&record.producer.id)),
-            Role::Marker { commit: true } => {}
+            Role::Marker { commit: true } | Role::Gap => {}
             Role::Transactional if dropped.contains(&record.producer.id) => {}
             Role::Transactional | Role::Plain => shown.push(record.offset),
         }

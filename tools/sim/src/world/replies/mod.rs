@@ -21,6 +21,7 @@ use crate::checkers::{deadlines, responses};
 use crate::kafka::{Asked, EARLIEST, FetchedPart, LATEST, Reply, SentBatch, What, response, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::MIRROR_ACKS;
 use hutong_protocol::model::ack_level::AckLevel;
 
 /// How long records may still be refused after a disk was full, because the core must first ask for
@@ -81,6 +82,9 @@ impl World {
         match &asked.what {
             What::Produce { acks, batches } => {
                 self.produced(asked, *acks, batches, &response(version, frame)?)
+            }
+            What::Mirror { partition, acks } => {
+                self.mirrored(asked, partition, *acks, &response(version, frame)?)
             }
             What::Fetch { .. } => self.read_fetch(asked, &response(version, frame)?),
             What::ListOffsets { wanted, timestamp, committed } => {
@@ -218,6 +222,26 @@ impl World {
             outcomes.push((batch.clone(), code, offset));
         }
         Ok(Reply::Produce(outcomes))
+    }
+
+    fn mirrored(
+        &mut self,
+        asked: &Asked,
+        partition: &PartitionId,
+        acks: i16,
+        response: &ProduceResponse,
+    ) -> Result<Reply, String> {
+        let part = response.responses.iter().flat_map(|it| &it.partition_responses).next();
+        let code = ErrorCode(part.ok_or("responses: a partition is missing")?.error_code);
+        match (code, acks == MIRROR_ACKS) {
+            (ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT, _) => {}
+            (ErrorCode::KAFKA_STORAGE_ERROR, _) if self.lacks_space(asked.place.node) => {}
+            (ErrorCode::INVALID_REQUIRED_ACKS, true) if self.checks.mirror.may_be_promoted => {}
+            (ErrorCode::OFFSET_OUT_OF_RANGE, true) => self.report.mirror.misfits += 1,
+            (ErrorCode::POLICY_VIOLATION, false) => self.report.mirror.refused += 1,
+            _ => self.allowed(asked, &partition.0, code)?,
+        }
+        Ok(Reply::Told { code })
     }
 
     /// Returns the error code and the offset of a batch, and notes its acknowledgement.

@@ -1,0 +1,88 @@
+//! A mirror's batches in a new entry.
+//!
+//! Their run covers all offsets from the log end to the last batch, as a dense block covers those
+//! that compaction has removed. So the runs of a partition follow each other without a gap.
+
+use super::own::{self, OwnBatch};
+use super::{Fate, NONE, Workspace};
+use crate::journal::format::Run;
+use crate::journal::page::Page;
+use crate::shard::log::Log;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::transactions::Edge;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::{FROM_BYTES, split};
+use hutong_protocol::kafka::record_batch::{BatchHeader, batches, set_base_offset_and_epoch};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Now;
+
+const MISFIT: Fate = Fate::Refused(ProduceOutcome::Refused(
+    ErrorCode::OFFSET_OUT_OF_RANGE,
+    "the copy ends elsewhere, so another mirror or an earlier request has written to it",
+));
+
+/// Decides about the excerpt at this place of the queue. Its partition must exist.
+#[cold]
+pub(super) fn place<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    number: usize,
+    now: Now,
+) -> Fate {
+    let queued = log.queue.get(number);
+    let (key, slot, excerpt) = (queued.key, queued.partition, log.queue.shared_bytes_of(queued));
+    let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");
+    let (from, partition) = (Offset(from), log.partitions.get(slot).expect("it was just seen"));
+    if all.is_empty() {
+        if from > partition.high_watermark() {
+            return MISFIT;
+        }
+        if from > partition.log_start() {
+            log.control.push(ControlItem::LogStart { partition: key, offset: from, request: None });
+        }
+        return Fate::Placed { base_offset: from };
+    }
+    let fits = match workspace.runs.get(workspace.run_of_slot[slot.0 as usize] as usize) {
+        None => partition.log_end() == from,
+        // The excerpt would be copied in front of a producer's batches.
+        Some(run) => run.first == NONE && run.line.last_offset.0 + 1 == from.0,
+    };
+    // After a promotion, a new leader's catalog may still be behind.
+    if !fits || !partition.producers.is_empty() {
+        return MISFIT;
+    }
+    let index = own::run_of(key, slot, &log.partitions, workspace);
+    let run = &mut workspace.runs[index as usize];
+    for (_, batch) in batches(all) {
+        let (line, offset) = (&mut run.line, Offset(batch.base_offset));
+        if offset.0 > line.last_offset.0 + 1 {
+            line.batches |= Run::HAS_GAPS;
+        }
+        run.unused += batch.last_offset() - line.last_offset.0 - i64::from(batch.record_count);
+        line.batches += 1;
+        line.last_offset = Offset(batch.last_offset());
+        let timestamp = if batch.max_timestamp < 0 { now.wallclock.0 } else { batch.max_timestamp };
+        line.max_timestamp = line.max_timestamp.max(timestamp);
+        if batch.is_control() {
+            let (producer_id, end) = (batch.producer_id, Some((true, 0)));
+            workspace.edges.push(Edge { partition: key, producer_id, offset, end });
+        }
+    }
+    run.line.bytes += all.len() as u32;
+    let at = workspace.own.partition_point(|(of, _)| *of <= index);
+    workspace.own.insert(at, (index, OwnBatch::Mirrored(excerpt.slice(FROM_BYTES..))));
+    Fate::Placed { base_offset: from }
+}
+
+/// Copies checked batches, and gives them the leader's epoch. Returns their size.
+#[cold]
+pub(super) fn copy(batches: &[u8], into: &mut [u8], epoch: i32) -> usize {
+    let mut rest = &mut into[..batches.len()];
+    rest.copy_from_slice(batches);
+    while let Some(header) = BatchHeader::read(rest) {
+        set_base_offset_and_epoch(rest, header.base_offset, epoch);
+        rest = &mut rest[header.batch_bytes..];
+    }
+    batches.len()
+}

@@ -1,0 +1,124 @@
+//! What a mirror sends to Hutong: batches that keep the offsets of their source.
+//!
+//! The request is Produce with [`MIRROR_ACKS`]. In place of its records, each partition has an
+//! *excerpt*:
+//!
+//! ```text
+//! 0 from i64     8 any number of batches, whose offsets rise from there on, with gaps
+//! ```
+//!
+//! The batches are only appended if the log ends at `from`. So retries, reordered requests and two
+//! mirrors at once are harmless. An excerpt without batches moves the log start to `from`.
+
+use bytes::Bytes;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+
+use super::control_batch::{MARKER_BYTES, Marker};
+use super::record_batch::{
+    ATTRIBUTES_AT, CODEC_ZSTD, TRANSACTIONAL_BIT, batches, set_base_offset_and_epoch, update_crc,
+};
+use crate::limits::RECORD_BATCH_BYTES_MAX;
+
+/// The `acks` of a mirror. Kafka refuses it, and so does Hutong for a topic that is no mirror.
+pub const MIRROR_ACKS: i16 = 1000;
+
+/// The topic setting that makes a topic a mirror.
+pub const SOURCE_SETTING: &str = "hutong.mirror.source";
+
+/// If a Metadata request has this tagged field, each mirror topic in the response has it too, with
+/// the value of [`SOURCE_SETTING`]. Kafka numbers its own tags from 0.
+pub const SOURCE_TAG: i32 = 10_000;
+
+/// The size of `from`.
+pub const FROM_BYTES: usize = 8;
+
+/// All offsets of a mirror are below this. So no sum of two of them overflows.
+pub const OFFSET_END: i64 = 1 << 61;
+
+/// The source of a topic, if it is a mirror.
+pub fn source_of(topic: &MetadataResponseTopic) -> Option<&str> {
+    str::from_utf8(topic.unknown_tagged_fields.get(&SOURCE_TAG)?).ok()
+}
+
+/// An excerpt that is being built.
+#[derive(Debug)]
+pub struct Excerpt(Vec<u8>);
+
+impl Excerpt {
+    /// An excerpt without batches, with room for so many bytes of them.
+    pub fn new(from: i64, room: usize) -> Excerpt {
+        let mut bytes = Vec::with_capacity(FROM_BYTES + room + MARKER_BYTES);
+        bytes.extend(from.to_be_bytes());
+        Excerpt(bytes)
+    }
+
+    /// Adds a whole batch of records, without its producer. A new producer here may get the same
+    /// id, and its batches would count as duplicates.
+    pub fn add(&mut self, batch: &[u8]) {
+        let at = self.0.len();
+        self.0.extend_from_slice(batch);
+        let batch = &mut self.0[at..];
+        batch[ATTRIBUTES_AT + 1] &= !(TRANSACTIONAL_BIT as u8);
+        // The producer's id, its epoch and the base sequence become -1.
+        batch[43..57].fill(0xff);
+        update_crc(batch);
+    }
+
+    /// Adds a marker that only takes this offset, so that the log doesn't end in a gap. Several
+    /// clients would wait for ever in front of an empty batch.
+    pub fn add_marker(&mut self, offset: i64, timestamp: i64) {
+        let marker = Marker { producer_id: -1, epoch: -1, commit: true, coordinator_epoch: 0 };
+        let mut batch = marker.encode(timestamp);
+        set_base_offset_and_epoch(&mut batch, offset, 0);
+        self.0.extend(batch);
+    }
+
+    /// The size of its batches.
+    pub fn bytes(&self) -> usize {
+        self.0.len() - FROM_BYTES
+    }
+
+    /// What stands in the request.
+    pub fn finish(mut self) -> Bytes {
+        self.0.shrink_to_fit();
+        self.0.into()
+    }
+}
+
+/// The `from` and the batches of an excerpt.
+pub fn split(excerpt: &[u8]) -> Option<(i64, &[u8])> {
+    excerpt.split_first_chunk().map(|(from, batches)| (i64::from_be_bytes(*from), batches))
+}
+
+/// Checks an excerpt, without looking into its records. The source has done that.
+///
+/// # Errors
+/// A sentence for the sender.
+pub fn check(excerpt: &[u8]) -> Result<(), &'static str> {
+    let parts = split(excerpt).filter(|(from, _)| *from >= 0);
+    let (mut next, all) = parts.ok_or("a mirror's batches must follow an offset")?;
+    if all.len() > RECORD_BATCH_BYTES_MAX + MARKER_BYTES {
+        return Err("a mirror may send a partition 16 MiB at a time");
+    }
+    let mut read = 0;
+    for (range, header) in batches(all) {
+        read = range.end;
+        let (batch, last) = (&all[range], header.last_offset());
+        if !header.has_crc_of(batch) || header.codec() > CODEC_ZSTD {
+            return Err("a mirror's batch is damaged");
+        }
+        let offsets = i64::from(header.last_offset_delta) + 1;
+        let has_room = (1..=offsets).contains(&header.record_count.into());
+        if header.base_offset < next || last >= OFFSET_END || !has_room {
+            return Err("a mirror's batches must have records, whose offsets rise");
+        }
+        let is_marker = offsets == 1 && Marker::read(batch).is_some_and(|it| it.commit);
+        if header.producer_id != -1
+            || [header.is_control(), header.is_transactional()] != [is_marker; 2]
+        {
+            return Err("a mirror's batches must have no producer and no transaction");
+        }
+        next = last + 1;
+    }
+    if read == all.len() { Ok(()) } else { Err("a mirror's batch is cut off, or has no magic 2") }
+}

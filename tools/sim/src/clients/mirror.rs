@@ -1,0 +1,181 @@
+//! The clients of a mirror topic. Its owner creates it, makes up the log of its source, tries to
+//! produce, and may promote it. Each mirror copies that log.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::base::{MS, PartitionId, SECOND};
+use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::{TOPIC, alter, create_topic, list_offsets, produce_request};
+use crate::kafka::{Batch, Keyed, LATEST, RecordId, Reply, SentBatch, What, wire};
+use crate::world::World;
+use hutong_protocol::kafka::compact::retain;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS, SOURCE_SETTING};
+use hutong_protocol::kafka::record_batch::{
+    NewRecord, Producer, build_timed_batch, set_base_offset_and_epoch,
+};
+use hutong_protocol::model::release::FeatureLevel;
+
+const TIMEOUT: u64 = 3 * SECOND;
+
+fn send(world: &mut World, connection: u64, partition: PartitionId, acks: i16, records: Bytes) {
+    let sent = SentBatch { partition, first: RecordId::default(), count: 0 };
+    let request = produce_request(world.topics.name(&partition), &[Batch { sent, records }]);
+    let request = request.with_acks(acks).with_timeout_ms((TIMEOUT / MS) as i32);
+    world.ask(connection, 13, What::Mirror { partition, acks }, Some(TIMEOUT), &request);
+}
+
+/// The owner of the topic.
+#[derive(Debug, Default)]
+pub struct Owner {
+    /// Its topic, and when it has asked for it.
+    topic: Option<(String, u64)>,
+    promotes_at: u64,
+}
+
+impl Owner {
+    fn create(&mut self, world: &mut World, link: &mut Link) {
+        let Some(id) = link.roam(world, 50) else { return };
+        let shard = link.place(world).and_then(|it| world.running(it));
+        if shard.is_none_or(|it| it.shard.catalog().level() < FeatureLevel::NEWEST) {
+            return;
+        }
+        let name = format!("mirror-{}", world.topics.by_name.len());
+        let may_compact = !world.plan.settling.has_large_runs && world.random.chance(60);
+        let settings = [
+            (SOURCE_SETTING, "made up"),
+            ("cleanup.policy", if may_compact { "compact" } else { "delete" }),
+            ("retention.ms", "-1"),
+            ("delete.retention.ms", "3000"),
+            ("segment.ms", "1000"),
+        ];
+        let settings = settings.map(|(name, value)| (name, value.to_owned()));
+        let topic = create_topic(world, id, &name, 1, &settings, (TIMEOUT / MS) as i32);
+        topic.keyed = Some(Keyed { may_compact, delete_retention_ms: 3000, min_lag_ms: 0 });
+        self.topic = Some((name, world.now));
+        self.promotes_at = world.plan.faults_for / 2 + world.random.below(world.plan.faults_for);
+    }
+}
+
+/// Adds an excerpt with gaps between its batches, within them and behind them.
+fn make_up(world: &mut World) -> Result<(), String> {
+    let (timestamp, is_large) = (world.clocks(0).wallclock.0, world.plan.settling.has_large_runs);
+    let (source, random) = (&mut world.checks.mirror, &mut world.random);
+    let from = source.excerpts.last_key_value().map_or(0, |(_, (_, end))| *end);
+    let (mut excerpt, mut next) = (Excerpt::new(from, 0), from);
+    for _ in 0..random.below(4) {
+        let keys = Vec::from_iter((0..random.between(1, 5)).map(|_| random.below(40) as u32));
+        let keys = Vec::from_iter(keys.into_iter().map(u32::to_be_bytes));
+        let value = next.to_be_bytes().repeat(if is_large { 1000 } else { 2 });
+        let records = Vec::from_iter(keys.iter().map(|key| {
+            let value = random.chance(80).then_some(&value[..]);
+            NewRecord { key: Some(key), value, timestamp_delta_ms: 0 }
+        }));
+        let (mut whole, mut batch) =
+            (build_timed_batch(&records, timestamp, Producer::NONE), vec![]);
+        next += random.pick(&[0, 0, 1, 20]);
+        set_base_offset_and_epoch(&mut whole, next, 40);
+        next += records.len() as i64;
+        retain(&whole, &mut Vec::new(), &mut batch, |it| {
+            it.offset + 1 == next || random.chance(80)
+        });
+        excerpt.add(&batch);
+    }
+    if next == from || random.chance(30) {
+        next += random.pick(&[1, 1, 9]);
+        excerpt.add_marker(next - 1, timestamp);
+    }
+    let bytes = excerpt.finish();
+    source.records.extend(wire::stored(&bytes[FROM_BYTES..])?.iter().map(|it| (it.offset, *it)));
+    source.excerpts.insert(from, (bytes, next));
+    Ok(())
+}
+
+impl Behaviour for Owner {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        let again = Ok(world.is_loaded().then(|| world.random.around(200 * MS)));
+        if !world.is_loaded() || link.is_waiting(world) {
+            return again;
+        }
+        let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
+        let Some((name, partition)) = topic.and_then(|it| Some((it.name.clone(), (it.id?, 0))))
+        else {
+            if self.topic.as_ref().is_none_or(|(_, since)| since + 2 * TIMEOUT < world.now) {
+                self.create(world, link);
+            }
+            return again;
+        };
+        world.checks.mirror.partition = Some(partition);
+        make_up(world)?;
+        let Some(id) = link.follow_leader(world, &partition) else { return again };
+        if world.now > self.promotes_at && world.random.chance(10) {
+            world.checks.mirror.may_be_promoted = true;
+            let request = alter(TOPIC, &name, &[(SOURCE_SETTING, "")]);
+            world.ask(id, 1, What::ChangePolicy, None, &request);
+        } else if world.random.chance(20) {
+            let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };
+            let record =
+                NewRecord { key: Some(&[0; 4]), value: Some(b"own"), timestamp_delta_ms: 0 };
+            let batch = build_timed_batch(&[record], world.clocks(0).wallclock.0, producer);
+            send(world, id, partition, -1, batch.into());
+        }
+        again
+    }
+}
+
+/// A mirror. It compares no records, so only the broker keeps it from a wrong place.
+#[derive(Debug, Default)]
+pub struct Mirror {
+    /// Where it takes the copy to end.
+    end: Option<i64>,
+    /// The ends of the excerpts that are under way.
+    sent: VecDeque<i64>,
+}
+
+impl Behaviour for Mirror {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        let again = Ok(world.is_loaded().then(|| world.random.around(250 * MS)));
+        let is_ready = world.is_loaded() && !link.is_waiting(world);
+        let Some(partition) = world.checks.mirror.partition.filter(|_| is_ready) else {
+            return again;
+        };
+        let Some(id) = link.follow_leader(world, &partition) else { return again };
+        self.sent.clear();
+        let Some(end) = self.end else {
+            list_offsets(world, id, &[partition], LATEST, false);
+            return again;
+        };
+        let next = world.checks.mirror.excerpts.range(end..).map(|(_, it)| it.clone());
+        let mut next = Vec::from_iter(next.take(4));
+        if world.random.chance(5) {
+            next.reverse();
+        }
+        if world.random.chance(2) {
+            let start = world.random.below(end as u64 / 2 + 1) as i64;
+            world.checks.visibility.deletes(partition, start);
+            next.push((Excerpt::new(start, 0).finish(), start));
+        }
+        for (excerpt, end) in next {
+            self.sent.push_back(end);
+            send(world, id, partition, MIRROR_ACKS, excerpt);
+        }
+        again
+    }
+
+    fn told(&mut self, world: &mut World, reply: Reply) {
+        match (reply, self.sent.pop_front()) {
+            (Reply::ListOffsets(listed, _), _) => {
+                self.end = listed.first().filter(|it| it.1.is_none()).map(|it| it.2);
+            }
+            (Reply::Told { code: ErrorCode::NONE }, Some(end)) => {
+                let source = &mut world.checks.mirror;
+                source.acknowledged_end = source.acknowledged_end.max(end);
+                world.report.mirror.excerpts += 1;
+                self.end = self.end.map(|known| known.max(end));
+            }
+            _ => self.end = None,
+        }
+    }
+}
