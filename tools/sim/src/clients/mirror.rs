@@ -8,13 +8,14 @@ use bytes::Bytes;
 use crate::base::{MS, PartitionId, SECOND};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{TOPIC, alter, create_topic, list_offsets, produce_request};
+use crate::kafka::shares::headers;
 use crate::kafka::{Batch, Keyed, LATEST, RecordId, Reply, SentBatch, What, wire};
 use crate::world::World;
 use hutong_protocol::kafka::compact::retain;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS, SOURCE_SETTING};
 use hutong_protocol::kafka::record_batch::{
-    NewRecord, Producer, build_timed_batch, set_base_offset_and_epoch,
+    NewRecord, Producer, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -66,18 +67,20 @@ fn make_up(world: &mut World) -> Result<(), String> {
     let from = source.excerpts.last_key_value().map_or(0, |(_, (_, end))| *end);
     let (mut excerpt, mut next) = (Excerpt::new(from, 0), from);
     for _ in 0..random.below(4) {
-        let keys = Vec::from_iter((0..random.between(1, 5)).map(|_| random.below(40) as u32));
-        let keys = Vec::from_iter(keys.into_iter().map(u32::to_be_bytes));
-        let value = next.to_be_bytes().repeat(if is_large { 1000 } else { 2 });
-        let records = Vec::from_iter(keys.iter().map(|key| {
-            let value = random.chance(80).then_some(&value[..]);
-            NewRecord { key: Some(key), value, timestamp_delta_ms: 0 }
+        let keys = Vec::from_iter((0..random.between(1, 5)).map(|_| {
+            let key = random.below(40) as u32;
+            (key.to_be_bytes(), headers(key, timestamp, random))
         }));
-        let (mut whole, mut batch) =
-            (build_timed_batch(&records, timestamp, Producer::NONE), vec![]);
+        let value = next.to_be_bytes().repeat(if is_large { 1000 } else { 2 });
+        let records = keys.iter().map(|(key, headers)| {
+            let value = random.chance(80).then_some(&value[..]);
+            (NewRecord { key: Some(key), value, timestamp_delta_ms: 0 }, &headers[..])
+        });
+        let mut whole = build_full_batch(records, timestamp, Producer::NONE, 0).expect("no codec");
+        let mut batch = Vec::new();
         next += random.pick(&[0, 0, 1, 20]);
         set_base_offset_and_epoch(&mut whole, next, 40);
-        next += records.len() as i64;
+        next += keys.len() as i64;
         retain(&whole, &mut Vec::new(), &mut batch, |it| {
             it.offset + 1 == next || random.chance(80)
         });
@@ -116,8 +119,9 @@ impl Behaviour for Owner {
             world.ask(id, 1, What::ChangePolicy, None, &request);
         } else if world.random.chance(20) {
             let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };
+            // A share group that filters expects a header with each even key.
             let record =
-                NewRecord { key: Some(&[0; 4]), value: Some(b"own"), timestamp_delta_ms: 0 };
+                NewRecord { key: Some(&[1; 4]), value: Some(b"own"), timestamp_delta_ms: 0 };
             let batch = build_timed_batch(&[record], world.clocks(0).wallclock.0, producer);
             send(world, id, partition, -1, batch.into());
         }

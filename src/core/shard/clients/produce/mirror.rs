@@ -1,27 +1,54 @@
 //! The Produce requests of a mirror, whose batches keep their offsets.
 
+use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 
-use super::Produce;
+use super::{Produce, Taken};
 use crate::journal::page::Page;
 use crate::metadata::Topic;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
+use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::{self, MIRROR_ACKS};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::mirror;
+use hutong_protocol::kafka::produce::ProduceRequest;
+use hutong_protocol::model::time::Now;
+
+/// The refusal of a producer.
+pub(super) const IS_MIRROR: ProduceOutcome = Refused(
+    ErrorCode::POLICY_VIOLATION,
+    "this topic is a mirror: 'hutong mirror promote' opens it to producers",
+);
+/// The refusal of a mirror.
+pub(super) const IS_OPEN: ProduceOutcome =
+    Refused(ErrorCode::INVALID_REQUIRED_ACKS, "this topic is no mirror, so acks must be -1 to 5");
 
 impl<P: Page> Produce<'_, P> {
-    /// Checks what a client that may write has sent to a mirror topic.
+    /// Decodes the request again, so that a producer's stays in registers.
     #[cold]
+    #[inline(never)]
+    pub(super) fn on_mirror(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) -> Result<Taken, DecodeError> {
+        let request = ProduceRequest::decode(&header, frame)?;
+        match request.by_id {
+            true => self.multi::<false, true, true>(now, id, header, &request, frame)?,
+            false => self.multi::<false, false, true>(now, id, header, &request, frame)?,
+        }
+        Ok(Taken::Done)
+    }
+
+    /// Checks what a client that may write has sent to a mirror topic.
     pub(super) fn check_mirrored(
         &self,
         topic: &Topic,
-        acks: i16,
         excerpt: &[u8],
     ) -> Result<(), ProduceOutcome> {
-        if acks != MIRROR_ACKS {
-            let why = "this topic is a mirror: 'hutong mirror promote' opens it to producers";
-            return Err(Refused(ErrorCode::POLICY_VIOLATION, why));
-        }
         // A mirror goes past the topic's rules, so it needs the right to change them.
         let rights = self.sessions.rights_of_writer(self.catalog).for_api(ApiKey::AlterConfigs);
         let denied = |code| Refused(code, "a mirror needs ALTER_CONFIGS on the topic");

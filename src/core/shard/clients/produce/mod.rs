@@ -29,6 +29,7 @@ use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::mirror::MIRROR_ACKS;
 use hutong_protocol::kafka::produce::{
     PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProducePartition, ProduceRequest,
     set_throttle_time,
@@ -185,6 +186,9 @@ impl<'a, P: Page> Produce<'a, P> {
         if request.transactional {
             return Ok(Taken::Transactional);
         }
+        if request.acks == MIRROR_ACKS {
+            return self.on_mirror(now, request_id, header, &read.slice(frame_at));
+        }
         self.take::<false, BY_ID>(now, request_id, header, &request, read, frame_at)?;
         Ok(Taken::Done)
     }
@@ -206,7 +210,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let first = partitions.next();
         let second = if partitions.is_over() { None } else { partitions.next() };
         let (Some(Ok(only)), None) = (first, second) else {
-            return self.multi::<TRANSACTIONAL, BY_ID>(
+            return self.multi::<TRANSACTIONAL, BY_ID, false>(
                 now,
                 request_id,
                 header,
@@ -217,7 +221,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
-        let checked = self.check::<TRANSACTIONAL, BY_ID>(
+        let checked = self.check::<TRANSACTIONAL, BY_ID, false>(
             clock,
             &header,
             request,
@@ -280,7 +284,7 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     #[inline(never)]
-    fn multi<const TRANSACTIONAL: bool, const BY_ID: bool>(
+    fn multi<const TRANSACTIONAL: bool, const BY_ID: bool, const MIRROR: bool>(
         &mut self,
         now: Now,
         request_id: RequestId,
@@ -308,7 +312,7 @@ impl<'a, P: Page> Produce<'a, P> {
         for part in 0..count {
             let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
             let clock = now.wallclock;
-            match self.check::<TRANSACTIONAL, BY_ID>(
+            match self.check::<TRANSACTIONAL, BY_ID, MIRROR>(
                 clock,
                 &header,
                 request,
@@ -353,7 +357,7 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     #[inline(always)]
-    fn check<const TRANSACTIONAL: bool, const BY_ID: bool>(
+    fn check<const TRANSACTIONAL: bool, const BY_ID: bool, const MIRROR: bool>(
         &mut self,
         clock: Wallclock,
         header: &RequestHeader,
@@ -380,9 +384,12 @@ impl<'a, P: Page> Produce<'a, P> {
         let slot = self.groups.at(group).log.partitions.slot(placement.key);
         let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
         let config = &topic.config;
-        if config.is_mirror {
+        if config.is_mirror != MIRROR {
+            return Err(if MIRROR { mirror::IS_OPEN } else { mirror::IS_MIRROR });
+        }
+        if MIRROR {
             let excerpt = &frame[partition.records.clone().unwrap_or_default()];
-            self.check_mirrored(topic, request.acks, excerpt)?;
+            self.check_mirrored(topic, excerpt)?;
             let place = Checked::at(group, slot, placement.key);
             return Ok((topic, Checked { is_mirrored: true, ..place }));
         }
