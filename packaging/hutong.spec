@@ -33,8 +33,8 @@ fi
 
 %preun
 if [ "$1" -eq 0 ]; then
-    systemctl --no-reload disable hutong.service || :
-    if [ -d /run/systemd/system ]; then systemctl stop hutong.service || :; fi
+    systemctl --no-reload disable hutong.service hutong-mirror.service || :
+    if [ -d /run/systemd/system ]; then systemctl stop hutong.service hutong-mirror.service || :; fi
 fi
 
 %postun
@@ -51,6 +51,7 @@ fi
 %config(noreplace) /etc/hutong/hutong.toml
 /usr/bin/hutong
 /usr/lib/systemd/system/hutong.service
+/usr/lib/systemd/system/hutong-mirror.service
 /usr/lib/sysusers.d/hutong.conf
 /usr/share/bash-completion/completions/hutong
 /usr/share/fish/vendor_completions.d/hutong.fish

@@ -24,6 +24,8 @@
 //! - `doctor/`: `hutong doctor` checks the host, and changes nothing
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
+//! - `mirror/`: `hutong mirror` copies topics from another cluster
+//! - `patterns`: patterns for the names of topics
 //! - `man`: man pages
 //! - `moment`, `position`: times and places in a partition, as users type them
 //! - `nearest`: the topic or group that a misspelt name may stand for
@@ -42,9 +44,11 @@ mod group;
 mod journal;
 pub(crate) mod limits;
 mod man;
+mod mirror;
 mod moment;
 mod nearest;
 mod output;
+mod patterns;
 mod position;
 mod produce;
 mod progress;
@@ -117,6 +121,7 @@ enum Command {
     Quota(quota::QuotaArgs),
     Cert(cert::CertArgs),
     Backup(backup::BackupArgs),
+    Mirror(mirror::MirrorArgs),
     Top(top::TopArgs),
     Journal(journal::JournalArgs),
     Doctor(doctor::DoctorArgs),
@@ -168,6 +173,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Serve(args) => serve::run(*args),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(&args),
+        Command::Mirror(args) => mirror::run(&args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Transaction(args) => transaction::run(&args),

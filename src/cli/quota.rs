@@ -4,15 +4,12 @@ use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use kafka_protocol::messages::AlterClientQuotasRequest;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use serde_json::json;
 
 use super::output::{human_bytes, plural, print, print_json, table};
 use super::user::bare;
 use hutong_client::access::{self, Entity, shown};
-use hutong_client::cluster::{Cluster, ConnectArgs, text};
-use hutong_client::connection::check;
+use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_node::config::ByteSize;
 use hutong_protocol::model::text::printable;
 
@@ -151,8 +148,7 @@ fn set(cluster: &mut Cluster, SetArgs { whom, rates }: &SetArgs) -> Result<()> {
         ("controller_mutation_rate", rates.controller_mutation_rate),
         ("connection_creation_rate", rates.connection_creation_rate),
     ];
-    let given = |(key, rate): (_, Option<_>)| Some(operation(key).with_value(rate?));
-    alter(cluster, &whom.entity(), rates.into_iter().filter_map(given).collect(), "set")
+    alter(cluster, &whom.entity(), rates.into_iter().filter(|it| it.1.is_some()).collect(), "set")
 }
 
 fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
@@ -187,23 +183,18 @@ fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
     if quotas.is_empty() {
         return print(&format!("{missing}\n"));
     }
-    let removals = quotas.keys().map(|key| operation(key).with_remove(true));
+    let removals = quotas.keys().map(|key| (key.as_str(), None));
     alter(cluster, &entity, removals.collect(), "removed")
 }
 
-fn alter(cluster: &mut Cluster, entity: &Entity, changes: Vec<OpData>, done: &str) -> Result<()> {
+fn alter(
+    cluster: &mut Cluster,
+    entity: &Entity,
+    changes: Vec<(&str, Option<f64>)>,
+    done: &str,
+) -> Result<()> {
     let (count, whom) = (plural(changes.len(), "quota"), shown(entity));
-    let parts = entity.iter().map(|(kind, name)| {
-        let name = name.as_deref().map(text);
-        EntityData::default().with_entity_type(text(kind)).with_entity_name(name)
-    });
-    let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.entries.iter().map(|entry| entry.error_code).collect()
-    })?;
-    let result = answer.entries.first().context("the answer names no quota")?;
-    check(result.error_code, result.error_message.as_ref())
+    access::alter_quotas(cluster, entity, &changes, false)
         .with_context(|| format!("can't change the quotas of {whom}"))?;
     print(&format!("{whom}: {count} {done}\n"))
 }
@@ -218,10 +209,6 @@ impl Whom {
         let given = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
         given.map(|(kind, name, _)| (kind.to_owned(), name)).collect()
     }
-}
-
-fn operation(key: &str) -> OpData {
-    OpData::default().with_key(text(key))
 }
 
 fn bytes(text: &str) -> Result<f64, String> {

@@ -1,12 +1,15 @@
-//! Reads the users, the ACLs and the quotas of a cluster.
+//! Reads the users, the ACLs and the quotas of a cluster, adds ACLs, and changes quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+    AlterClientQuotasRequest, CreateAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeUserScramCredentialsRequest,
 };
 use serde_json::{Value, json};
 
@@ -89,6 +92,27 @@ fn known(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Acl> {
     })
 }
 
+/// Adds ACLs. Returns the outcome for each.
+pub fn add_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> {
+    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.results.iter().map(|result| result.error_code).collect()
+    })?;
+    ensure!(answer.results.len() == acls.len(), "the answer doesn't name each ACL");
+    Ok(answer.results.iter().map(|it| check(it.error_code, it.error_message.as_ref())).collect())
+}
+
+fn creation(acl: &Acl) -> AclCreation {
+    AclCreation::default()
+        .with_principal(text(&acl.principal))
+        .with_resource_type(acl.kind.code())
+        .with_resource_pattern_type(acl.pattern.code())
+        .with_resource_name(text(&acl.name))
+        .with_host(text(&acl.host))
+        .with_operation(acl.operation.code())
+        .with_permission_type(acl.permission.code())
+}
+
 /// An ACL as JSON.
 pub fn acl_to_json(acl: &Acl) -> Value {
     json!({
@@ -115,6 +139,30 @@ pub fn quotas(cluster: &mut Cluster) -> Result<BTreeMap<Entity, Quotas>> {
         (entity.collect(), entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect())
     });
     Ok(entries.collect())
+}
+
+/// Sets quotas by their keys, and removes those without a rate.
+pub fn alter_quotas(
+    cluster: &mut Cluster,
+    entity: &Entity,
+    changes: &[(&str, Option<f64>)],
+    validate_only: bool,
+) -> Result<()> {
+    let parts = entity.iter().map(|(kind, name)| {
+        let name = name.as_deref().map(text);
+        EntityData::default().with_entity_type(text(kind)).with_entity_name(name)
+    });
+    let changes = changes.iter().map(|(key, rate)| {
+        let change = OpData::default().with_key(text(key)).with_remove(rate.is_none());
+        change.with_value(rate.unwrap_or_default())
+    });
+    let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes.collect());
+    let request = AlterClientQuotasRequest::default().with_validate_only(validate_only);
+    let answer = cluster.ask_controller(&request.with_entries(vec![entry]), |answer| {
+        answer.entries.iter().map(|entry| entry.error_code).collect()
+    })?;
+    let result = answer.entries.first().context("the answer names no quota")?;
+    check(result.error_code, result.error_message.as_ref())
 }
 
 /// Such as `user alice, default client-id`.

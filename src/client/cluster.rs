@@ -16,6 +16,7 @@ use kafka_protocol::protocol::Request;
 use super::login::{Login, LoginArgs};
 use crate::connection::{Connection, Endpoint, error_name};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::SOURCE_TAG;
 pub use hutong_protocol::kafka::text;
 use hutong_protocol::model::units::seconds;
 
@@ -49,11 +50,18 @@ pub struct ConnectArgs {
 impl ConnectArgs {
     /// Connects and logs in.
     pub fn connect(&self) -> anyhow::Result<Cluster> {
-        Cluster::connect_as(
-            &self.bootstrap,
-            Duration::from_secs(self.timeout),
-            &self.login.login()?,
-        )
+        self.connector()?()
+    }
+
+    /// A function that connects and logs in. A password is only asked for once.
+    pub fn connector(&self) -> anyhow::Result<impl Fn() -> anyhow::Result<Cluster>> {
+        let login = self.login.login()?;
+        Ok(move || Cluster::connect_as(&self.bootstrap, self.timeout(), &login))
+    }
+
+    /// How long to wait for each answer.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout)
     }
 }
 
@@ -109,12 +117,8 @@ impl Cluster {
         topics: Option<&[String]>,
         create: bool,
     ) -> anyhow::Result<MetadataResponse> {
-        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
-        let request = MetadataRequest::default()
-            .with_topics(topics.map(|names| names.iter().map(named).collect()))
-            .with_allow_auto_topic_creation(create);
         self.replace_broken_seed()?;
-        let answer = self.seed.send(&request)?;
+        let answer = self.seed.send(&metadata_request(topics, create))?;
         if answer.error_code != 0 {
             bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
         }
@@ -231,6 +235,15 @@ impl Dialer {
         Connection::open_as(&self.at, self.timeout, &self.login)
             .with_context(|| format!("the cluster says that broker {} is at {}", self.id, self.at))
     }
+}
+
+/// The request for these topics, or for all. Hutong's answer also says which are mirrors.
+pub fn metadata_request(topics: Option<&[String]>, create: bool) -> MetadataRequest {
+    let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
+    MetadataRequest::default()
+        .with_topics(topics.map(|names| names.iter().map(named).collect()))
+        .with_allow_auto_topic_creation(create)
+        .with_unknown_tagged_field(SOURCE_TAG, bytes::Bytes::new())
 }
 
 /// A topic's name in the type that the protocol uses.

@@ -11,6 +11,7 @@
 //! - `queue/`: questions about share groups, and a consumer of one
 //! - `transaction/`: questions about transactions, and their abort
 //! - `access`: users, ACLs and quotas
+//! - `mirror/`: copies topics from another cluster, with their offsets
 //! - `command_line/`: the options and errors that all tools share
 
 #![forbid(unsafe_code)]
@@ -21,6 +22,7 @@ pub mod command_line;
 pub mod connection;
 pub mod group;
 pub mod login;
+pub mod mirror;
 pub mod produce;
 pub mod queue;
 pub mod records;

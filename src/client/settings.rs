@@ -1,5 +1,7 @@
 //! Reads and changes the settings of a topic, a group or the cluster.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -17,6 +19,7 @@ const OPERATION_SET: i8 = 0;
 const OPERATION_DELETE: i8 = 1;
 
 /// Kafka's numbers for where a value comes from.
+pub(crate) const SOURCE_TOPIC: i8 = 1;
 const SOURCE_DEFAULT: i8 = 5;
 pub(crate) const SOURCE_GROUP: i8 = 8;
 
@@ -25,7 +28,7 @@ const WITHOUT_EFFECT: &str = "Accepted for compatibility";
 
 /// The number of topics or groups in one request. Each gets dozens of settings with their
 /// documentation.
-const RESOURCES_PER_REQUEST: usize = 100;
+pub(crate) const RESOURCES_PER_REQUEST: usize = 100;
 
 /// A setting with the value that is in effect.
 pub type Described = DescribeConfigsResourceResult;
@@ -81,13 +84,33 @@ pub fn describe(
     cluster: &mut Cluster,
     all: &[Of<'_>],
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
+    ask(cluster, all, None, true)
+}
+
+/// The same for the settings with these names, or for all. It costs far less, but keeps those
+/// without effect.
+pub(crate) fn values(
+    cluster: &mut Cluster,
+    all: &[Of<'_>],
+    names: Option<&[&str]>,
+) -> Result<BTreeMap<String, Result<Vec<Described>>>> {
+    ask(cluster, all, names, false).map(BTreeMap::from_iter)
+}
+
+fn ask(
+    cluster: &mut Cluster,
+    all: &[Of<'_>],
+    names: Option<&[&str]>,
+    documented: bool,
+) -> Result<Vec<(String, Result<Vec<Described>>)>> {
+    let keys = names.map(|names| Vec::from_iter(names.iter().map(|name| text(name))));
     let mut found = Vec::new();
     for some in all.chunks(RESOURCES_PER_REQUEST) {
         let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
-            let resource = DescribeConfigsResource::default().with_configuration_keys(None);
+            let resource = DescribeConfigsResource::default().with_configuration_keys(keys.clone());
             resource.with_resource_type(kind).with_resource_name(text(name))
         });
-        let request = DescribeConfigsRequest::default().with_include_documentation(true);
+        let request = DescribeConfigsRequest::default().with_include_documentation(documented);
         // Kafka's brokers only describe themselves.
         let connection = match some[0] {
             Of::Broker(id) => cluster.broker(id.parse()?)?,
@@ -147,7 +170,7 @@ pub fn value(setting: &Described) -> String {
 /// Where the setting was made. The numbers are those of Kafka's `ConfigSource`.
 pub fn source(setting: &Described) -> &'static str {
     match setting.config_source {
-        1 => "topic",
+        SOURCE_TOPIC => "topic",
         2 => "broker, at run time",
         3 => "all brokers, at run time",
         4 => "broker, at start",

@@ -119,6 +119,15 @@ async function submit(fields) {
   await page.locator("dialog form > button").click();
 }
 
+test("the list of topics marks a mirror", async () => {
+  node.run("topic create copy --config hutong.mirror.source=elsewhere");
+  await open("topics");
+  await see("mirror", "tr:has-text('copy')");
+  assert.equal(await page.locator("main").getByText("mirror").count(), 1);
+  node.run("topic delete copy");
+  await page.goto("about:blank");
+});
+
 test("the overview moves while records are produced", async (t) => {
   const producer = node.start("produce clicks");
   const timer = setInterval(() => producer.stdin.write("click\n"), 50);

@@ -18,6 +18,7 @@ needs() {
     confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
     java) echo java javac mvn ;;
     failover-java | java-3 | kafka-transactions | kafka-share-groups | spring | flink | connect | streams | mirror-maker) echo python3 java javac mvn ;;
+    kafka-[34].* | mirror-costs) echo python3 java javac mvn ;;
     kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
     debezium) echo python3 java mvn micromamba unshare ;;
     confluent-kafka-1.8) echo python3 micromamba ;;
@@ -103,6 +104,15 @@ prepare_connect() {
     installed connect "$here/programs/connect/pom.xml" && return
     fetch_jars "$here/programs/connect/pom.xml"
     touch "$installed/complete"
+}
+
+# prepare_kafka NAME: installs the broker of programs/NAME, for programs/source.py.
+prepare_kafka() {
+    if ! installed "$1" "$here/programs/$1/pom.xml"; then
+        fetch_jars "$here/programs/$1/pom.xml"
+        touch "$installed/complete"
+    fi
+    export KAFKA_LIBS=$installed/libs
 }
 
 prepare_mirror_maker() {

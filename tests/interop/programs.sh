@@ -8,9 +8,9 @@ nodes=1
 run_scenario() {
     local home=$installed port
     prepare_python
-    # Enough for two clusters of three nodes with their metrics.
-    port=$(broker_shards=14 free_ports)
-    PYTHONPATH=$here/python run_client "$installed/venv/bin/python" "$here/programs/$2.py" \
+    # Enough for two clusters of three nodes with their metrics, and for Kafka.
+    port=$(broker_shards=16 free_ports)
+    PYTHONPATH=$here/python:$here/logins run_client "$installed/venv/bin/python" "$here/programs/$2.py" \
         --hutong "$hutong" --nodes "$nodes" --port "$port" --home "$home" --dir "$scratch/$1" \
         --puppet "${@:3}"
 }

@@ -67,8 +67,12 @@ impl Tool {
         self.printed()
     }
 
-    fn interrupt(&mut self) -> String {
-        kill(Pid::from_raw(self.child.0.id() as i32), Signal::SIGINT).unwrap();
+    pub fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.child.0.id() as i32), signal).unwrap();
+    }
+
+    pub fn interrupt(&mut self) -> String {
+        self.signal(Signal::SIGINT);
         self.ends_with(0)
     }
 }

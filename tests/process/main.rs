@@ -9,6 +9,7 @@ mod bystander;
 mod dice;
 mod disk;
 mod group_members;
+mod mirror;
 mod network;
 mod nodes;
 mod program;

@@ -1,15 +1,13 @@
 //! The commands `hutong acl allow`, `deny`, `produce` and `consume`.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use clap::Args;
-use kafka_protocol::messages::CreateAclsRequest;
-use kafka_protocol::messages::create_acls_request::AclCreation;
 
 use super::list::report;
 use super::words::{Resources, check_operation, operation, principal};
-use hutong_client::cluster::{Cluster, text};
+use hutong_client::access::add_acls;
+use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::connection::check;
 use hutong_protocol::security::acl::Operation::{Create, Describe, Read, Write};
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
@@ -153,26 +151,8 @@ impl Common {
 
 /// Adds the ACLs, and prints those that the cluster took. Fails if it refused one.
 pub fn run(acls: &[Acl], cluster: &mut Cluster) -> Result<()> {
-    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.results.iter().map(|result| result.error_code).collect()
-    })?;
-    ensure!(answer.results.len() == acls.len(), "the answer doesn't name each ACL");
-    let mut results = acls.iter().zip(&answer.results);
-    report(results.clone().filter(|(_, it)| it.error_code == 0).map(|(acl, _)| acl), "added")?;
-    results.try_for_each(|(acl, result)| {
-        check(result.error_code, result.error_message.as_ref())
-            .with_context(|| format!("can't add the ACL '{acl}'"))
-    })
-}
-
-fn creation(acl: &Acl) -> AclCreation {
-    AclCreation::default()
-        .with_principal(text(&acl.principal))
-        .with_resource_type(acl.kind.code())
-        .with_resource_pattern_type(acl.pattern.code())
-        .with_resource_name(text(&acl.name))
-        .with_host(text(&acl.host))
-        .with_operation(acl.operation.code())
-        .with_permission_type(acl.permission.code())
+    let results = add_acls(cluster, acls)?;
+    report(acls.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(acl, _)| acl), "added")?;
+    let mut results = acls.iter().zip(results);
+    results.try_for_each(|(acl, it)| it.with_context(|| format!("can't add the ACL '{acl}'")))
 }

@@ -8,6 +8,7 @@ use kafka_protocol::messages::TopicName;
 use regex::RegexSet;
 
 use super::ConsumeArgs;
+use crate::cli::patterns::whole_names;
 use crate::cli::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
@@ -98,7 +99,6 @@ impl<'a> Topics<'a> {
     }
 }
 
-/// As in Kafka, a pattern must match the whole name.
 fn patterns(args: &ConsumeArgs) -> Result<Option<RegexSet>> {
     if !args.regex {
         if let Some(name) = args.topics.iter().find(|it| it.contains(['*', '^', '|', '['])) {
@@ -106,10 +106,5 @@ fn patterns(args: &ConsumeArgs) -> Result<Option<RegexSet>> {
         }
         return Ok(None);
     }
-    let whole = args.topics.iter().map(|pattern| format!("^(?:{pattern})$"));
-    let wrong = |error: regex::Error| {
-        let why = error.to_string().lines().last().unwrap_or_default().replace("error: ", "");
-        UsageError(format!("the pattern can't be read ({why}): write it like 'shop[.].*'"))
-    };
-    Ok(Some(RegexSet::new(whole).map_err(wrong)?))
+    Ok(Some(whole_names(args.topics.iter().cloned())?))
 }

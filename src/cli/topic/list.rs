@@ -7,6 +7,7 @@ use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::kafka::mirror::source_of;
 
 #[derive(Debug, Args)]
 #[command(
@@ -34,6 +35,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
                 "name": name(topic),
                 "id": topic.topic_id.to_string(),
                 "internal": topic.is_internal,
+                "mirror": source_of(topic).is_some(),
                 "partitions": topic.partitions.len(),
                 "replication_factor": replicas(topic),
                 "bytes": sizes.of_topic(topic),
@@ -45,9 +47,9 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
         return print("there are no topics\n");
     }
     let rows = topics.iter().map(|it| {
-        let internal = if it.is_internal { "internal" } else { "" };
+        let kind = if it.is_internal { "internal" } else { source_of(it).map_or("", |_| "mirror") };
         let (count, size) = (it.partitions.len(), or_dash(sizes.of_topic(it).map(human_bytes)));
-        [name(it), count.to_string(), replicas(it).to_string(), size, internal.to_owned()]
+        [name(it), count.to_string(), replicas(it).to_string(), size, kind.to_owned()]
     });
     print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""], rows))
 }

@@ -1,10 +1,9 @@
 //! One blocking connection to a Kafka broker. It sends a request and waits for the response.
 //!
-//! It is small on purpose. It sends each request in the highest version that both sides know. A
-//! response is limited by the frame's size only: `kafka-protocol` trusts the counts inside it. That
-//! is good enough for a tool whose user chooses the server.
+//! It is small on purpose. It sends each request in the highest version that both sides know.
 
 mod codes;
+mod counted;
 mod secure;
 
 use std::fmt;
@@ -262,8 +261,7 @@ impl Connection {
             request.encode(&mut body, known)?;
             raise(&mut body).map(|()| frame.extend(body))
         })?;
-        let answer = lower(&answer).and_then(|mut body| R::Response::decode(&mut body, known));
-        answer.map_err(|cause| self.unreadable::<R>(cause))
+        self.decode::<R>(lower(&answer).map_err(|cause| self.unreadable::<R>(cause))?, known)
     }
 
     fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
@@ -275,8 +273,13 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<R::Response, ClientError> {
-        let mut body = self.exchange(request, version)?;
-        R::Response::decode(&mut body, version).map_err(|cause| self.unreadable::<R>(cause))
+        let body = self.exchange(request, version)?;
+        self.decode::<R>(body, version)
+    }
+
+    fn decode<R: Request>(&self, body: Bytes, version: i16) -> Result<R::Response, ClientError> {
+        let is_flexible = R::header_version(version) >= 2;
+        counted::decode(body, version, is_flexible).map_err(|cause| self.unreadable::<R>(cause))
     }
 
     fn ask_versions(&mut self) -> Result<Vec<ApiVersion>, ClientError> {
@@ -299,13 +302,12 @@ impl Connection {
         request: &ApiVersionsRequest,
         version: i16,
     ) -> Result<ApiVersionsResponse, ClientError> {
-        let mut body = self.exchange(request, version)?;
+        let body = self.exchange(request, version)?;
         // A broker that doesn't know the requested version always responds in version 0.
         let refused =
             body.get(..2) == Some(&ErrorCode::UNSUPPORTED_VERSION.code().to_be_bytes()[..]);
         let version = if refused { 0 } else { version };
-        ApiVersionsResponse::decode(&mut body, version)
-            .map_err(|cause| self.unreadable::<ApiVersionsRequest>(cause))
+        self.decode::<ApiVersionsRequest>(body, version)
     }
 
     /// Sends a request and returns the response without its header.

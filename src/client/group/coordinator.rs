@@ -9,16 +9,16 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
-use kafka_protocol::protocol::Request;
+use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::super::cluster::{Cluster, text};
+use super::super::cluster::{Cluster, Key, text, topic};
 use crate::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 
 /// The first version of FindCoordinator that names many groups. For OffsetFetch that is version 8.
 const MANY_KEYS_FROM: i16 = 4;
-pub(super) const MANY_GROUPS_FROM: i16 = 8;
+const MANY_GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can wait for transactions.
 const STABLE_FROM: i16 = 7;
 
@@ -144,36 +144,88 @@ pub fn fetch_offsets(
 ) -> anyhow::Result<(Committed, Vec<(TopicName, i32)>)> {
     let broker = Subject::Group(id).coordinator(cluster)?;
     let version = cluster.broker(broker)?.version::<OffsetFetchRequest>()?;
-    let request = if version >= MANY_GROUPS_FROM {
-        let group =
-            OffsetFetchRequestGroup::default().with_group_id(group_id(id)).with_topics(None);
-        OffsetFetchRequest::default().with_groups(vec![group]).with_topics(Some(Vec::new()))
-    } else {
-        OffsetFetchRequest::default().with_group_id(group_id(id)).with_topics(None)
-    };
-    let request = request.with_require_stable(stable && version >= STABLE_FROM);
+    let request = offsets_request(version, &[id.to_owned()], stable);
     let answer = Subject::Group(id).ask(cluster, &request, |answer| vec![code_of(answer)])?;
-    check(code_of(&answer), None)
-        .with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
-    let (mut offsets, mut unstable) = (Committed::new(), Vec::new());
-    let mut take = |topic: &TopicName, partition, offset, code| {
-        if ErrorCode(code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
-            unstable.push((topic.clone(), partition));
-        } else if offset >= 0 {
-            offsets.insert((topic.clone(), partition), offset);
-        }
-    };
-    for topic in answer.topics {
-        for it in topic.partitions {
-            take(&topic.name, it.partition_index, it.committed_offset, it.error_code);
-        }
+    let told = commits_in(answer, id).swap_remove(0).1;
+    let told =
+        told.with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
+    Ok((told.offsets.into_iter().map(|(key, it)| (key, it.offset)).collect(), told.unstable))
+}
+
+/// What a group has committed in a partition.
+#[derive(Debug)]
+pub struct Commit {
+    pub offset: i64,
+    /// Kafka Streams keeps its time here.
+    pub metadata: StrBytes,
+}
+
+impl Commit {
+    /// A commit without metadata.
+    pub fn at(offset: i64) -> Commit {
+        Commit { offset, metadata: StrBytes::new() }
     }
-    for topic in answer.groups.into_iter().flat_map(|group| group.topics) {
-        for it in topic.partitions {
-            take(&topic.name, it.partition_index, it.committed_offset, it.error_code);
-        }
+}
+
+/// All commits of a group.
+#[derive(Debug, Default)]
+pub struct Commits {
+    pub offsets: BTreeMap<Key, Commit>,
+    /// The partitions whose offsets an open transaction may still change.
+    pub unstable: Vec<Key>,
+}
+
+/// Asks a broker once about groups that it coordinates. Returns each with its id.
+pub(crate) fn commits_of(
+    cluster: &mut Cluster,
+    broker: i32,
+    ids: &[String],
+    stable: bool,
+) -> anyhow::Result<Vec<(String, anyhow::Result<Commits>)>> {
+    let (connection, mut all) = (cluster.broker(broker)?, Vec::new());
+    let version = connection.version::<OffsetFetchRequest>()?;
+    for some in ids.chunks(if version >= MANY_GROUPS_FROM { usize::MAX } else { 1 }) {
+        all.extend(commits_in(connection.send(&offsets_request(version, some, stable))?, &some[0]));
     }
-    Ok((offsets, unstable))
+    Ok(all)
+}
+
+fn offsets_request(version: i16, ids: &[String], stable: bool) -> OffsetFetchRequest {
+    let request =
+        OffsetFetchRequest::default().with_require_stable(stable && version >= STABLE_FROM);
+    if version < MANY_GROUPS_FROM {
+        return request.with_group_id(group_id(&ids[0])).with_topics(None);
+    }
+    let all = OffsetFetchRequestGroup::default().with_topics(None);
+    let groups = ids.iter().map(|id| all.clone().with_group_id(group_id(id))).collect();
+    request.with_groups(groups).with_topics(Some(Vec::new()))
+}
+
+/// The groups in a response, of which there is at least one. An old version doesn't name its group.
+fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::Result<Commits>)> {
+    // Both forms of the response have the same fields, in types of their own.
+    macro_rules! commits {
+        ($group:expr) => {{
+            let mut all = Commits::default();
+            for told in $group.topics {
+                let name = topic(&told.name);
+                for it in told.partitions {
+                    let key = (name.clone(), it.partition_index);
+                    let metadata = text(it.metadata.as_deref().unwrap_or_default());
+                    if ErrorCode(it.error_code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
+                        all.unstable.push(key);
+                    } else if it.committed_offset >= 0 {
+                        all.offsets.insert(key, Commit { offset: it.committed_offset, metadata });
+                    }
+                }
+            }
+            check($group.error_code, None).map(|()| all)
+        }};
+    }
+    if answer.groups.is_empty() {
+        return vec![(asked.to_owned(), commits!(answer))];
+    }
+    answer.groups.into_iter().map(|it| (it.group_id.to_string(), commits!(it))).collect()
 }
 
 fn code_of(answer: &OffsetFetchResponse) -> i16 {

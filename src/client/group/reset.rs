@@ -8,7 +8,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 
-use super::coordinator::{Committed, Subject, committed, group_id};
+use super::coordinator::{Commit, Committed, Subject, committed, group_id};
 use crate::cluster::{Cluster, Key};
 use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
@@ -99,11 +99,22 @@ fn place(key: &Key) -> String {
 }
 
 fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
+    commit_all(cluster, group, new.iter().map(|(key, offset)| (key, Commit::at(*offset))).collect())
+}
+
+/// Commits for a group without members. No leader epoch goes with the offsets: Java's consumer
+/// would wait for ever for that of another cluster.
+pub(crate) fn commit_all(
+    cluster: &mut Cluster,
+    group: &str,
+    new: Vec<(&Key, Commit)>,
+) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in new {
+    for ((topic, partition), Commit { offset, metadata }) in new {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(*partition)
-            .with_committed_offset(*offset)
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(metadata))
             .with_committed_leader_epoch(-1);
         topics.entry(topic).or_default().push(partition);
     }

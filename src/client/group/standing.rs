@@ -5,19 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
 use super::consumer_group::{CONSUMER, of_classic, of_modern};
-use super::coordinator::{MANY_GROUPS_FROM, committed, group_id};
+use super::coordinator::{commits_of, group_id};
 use crate::cluster::{Cluster, Key};
 use crate::queue::describe::{Queues, SHARE, queues_of, queues_request, sum};
 use crate::topic::offsets::{Ends, Offsets};
 
 /// So many groups keep a broker busy for less than a millisecond.
-const GROUPS_PER_REQUEST: usize = 200;
+pub(crate) const GROUPS_PER_REQUEST: usize = 200;
 
 /// A group, and its place in each partition that it reads.
 #[derive(Debug, Default)]
@@ -40,10 +37,15 @@ pub fn first_unread(ends: Ends, committed: Option<i64>) -> i64 {
     committed.unwrap_or(0).max(ends.earliest).min(ends.latest)
 }
 
+/// Whether any consumer of a group in this state runs.
+pub(crate) fn has_members(state: &str) -> bool {
+    !["Empty", "Dead"].contains(&state)
+}
+
 impl Standing {
     /// Whether any consumer of it runs.
     pub fn has_members(&self) -> bool {
-        !["Empty", "Dead"].contains(&self.state.as_str())
+        has_members(&self.state)
     }
 
     /// The topics that it reads.
@@ -137,35 +139,10 @@ fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Resu
     for (at, group) in described.into_iter().filter_map(|it| Some((place(&it.id)?, it))) {
         owned[at] = group.members.into_iter().flat_map(|member| member.partitions).collect();
     }
-    for (at, offsets) in
-        commits(cluster, broker, &ids)?.into_iter().filter_map(|(id, it)| Some((place(&id)?, it)))
-    {
-        let without = owned[at].drain(..).map(|key| (key, None));
-        groups[at].places =
-            without.chain(offsets.into_iter().map(|(key, it)| (key, Some(it)))).collect();
+    for (id, commits) in commits_of(cluster, broker, &ids, false)? {
+        let (Some(at), Ok(commits)) = (place(&id), commits) else { continue };
+        let with = commits.offsets.into_iter().map(|(key, it)| (key, Some(it.offset)));
+        groups[at].places = owned[at].drain(..).map(|key| (key, None)).chain(with).collect();
     }
     Ok(())
-}
-
-/// A group's id with its committed offsets.
-type Commits = (String, Vec<(Key, i64)>);
-
-/// The offsets of those groups that the broker tells of.
-fn commits(cluster: &mut Cluster, broker: i32, ids: &[String]) -> Result<Vec<Commits>> {
-    if cluster.broker(broker)?.version::<OffsetFetchRequest>()? < MANY_GROUPS_FROM {
-        let of = |id: &String| Some((id.clone(), Vec::from_iter(committed(cluster, id).ok()?)));
-        return Ok(ids.iter().filter_map(of).collect());
-    }
-    let all = OffsetFetchRequestGroup::default().with_topics(None);
-    let groups = ids.iter().map(|id| all.clone().with_group_id(group_id(id))).collect();
-    let request = OffsetFetchRequest::default().with_groups(groups).with_topics(Some(Vec::new()));
-    let told = cluster.broker(broker)?.send(&request)?.groups.into_iter();
-    let commits = told.filter(|group| group.error_code == 0).map(|group| {
-        let offsets = group.topics.iter().flat_map(|topic| {
-            let known = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
-            known.map(|it| ((topic.name.clone(), it.partition_index), it.committed_offset))
-        });
-        (group.group_id.to_string(), offsets.collect())
-    });
-    Ok(commits.collect())
 }

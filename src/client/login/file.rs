@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Error, Result};
 
-use super::properties;
 use super::settings::Settings;
+use super::{Login, properties, usage};
+use crate::command_line::UsageError;
 use crate::connection::Endpoint;
 use hutong_tls::secret_file;
 
@@ -22,7 +23,8 @@ pub struct PropertiesFile {
 }
 
 impl PropertiesFile {
-    pub(super) fn read(path: PathBuf) -> PropertiesFile {
+    /// Reads the file. A failure is reported when the file is used.
+    pub fn read(path: PathBuf) -> PropertiesFile {
         PropertiesFile { text: secret_file::read_small(&path), path }
     }
 
@@ -46,6 +48,14 @@ impl PropertiesFile {
         let Ok(text) = &self.text else { return Ok(None) };
         properties::servers(text, is_needed)
             .map_err(|why| format!("{}: {why}", self.path.display()))
+    }
+
+    /// The login that this file describes by itself, without options and variables.
+    ///
+    /// # Errors
+    /// Which property is wrong or missing.
+    pub fn login(&self) -> Result<Login, UsageError> {
+        self.settings().and_then(Settings::into_login).map_err(usage)
     }
 
     pub(super) fn settings(&self) -> Result<Settings> {

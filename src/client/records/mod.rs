@@ -20,12 +20,12 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{batches, has_old_format};
+use hutong_protocol::kafka::record_batch::{BatchHeader, batches, has_old_format};
 pub use hutong_protocol::kafka::unpack::Record;
 use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
 
 /// The last version of Fetch that names topics. Later ones take their ids.
-const FETCH_BY_NAME: i16 = 12;
+pub(crate) const FETCH_BY_NAME: i16 = 12;
 
 /// How to fetch.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +47,7 @@ pub struct Fetched {
     pub code: ErrorCode,
     /// The offset after the last one that can be read now.
     pub end: i64,
+    pub(crate) high_watermark: i64,
     /// The offset that was asked for. The first batch may begin before it.
     pub from: i64,
     batches: Bytes,
@@ -108,7 +109,7 @@ pub fn fetch_all(
 }
 
 impl Fetched {
-    fn new(data: PartitionData, from: i64, committed_only: bool) -> Fetched {
+    pub(crate) fn new(data: PartitionData, from: i64, committed_only: bool) -> Fetched {
         let aborted = data.aborted_transactions.iter().flatten();
         let mut aborted: Vec<_> = aborted.map(|it| (it.first_offset, *it.producer_id)).collect();
         aborted.sort_unstable();
@@ -118,6 +119,7 @@ impl Fetched {
             partition: data.partition_index,
             code: ErrorCode(data.error_code),
             end: stable.unwrap_or(data.high_watermark),
+            high_watermark: data.high_watermark,
             from,
             batches: data.records.unwrap_or_default(),
             aborted,
@@ -127,6 +129,27 @@ impl Fetched {
     /// The partition with its topic.
     pub fn key(&self) -> Key {
         (self.topic.clone(), self.partition)
+    }
+
+    /// The bytes of its batches. The last one may be cut off.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.batches
+    }
+
+    /// Its whole batches. Each comes with its header, and whether it has records for a consumer.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = (&[u8], BatchHeader, bool)> {
+        let (mut aborted, mut aborting) = (self.aborted.iter().peekable(), BTreeSet::new());
+        batches(&self.batches).map(move |(range, header)| {
+            while let Some((_, producer)) = aborted.next_if(|it| it.0 <= header.last_offset()) {
+                aborting.insert(*producer);
+            }
+            if header.is_control() {
+                // A producer has one transaction at a time, and this marker ends it.
+                aborting.remove(&header.producer_id);
+            }
+            let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+            (&self.batches[range], header, !header.is_control() && !is_aborted)
+        })
     }
 
     /// Calls `each` with the records until it breaks, and returns the offset to fetch next. The
@@ -146,18 +169,10 @@ impl Fetched {
             "offset {next} of partition {partition} has a format from before Kafka 0.11: begin at \
              a later offset"
         );
-        let mut aborted = self.aborted.iter().peekable();
-        let mut aborting = BTreeSet::new();
-        for (range, header) in batches(&self.batches) {
-            while let Some((_, producer)) = aborted.next_if(|it| it.0 <= header.last_offset()) {
-                aborting.insert(*producer);
-            }
+        for (batch, header, is_visible) in self.batches() {
             let after = header.last_offset().saturating_add(1);
-            if header.is_control() {
-                // A producer has one transaction at a time, and this marker ends it.
-                aborting.remove(&header.producer_id);
-            } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
-                match read_batch(&self.batches[range], bytes_left, &mut next, &mut each) {
+            if is_visible {
+                match read_batch(batch, bytes_left, &mut next, &mut each) {
                     Ok(ControlFlow::Continue(())) => {}
                     Err(why) if next == self.from => {
                         return Err(anyhow!(

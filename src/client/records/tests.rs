@@ -26,7 +26,8 @@ fn batch(offset: i64, id: i64, codec: u8, change: impl Fn(&mut [u8])) -> Vec<u8>
 fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Vec<i64>, i64)> {
     let (batches, aborted) = (Bytes::copy_from_slice(batches), aborted.to_vec());
     let (topic, code) = Default::default();
-    let fetched = Fetched { topic, partition: 0, code, end: 99, from, batches, aborted };
+    let fetched =
+        Fetched { topic, partition: 0, code, end: 99, high_watermark: 99, from, batches, aborted };
     let mut offsets = Vec::new();
     let next = fetched.read(&mut 3000, |record| {
         offsets.push(record.offset);

@@ -11,7 +11,7 @@ use super::collect::{Page, Sample, Value};
 use super::families::{FAMILIES, Kind};
 
 /// The content type in the HTTP header.
-pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The upper limits of the buckets in nanoseconds, and as text in seconds.
 const DURATION_BOUNDS: [(u64, &str); 24] = [
@@ -126,7 +126,8 @@ fn line(text: &mut String, sample: &Sample, suffix: &str, le: Option<&str>, valu
     let _ = writeln!(text, " {value}");
 }
 
-fn escape_label(value: &str) -> String {
+/// Any text as the value of a label.
+pub fn escape_label(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 

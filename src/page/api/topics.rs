@@ -13,6 +13,7 @@ use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_client::topic::settings::settings as topic_settings;
 use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::kafka::mirror::source_of;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
@@ -61,6 +62,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         };
         json!({
             "name": name(topic),
+            "mirror": source_of(topic).is_some(),
             "partitions": topic.partitions.len(),
             "replicas": replicas(topic),
             "leaderless": all().filter(|it| *it.leader_id < 0).count(),

@@ -30,12 +30,7 @@ class WordCount:
         return len(self.words)
 
     def verify(self) -> None:
-        seen: Counter[str] = Counter()
-        for it in self.topics.read("counts"):
-            word, count = it.key.decode(), int.from_bytes(it.value, "big")
-            seen[word] += 1
-            check(count == seen[word], f"result {seen[word]} for {word} is {count}")
-        check(seen == Counter(self.words), "the counts are wrong")
+        streams.check_each_count(self.topics, Counter(self.words))
 
 
 class FileSource:

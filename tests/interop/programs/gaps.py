@@ -5,6 +5,7 @@
 
 import subprocess
 import sys
+import time
 
 from confluent_kafka import Producer
 from kafka import KafkaProducer
@@ -51,12 +52,15 @@ def fill(login: Login, topic: str, partition: int, codec: str) -> None:
             send(topic, value, key, partition=partition)
             offset += 1
         producer.flush()
+        # Kafka only compacts a segment once a later batch has begun the next one.
+        time.sleep(0.005)
     producer.close()
 
 
-def make(login: Login, topics: Topics) -> None:
+def make(login: Login, topics: Topics, segment_ms: int = 1000) -> None:
+    settings = COMPACT_SOON | {"cleanup.policy": "compact", "segment.ms": str(segment_ms)}
     for topic, codecs in TOPICS.items():
-        topics.create(topic, len(codecs), {"cleanup.policy": "compact"} | COMPACT_SOON)
+        topics.create(topic, len(codecs), settings)
         for partition, codec in enumerate(codecs):
             fill(login, topic, partition, codec)
     what = "the topics have only the last record of each key"
@@ -94,4 +98,5 @@ def main(action: str, properties: str, *arguments: str) -> None:
     {"make": make, "read": read}[action](login, topics, *arguments)
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])

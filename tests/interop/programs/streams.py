@@ -33,6 +33,16 @@ def last_counts(topics: Topics, topic: str) -> dict[str, int]:
     return {it.key.decode(): int.from_bytes(it.value, "big") for it in topics.read(topic)}
 
 
+def check_each_count(topics: Topics, words: Counter[str]) -> None:
+    """Each word must have given exactly one result."""
+    seen: Counter[str] = Counter()
+    for it in topics.read("counts"):
+        word, count = it.key.decode(), int.from_bytes(it.value, "big")
+        seen[word] += 1
+        check(count == seen[word], f"result {seen[word]} for {word} is {count}")
+    check(seen == words, "the counts are wrong")
+
+
 def scenario(stage: Stage) -> None:
     topics = stage.cluster("broker")
     topics.create("text", 3)

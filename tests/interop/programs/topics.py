@@ -9,6 +9,7 @@ from confluent_kafka import (
     Consumer,
     KafkaError,
     KafkaException,
+    Message,
     Producer,
     TopicPartition,
 )
@@ -43,6 +44,10 @@ class Record(NamedTuple):
     offset: int
     key: bytes | None
     value: bytes | None
+
+
+def record_of(it: Message) -> Record:
+    return Record(it.partition(), it.offset(), it.key(), it.value())
 
 
 class Topics:
@@ -107,7 +112,9 @@ class Topics:
         check(producer.flush(SECONDS) == 0, f"records for {topic} are not acknowledged")
         check(not any(errors), f"{topic} refuses records: {set(map(str, errors))}")
 
-    def read(self, topic: str, committed: bool = True) -> list[Record]:
+    def read(
+        self, topic: str, committed: bool = True, shape: Callable[[Message], T] = record_of
+    ) -> list[T]:
         """All records, by partition and offset. A topic that isn't there yet has none."""
         consumer, partitions = self.consumer(committed=committed), self.partitions(topic)
         consumer.assign(partitions)
@@ -118,14 +125,14 @@ class Topics:
             if (it := consumer.poll(1)) is None:
                 continue
             if not it.error():
-                records.append(Record(it.partition(), it.offset(), it.key(), it.value()))
+                records.append(it)
             elif it.error().code() == KafkaError._PARTITION_EOF:
                 unread.discard(it.partition())
             # One node may hear of a new topic later than another.
             elif it.error().code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
                 raise KafkaException(it.error())
         consumer.unassign()
-        return sorted(records, key=lambda record: record.partition)
+        return [shape(it) for it in sorted(records, key=Message.partition)]
 
     def latest(self, topic: str, committed: bool) -> dict[int, int] | None:
         """The last stable offsets or the high watermarks. None while a leader is missing."""

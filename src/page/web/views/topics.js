@@ -18,6 +18,7 @@ export function topicsOf({ topics, moreTopics }) {
 function name(row) {
   return [
     topicLink(row.name),
+    row.mirror && badge("mirror"),
     row.leaderless > 0 && badge(`${count(row.leaderless)} without leader`, "bad"),
     row.behind > 0 && badge(`${count(row.behind)} under-replicated`, "warn"),
   ];

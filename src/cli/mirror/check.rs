@@ -1,0 +1,171 @@
+//! The `hutong mirror check` command.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::choice::Choice;
+use super::status::{Row, rows};
+use crate::cli::FoundBad;
+use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
+use hutong_client::access::users;
+use hutong_client::cluster::Cluster;
+use hutong_client::mirror::access::{Copied, copy_acls, copy_quotas};
+use hutong_client::mirror::survey::{Pair, State, Topic};
+use hutong_client::mirror::{groups, settings};
+use hutong_client::queue::describe::SHARE;
+use hutong_client::settings::{Described, Of, describe, is_set, value_of};
+use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::model::text::printable;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Show what would be copied, and what can't come along",
+    long_about = "Show what would be copied, and what can't come along. Nothing is written. SIZE \
+                  is that of one replica on the source's own disks. The exit code is 1 if a topic \
+                  can't be copied.\n\n\
+                  Examples:\n\n  \
+                  hutong mirror check --from kafka:9092\n  \
+                  hutong mirror check --from-config kafka.properties --exclude 'test-.*'"
+)]
+pub struct CheckArgs {
+    #[command(flatten)]
+    choice: Choice,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Looks at both clusters, and prints what it has found.
+pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
+    let topics = pair.survey(&|name| args.choice.has(name))?;
+    let unmatched = args.choice.unmatched(topics.iter().map(|it| it.name.as_str())).join(", ");
+    ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
+    let new = Vec::from_iter(topics.iter().filter(|it| it.state == State::New));
+    let tried = settings::follow(pair, &new, true)?;
+    let mut rows = rows(pair, &topics, &[State::New, State::Mirrored]);
+    for Row { topic, troubles, .. } in &mut rows {
+        let taken =
+            "the target has it already, and not as a copy: delete it there, or --exclude it";
+        let (name, taken) = (topic.name.as_str(), (topic.state == State::Open).then_some(taken));
+        let why = tried.failed.get(name).map(String::as_str).or(taken);
+        troubles.extend(why.map(|why| format!("topic {name}: {why}")));
+    }
+    let sizes = sizes(&mut pair.source, &args.choice)?;
+    let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
+    let good = || rows.iter().filter(|it| it.troubles.is_empty());
+    let bytes = good().try_fold(0u64, |sum, it| sum.checked_add(size(it)?));
+    let mut notes = tried.notes;
+    let others = [of_groups(pair, &topics), copy_acls(pair, true), copy_quotas(pair, true)];
+    let [groups, acls, quotas] = others.map(|copied| {
+        let (count, own) = copied.unwrap_or_else(|why| (0, vec![format!("{why:#}")]));
+        notes.extend(own);
+        count
+    });
+    for found in [of_users(pair), of_brokers(pair)] {
+        notes.extend(found.unwrap_or_else(|why| vec![format!("{why:#}")]));
+    }
+    let json = || {
+        let topics = rows.iter().map(|it| {
+            json!({
+                "topic": it.topic.name.as_str(), "partitions": it.topic.partitions,
+                "records": it.lag, "bytes": size(it), "troubles": it.troubles,
+            })
+        });
+        json!({
+            "topics": topics.collect::<Value>(), "bytes": bytes,
+            "groups": groups, "acls": acls, "quotas": quotas, "left_behind": notes,
+        })
+    };
+    let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
+    print_as(args.json, json, || {
+        let cells = good().map(|it| {
+            let records = or_dash(it.lag.map(|lag| human_count(lag as u64)));
+            let size = or_dash(size(it).map(human_bytes));
+            [printable(&it.topic.name), it.topic.partitions.to_string(), records, size]
+        });
+        let bytes = bytes.map_or("unknown size".into(), human_bytes);
+        let counts = [(groups, "group"), (acls, "ACL"), (quotas, "quota")];
+        let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
+        let notes = String::from_iter(notes.iter().map(|it| printable(it) + "\n"));
+        table(0, &["TOPIC", "PARTITIONS", "RECORDS", "SIZE"], cells)
+            + &format!("\nto copy: {} of {bytes}, {counts}\n", plural(good().count(), "topic"))
+            + &section("doesn't come along", &notes)
+            + &section("can't be copied", &troubles)
+    })?;
+    ensure!(troubles.is_empty(), FoundBad);
+    Ok(())
+}
+
+fn section(heading: &str, lines: &str) -> String {
+    let indented = String::from_iter(lines.lines().map(|line| format!("  {line}\n")));
+    if lines.is_empty() { indented } else { format!("\n{heading}:\n{indented}") }
+}
+
+fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>> {
+    let mut topics = source.metadata(None)?.topics;
+    topics.retain(|it| it.name.as_ref().is_some_and(|name| choice.has(name)));
+    let sizes = Sizes::of_all(source, &topics);
+    let known = topics.iter().filter_map(|it| it.name.as_ref().zip(sizes.of_topic(it)));
+    Ok(known.map(|(name, bytes)| (name.to_string(), bytes)).collect())
+}
+
+fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
+    let mut all = groups::read(&mut pair.source, &|_| true).context("groups are left behind")?;
+    let hidden = groups::hidden(&all);
+    let names = BTreeSet::from_iter(topics.iter().map(|it| &it.name));
+    all.retain(|_, it| it.commits.offsets.keys().any(|(topic, _)| names.contains(topic)));
+    let notes = all.iter().filter_map(|(id, group)| match group.kind.as_str() {
+        "streams" => Some(format!(
+            "group {id} is a streams group: its offsets are copied, but its program needs \
+             group.protocol=classic here"
+        )),
+        SHARE => Some(format!(
+            "share group {id} keeps only its start offsets: later records that it has finished \
+             are delivered again"
+        )),
+        _ => None,
+    });
+    Ok((all.len(), notes.chain(hidden).collect()))
+}
+
+fn of_users(pair: &mut Pair) -> Result<Vec<String>> {
+    let failed = "passwords are left behind, and the source doesn't list its users";
+    let here = users(&mut pair.target, None).unwrap_or_default();
+    let lacking = users(&mut pair.source, None).context(failed)?.into_keys();
+    let lacking = lacking.filter(|name| !here.contains_key(name));
+    let note = |name| format!("the password of {name}: run 'hutong user create' for that user");
+    Ok(lacking.map(note).collect())
+}
+
+/// The settings of the source's brokers that clients would miss.
+fn of_brokers(pair: &mut Pair) -> Result<Vec<String>> {
+    let of = |cluster: &mut Cluster| -> Result<Vec<Described>> {
+        let id = cluster.controller_id()?.to_string();
+        describe(cluster, &[Of::Broker(&id)])?.pop().context("the answer is empty")?.1
+    };
+    let failed = |side| format!("the settings of the {side}'s brokers can't be compared");
+    let source = of(&mut pair.source).with_context(|| failed("source"))?;
+    let mut target = of(&mut pair.target).with_context(|| failed("target"))?;
+    target.retain(|it| !it.read_only);
+    let notes = source.iter().filter(|it| is_set(it)).filter_map(|it| {
+        let (name, value) = (it.name.as_str(), it.value.as_deref().unwrap_or_default());
+        let is_login = name.ends_with("sasl.enabled.mechanisms");
+        let why = match name {
+            _ if is_login && value.contains("GSSAPI") => "Hutong has no Kerberos".into(),
+            _ if is_login && value.contains("PLAIN") => "create the users of PLAIN here".into(),
+            "delegation.token.secret.key" => "Hutong has no delegation tokens".into(),
+            "transaction.two.phase.commit.enable" if value == "true" => "Hutong lacks it".into(),
+            "super.users" => "name them with 'hutong user super'".into(),
+            "allow.everyone.if.no.acl.found" => "set it with 'hutong cluster config'".into(),
+            _ => {
+                let here = value_of(&target, name).filter(|here| *here != value)?;
+                format!("it is {value}, and {here} here, which 'hutong cluster config set' changes")
+            }
+        };
+        Some(format!("{name} of the brokers: {why}"))
+    });
+    Ok(notes.collect())
+}

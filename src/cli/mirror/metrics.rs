@@ -1,0 +1,96 @@
+//! The metrics of a running mirror.
+
+use std::fmt::Write;
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use hutong_client::connection::Endpoint;
+use hutong_client::mirror::run::{Mirror, Progress};
+use hutong_client::records::now_ms;
+use hutong_node::http::{self, Answer, Request, Response, Site};
+use hutong_node::metrics::text::{CONTENT_TYPE, escape_label};
+
+/// The name, the help and the value of a gauge that each topic has.
+type Gauge = (&'static str, &'static str, fn(&Progress) -> f64);
+
+const OF_TOPICS: [Gauge; 4] = [
+    ("lag_records", "Offsets that are left to copy.", |it| it.lag as f64),
+    ("lag_seconds", "The copy has all that the source had so long ago.", |it| {
+        age(it.complete_at_ms)
+    }),
+    ("waiting_partitions", "Partitions that wait for a broker.", |it| it.waiting as f64),
+    ("stopped_partitions", "Partitions that wait for an operator.", |it| it.stopped as f64),
+];
+
+/// The figures that the server's thread reports.
+#[derive(Clone, Default)]
+pub struct Metrics(Arc<Mutex<Figures>>);
+
+#[derive(Default)]
+struct Figures {
+    topics: Vec<Progress>,
+    written_bytes: u64,
+    groups_at_ms: Option<i64>,
+}
+
+/// Ages are computed for each scrape, so that they grow while the mirror hangs.
+fn age(at_ms: i64) -> f64 {
+    (now_ms() - at_ms).max(0) as f64 / 1e3
+}
+
+impl Metrics {
+    /// Starts the server.
+    pub fn serve(at: &Endpoint) -> Result<Metrics> {
+        let metrics = Metrics::default();
+        TcpListener::bind((at.host.as_str(), at.port))
+            .and_then(|listener| http::start("metrics", listener, metrics.clone()))
+            .with_context(|| format!("can't serve --metrics at {at}"))?;
+        Ok(metrics)
+    }
+
+    /// Takes the figures after a step.
+    pub fn update(&self, mirror: &Mirror, has_worked: bool, has_groups: bool) {
+        let mut figures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        figures.written_bytes = mirror.written_bytes();
+        figures.groups_at_ms = has_groups.then_some(mirror.groups_at_ms);
+        if has_worked {
+            figures.topics.clone_from(&mirror.progress);
+        }
+    }
+
+    fn render(&self) -> String {
+        let figures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut text = String::new();
+        let mut family = |name: &str, kind: &str, help: &str, samples: Vec<(String, f64)>| {
+            let name = format!("hutong_mirror_{name}");
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+            samples.iter().for_each(|(labels, value)| _ = writeln!(text, "{name}{labels} {value}"));
+        };
+        for (name, help, value) in OF_TOPICS {
+            let labels = |it: &Progress| format!("{{topic=\"{}\"}}", escape_label(&it.topic));
+            let samples = figures.topics.iter().map(|it| (labels(it), value(it)));
+            family(name, "gauge", help, samples.collect());
+        }
+        let ages = Vec::from_iter(figures.groups_at_ms.map(|at| (String::new(), age(at))));
+        family("groups_lag_seconds", "gauge", "The age of the copied offsets of groups.", ages);
+        let bytes = vec![(String::new(), figures.written_bytes as f64)];
+        family("written_bytes_total", "counter", "Bytes that the target has taken.", bytes);
+        text
+    }
+}
+
+impl Site for Metrics {
+    const CLIENTS_MAX: usize = 16;
+    const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn answer(&mut self, request: Request) -> Answer {
+        Answer::Now(match (request.method.as_str(), request.path.as_str()) {
+            ("GET", "/metrics") => Response::ok(CONTENT_TYPE, self.render()),
+            ("GET", _) => Response::error(404, "a mirror only has /metrics\n"),
+            _ => Response::only_get(),
+        })
+    }
+}

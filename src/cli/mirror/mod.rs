@@ -1,0 +1,106 @@
+//! The `hutong mirror` command: copies topics from another cluster, with their offsets.
+
+mod check;
+mod choice;
+mod metrics;
+mod move_group;
+mod promote;
+mod run;
+mod status;
+mod wait;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::{Args, Subcommand};
+
+use hutong_client::cluster::{Cluster, ConnectArgs};
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::login::PropertiesFile;
+use hutong_client::mirror::survey::Pair;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Copy topics from Kafka or another Hutong, and keep every offset",
+    long_about = "Copy topics from Kafka or another Hutong, and keep every offset.\n\n\
+                  --from names the source. --bootstrap and the options of the login are those of \
+                  the target.\n\n\
+                  Examples:\n\n  \
+                  hutong mirror check --from kafka:9092\n  \
+                  hutong mirror run --from kafka:9092\n  \
+                  hutong mirror status --from kafka:9092\n  \
+                  hutong mirror promote --from kafka:9092 --all"
+)]
+pub struct MirrorArgs {
+    /// Brokers of the source, any of them
+    #[arg(long, global = true, env = "HUTONG_MIRROR_FROM")]
+    #[arg(value_name = "HOST:PORT,...", value_delimiter = ',')]
+    from: Vec<Endpoint>,
+    /// Kafka's client properties for the source: its login, and bootstrap.servers unless --from is
+    /// given
+    #[arg(long, global = true, env = "HUTONG_MIRROR_FROM_CONFIG", value_name = "FILE")]
+    from_config: Option<PathBuf>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(subcommand)]
+    command: MirrorCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum MirrorCommand {
+    Check(check::CheckArgs),
+    Run(run::RunArgs),
+    Status(status::StatusArgs),
+    MoveGroup(move_group::MoveGroupArgs),
+    Promote(promote::PromoteArgs),
+}
+
+/// Runs one of the mirror's commands.
+pub fn run(args: &MirrorArgs) -> Result<()> {
+    let connect = args.connect.connector()?;
+    let target = || connect().context("can't connect to the target");
+    let pair = || anyhow::Ok(Pair { source: args.source()?, target: target()? });
+    match &args.command {
+        MirrorCommand::Check(own) => check::run(&mut pair()?, own),
+        MirrorCommand::Run(own) => run::run(&pair, own),
+        MirrorCommand::Status(own) => status::run(&mut pair()?, own),
+        MirrorCommand::MoveGroup(own) => move_group::run(&mut pair()?, own),
+        MirrorCommand::Promote(own) if own.force => promote::force(target()?, args.source(), own),
+        MirrorCommand::Promote(own) => {
+            let source = args.source().context("only --force promotes without the source")?;
+            promote::run(&mut Pair { source, target: target()? }, own)
+        }
+    }
+}
+
+impl MirrorArgs {
+    /// Only its own file has the source's login, so the target's password never goes there.
+    fn source(&self) -> Result<Cluster> {
+        let file = self.from_config.clone().map(PropertiesFile::read);
+        let login = file.as_ref().map(PropertiesFile::login).transpose();
+        let login = login.map_err(|why| UsageError(for_source(&why.0)))?.unwrap_or_default();
+        let servers = match file {
+            _ if !self.from.is_empty() => Some(self.from.clone()),
+            Some(file) => file.servers(true).map_err(UsageError)?,
+            None => None,
+        };
+        let unnamed = "no source is named: give --from HOST:PORT, or --from-config with a file \
+                       that has bootstrap.servers";
+        let servers = servers.ok_or_else(|| UsageError(unnamed.into()))?;
+        let connected = Cluster::connect_as(&servers, self.connect.timeout(), &login);
+        // A forgotten login only shows at the first request.
+        let asked = connected.and_then(|mut it| it.metadata(Some(&[])).map(|_| it));
+        asked.map_err(|error| match error.downcast_ref() {
+            Some(it @ ClientError::Refused { .. }) => anyhow::anyhow!(for_source(&it.to_string())),
+            _ => error.context("can't connect to the source"),
+        })
+    }
+}
+
+/// Replaces a cure that names the options of the target's login.
+fn for_source(message: &str) -> String {
+    let option = message.find(" --").and_then(|at| message[..at].rfind([';', ':']));
+    let cause = &message[..option.unwrap_or(message.len())];
+    format!("{cause}; the file of --from-config must have the source's client properties")
+}

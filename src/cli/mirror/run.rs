@@ -1,0 +1,129 @@
+//! The `hutong mirror run` command.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use super::choice::Choice;
+use super::metrics::Metrics;
+use crate::cli::complain;
+use crate::cli::output::{human_bytes, human_count, plural, print};
+use crate::cli::progress::Progress;
+use hutong_client::command_line::signals::stop_on_signal;
+use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::mirror::run::{Mirror, Options};
+use hutong_client::mirror::survey::Pair;
+use hutong_client::records::retry::is_final;
+use hutong_protocol::model::units::size;
+
+/// The pause between two steps of the mirror.
+const TICK: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Copy topics, and go on until they are promoted",
+    long_about = "Copy topics with their offsets and settings, also those that appear later, and \
+                  the offsets of groups, ACLs and quotas. Consumers can read a copy at once. \
+                  Producers can't write to it until it is promoted.\n\n\
+                  It keeps no state, and may be killed at any time. It waits out the faults of \
+                  both clusters, and ends when its last topic is promoted. The exit code is 1 if a \
+                  partition had stopped.\n\n\
+                  Examples:\n\n  \
+                  hutong mirror run --from kafka:9092\n  \
+                  hutong mirror run --from-config kafka.properties --topics 'orders,shop[.].*'\n  \
+                  hutong mirror run --from kafka:9092 --per-second 50MB --metrics 127.0.0.1:9645"
+)]
+pub struct RunArgs {
+    #[command(flatten)]
+    choice: Choice,
+    /// Read no more than this in a second [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    per_second: Option<u64>,
+    /// Serve metrics for Prometheus at this address
+    #[arg(long, value_name = "HOST:PORT")]
+    metrics: Option<Endpoint>,
+    /// Go on where the source has deleted records or tombstones before they were copied
+    #[arg(long)]
+    skip_lost: bool,
+    /// Don't copy the offsets and settings of groups
+    #[arg(long)]
+    no_groups: bool,
+    /// Don't copy ACLs
+    #[arg(long)]
+    no_acls: bool,
+    /// Don't copy quotas
+    #[arg(long)]
+    no_quotas: bool,
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    match size(text.trim().trim_end_matches("/s"))? {
+        ..1024 => Err("that is less than 1KiB: write it with a unit, as 50MB".into()),
+        bytes => Ok(bytes),
+    }
+}
+
+/// Copies until a signal comes, or all topics are promoted.
+pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
+    let (pair, choice) = (wait_for_both(connect, &args.choice)?, args.choice.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    stop_on_signal(stop.clone())?;
+    let metrics = args.metrics.as_ref().map(Metrics::serve).transpose()?;
+    let options = Options {
+        is_wanted: Box::new(move |name| choice.has(name)),
+        bytes_per_second: args.per_second,
+        skips_lost: args.skip_lost,
+        groups: !args.no_groups,
+        acls: !args.no_acls,
+        quotas: !args.no_quotas,
+    };
+    let (mut mirror, mut line) = (Mirror::new(pair, options, complain), Progress::new());
+    let (mut last, mut per_second) = ((Instant::now(), 0), 0);
+    while !stop.load(Ordering::Relaxed) && !mirror.is_done {
+        let has_worked = mirror.step()?;
+        metrics.iter().for_each(|it| it.update(&mirror, has_worked, !args.no_groups));
+        let (seconds, bytes) = (last.0.elapsed().as_secs_f64(), mirror.written_bytes());
+        if seconds >= 1.0 {
+            per_second = ((bytes - last.1) as f64 / seconds) as u64;
+            last = (Instant::now(), bytes);
+        }
+        line.show(|| format!("{}, {}/s", summary(&mirror), human_bytes(per_second)));
+        std::thread::sleep(TICK);
+    }
+    let stopped = mirror.stopped();
+    let partitions = plural(stopped, "partition");
+    ensure!(stopped == 0, "{partitions} had stopped: 'hutong mirror status' says why");
+    let last = if mirror.is_done { "all topics are promoted".into() } else { summary(&mirror) };
+    print(&format!("{last}\n"))
+}
+
+/// A cluster may be away at the start, too. Only a wrong option or login ends the wait.
+fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<Pair> {
+    let mut told = String::new();
+    loop {
+        match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair))) {
+            Ok((topics, pair)) => {
+                for name in choice.unmatched(topics.iter().map(|it| it.name.as_str())) {
+                    complain(&format!("the source has no topic {name} yet; waiting for it"));
+                }
+                return Ok(pair);
+            }
+            Err(error) if is_final(&error) || !error.is::<ClientError>() => return Err(error),
+            Err(error) => {
+                if std::mem::replace(&mut told, format!("{error:#}; trying again")) != told {
+                    complain(&told);
+                }
+            }
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+fn summary(mirror: &Mirror) -> String {
+    let lag = mirror.progress.iter().fold(0, |sum, it| it.lag.saturating_add(sum));
+    let (topics, bytes) = (plural(mirror.progress.len(), "topic"), mirror.written_bytes());
+    format!("{topics}, {} records to go, {} copied", human_count(lag as u64), human_bytes(bytes))
+}

@@ -1,0 +1,284 @@
+//! A running mirror. Its threads carry the records, and it does all else in rounds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use super::groups::{self, Copied, Groups};
+use super::notes::Notes;
+use super::partitions::{Partitions, Slot};
+use super::stream::Flow;
+use super::survey::{Ends, Pair, Part, State, Topic, mirrored};
+use super::{access, settings, writer};
+use crate::cluster::Key;
+use crate::command_line::UsageError;
+use crate::records::now_ms;
+
+/// The pause between two rounds, and after a cluster couldn't be asked.
+const ROUND: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_secs(1);
+/// The pause between two copies of ACLs and quotas, and of the settings of groups.
+const RARE: Duration = Duration::from_secs(30);
+/// The settings of so many topics are compared in a round.
+const TOPICS_PER_ROUND: usize = 200;
+
+/// What to copy, and how.
+pub struct Options {
+    pub is_wanted: Box<dyn Fn(&str) -> bool>,
+    pub bytes_per_second: Option<u64>,
+    pub skips_lost: bool,
+    pub groups: bool,
+    pub acls: bool,
+    pub quotas: bool,
+}
+
+/// How far a topic had come in the last round.
+#[derive(Clone, Debug)]
+pub struct Progress {
+    pub topic: String,
+    /// How many offsets are left to copy.
+    pub lag: i64,
+    /// The copy has all that the source had at this time. Until then, the mirror's start.
+    pub complete_at_ms: i64,
+    /// How many of its partitions wait for a broker.
+    pub waiting: usize,
+    /// How many wait for an operator.
+    pub stopped: usize,
+}
+
+/// Offsets that wait until the copies have reached these ends.
+struct Pending {
+    groups: Groups,
+    ends: BTreeMap<Key, i64>,
+    read_at_ms: i64,
+}
+
+/// A mirror between two of its steps.
+pub struct Mirror {
+    pair: Pair,
+    options: Options,
+    notes: Notes,
+    partitions: Partitions,
+    pending: Option<Pending>,
+    not_before: Instant,
+    next_round: Instant,
+    next_access: Instant,
+    next_group_settings: Instant,
+    /// The place among the topics from which settings are compared next.
+    next_topic: usize,
+    started_ms: i64,
+    /// The topics that should be copied.
+    pub progress: Vec<Progress>,
+    /// When the offsets of groups that were copied last were read.
+    pub groups_at_ms: i64,
+    /// Whether all its topics were promoted.
+    pub is_done: bool,
+}
+
+impl Mirror {
+    /// `say` gets a line about each trouble.
+    pub fn new(pair: Pair, options: Options, say: fn(&str)) -> Mirror {
+        let now = Instant::now();
+        Mirror {
+            pair,
+            partitions: Partitions::new(Flow::new(options.bytes_per_second)),
+            options,
+            notes: Notes::new(say),
+            pending: None,
+            not_before: now,
+            next_round: now,
+            next_access: now,
+            next_group_settings: now,
+            next_topic: 0,
+            started_ms: now_ms(),
+            progress: Vec::new(),
+            groups_at_ms: now_ms(),
+            is_done: false,
+        }
+    }
+
+    /// The size of the batches that it has written.
+    pub fn written_bytes(&self) -> u64 {
+        self.partitions.flow.written_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Does what is due. It must be called several times a second. Returns whether it has worked.
+    ///
+    /// # Errors
+    /// The target takes no mirrors. All other trouble is told, and waited out.
+    pub fn step(&mut self) -> Result<bool> {
+        let (needs_audit, now) = (self.partitions.collect(&mut self.notes), Instant::now());
+        let done = match () {
+            () if now < self.not_before => return Ok(false),
+            () if now >= self.next_round => self.round(),
+            () if needs_audit => self.look().map(drop),
+            () => return Ok(false),
+        };
+        match done {
+            Err(error) if error.is::<UsageError>() => return Err(error),
+            Err(error) => {
+                self.notes.tell(format!("{error:#}; trying again"));
+                self.not_before = Instant::now() + RETRY;
+            }
+            Ok(()) => {}
+        }
+        Ok(true)
+    }
+
+    /// Gives the partitions of today's topics their streams.
+    fn look(&mut self) -> Result<Vec<Topic>> {
+        let topics = self.pair.survey(&self.options.is_wanted)?;
+        let parts = mirrored(&topics);
+        if self.partitions.follow(&parts) {
+            self.pending = None;
+        }
+        self.partitions.start(&mut self.pair, &parts, self.options.skips_lost, &mut self.notes);
+        Ok(topics)
+    }
+
+    fn round(&mut self) -> Result<()> {
+        let (began_ms, wants_groups) = (now_ms(), self.options.groups && self.pending.is_none());
+        let groups = wants_groups.then(|| groups::read(&mut self.pair.source, &|_| true));
+        let topics = self.look()?;
+        let groups = groups.transpose().context("can't read the groups of the source");
+        let groups = self.notes.bear(groups).flatten();
+        if self.follow_settings(&topics)? {
+            // The new partitions must be among those that the offsets wait for.
+            return Ok(());
+        }
+        let parts = mirrored(&topics);
+        let ends = self.measure(&parts, began_ms);
+        self.copy_groups(&parts, &ends, groups, began_ms);
+        if Instant::now() >= self.next_access {
+            self.next_access = Instant::now() + RARE;
+            if self.options.acls {
+                self.notes.tell_all(access::copy_acls(&mut self.pair, false).map(|it| it.1));
+            }
+            if self.options.quotas {
+                self.notes.tell_all(access::copy_quotas(&mut self.pair, false).map(|it| it.1));
+            }
+        }
+        self.report(&topics);
+        self.notes.forget_old();
+        self.next_round = Instant::now() + ROUND;
+        Ok(())
+    }
+
+    /// Returns whether the target has got partitions.
+    fn follow_settings(&mut self, topics: &[Topic]) -> Result<bool> {
+        let turn = self.next_topic..self.next_topic + TOPICS_PER_ROUND;
+        self.next_topic = if turn.end < topics.len() { turn.end } else { 0 };
+        let due = topics.iter().enumerate().filter(|(at, it)| match it.state {
+            State::New => it.partitions > 0,
+            State::Mirrored => turn.contains(at) || it.parts.len() < it.partitions,
+            State::Open | State::Stopped(_) => false,
+        });
+        let due = Vec::from_iter(due.map(|(_, topic)| topic));
+        let followed = settings::follow(&mut self.pair, &due, false)?;
+        let failed = followed.failed.iter().map(|(name, why)| format!("topic {name}: {why}"));
+        failed.chain(followed.notes).for_each(|line| self.notes.tell(line));
+        Ok(followed.has_grown)
+    }
+
+    /// Moves the log starts. Returns the ends of the partitions that are being copied.
+    fn measure(&mut self, parts: &[&Part], began_ms: i64) -> Vec<Option<Ends>> {
+        let written = Vec::from_iter(self.partitions.slots.values().map(Slot::written));
+        let told = self.pair.ends(parts).into_iter().zip(self.partitions.slots.values_mut());
+        let ends = Vec::from_iter(told.zip(written).map(|((ends, slot), written)| {
+            ends.ok().inspect(|it| slot.measure(*it, written, began_ms)).filter(|_| slot.is_sound)
+        }));
+        let known = parts.iter().zip(&ends).filter_map(|(part, ends)| Some((*part, (*ends)?)));
+        self.notes.bear(writer::trim(&mut self.pair.target, known));
+        ends
+    }
+
+    fn copy_groups(
+        &mut self,
+        parts: &[&Part],
+        ends: &[Option<Ends>],
+        read: Option<Groups>,
+        read_at_ms: i64,
+    ) {
+        // A stopped partition would hold back the offsets of all others for good.
+        let all = parts.iter().zip(ends).zip(self.partitions.slots.values());
+        let going = all.filter(|(_, slot)| !slot.is_stopped());
+        let known = going.map(|((part, ends), _)| Some((&part.key, (*ends)?)));
+        let Some(known): Option<BTreeMap<_, _>> = known.collect() else { return };
+        if let Some(mut groups) = read {
+            groups::hidden(&groups).into_iter().for_each(|line| self.notes.tell(line));
+            groups.retain(|_, it| it.commits.offsets.keys().any(|key| known.contains_key(key)));
+            let ends = known.iter().map(|(key, ends)| ((*key).clone(), ends.source_end)).collect();
+            self.pending = Some(Pending { groups, ends, read_at_ms });
+        }
+        let reached = self.pending.take_if(|pending| {
+            let mut is_reached = true;
+            pending.ends.retain(|key, goal| {
+                // The source may have lost records that nobody had read.
+                let ends = known.get(key);
+                ends.inspect(|it| is_reached &= it.end >= it.source_end.min(*goal)).is_some()
+            });
+            is_reached
+        });
+        let Some(Pending { groups, ends, read_at_ms }) = reached else { return };
+        if !groups.is_empty() && Instant::now() >= self.next_group_settings {
+            self.next_group_settings = Instant::now() + RARE;
+            self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups));
+        }
+        let failures = groups::copy(&mut self.pair.target, &groups, &ends).map(|all| {
+            Vec::from_iter(all.into_iter().filter_map(|(_, copied)| match copied {
+                Copied::Failed(error) => Some(format!("{error:#}")),
+                Copied::Done | Copied::InUse => None,
+            }))
+        });
+        if failures.as_ref().is_ok_and(Vec::is_empty) {
+            self.groups_at_ms = read_at_ms;
+        }
+        self.notes.tell_all(failures);
+    }
+
+    fn report(&mut self, topics: &[Topic]) {
+        let before = std::mem::take(&mut self.progress);
+        if topics.iter().all(|it| it.state == State::Open) {
+            let open = BTreeSet::from_iter(topics.iter().map(|it| it.name.as_str()));
+            self.is_done = before.iter().any(|it| open.contains(it.topic.as_str()));
+            if self.is_done {
+                return;
+            }
+            self.notes.tell("the source has no topic to copy; waiting for one".into());
+        }
+        let mut slots = self.partitions.slots.values();
+        for topic in topics {
+            let name = topic.name.as_str();
+            let count = match topic.state {
+                State::Open => {
+                    self.notes.tell(format!("topic {name} is open to producers, and isn't copied"));
+                    continue;
+                }
+                State::Stopped(why) => {
+                    self.notes.tell(format!("topic {name} has stopped: {why}"));
+                    0
+                }
+                State::New => 0,
+                State::Mirrored => topic.parts.len(),
+            };
+            let own = Vec::from_iter(slots.by_ref().take(count));
+            let complete_at_ms = own.iter().map(|it| it.complete_at_ms).min().unwrap_or(0);
+            self.progress.push(Progress {
+                topic: name.to_owned(),
+                lag: own.iter().fold(0, |sum, it| it.lag.saturating_add(sum)),
+                complete_at_ms: complete_at_ms.max(self.started_ms),
+                waiting: own.iter().filter(|it| !it.flows() && !it.is_stopped()).count(),
+                stopped: topic.partitions - own.iter().filter(|it| !it.is_stopped()).count(),
+            });
+        }
+    }
+
+    /// How many partitions wait for an operator.
+    pub fn stopped(&self) -> usize {
+        // An audit may have stopped some since the last round.
+        let audited = self.partitions.slots.values().filter(|it| it.is_stopped()).count();
+        audited.max(self.progress.iter().map(|it| it.stopped).sum())
+    }
+}

@@ -1,0 +1,168 @@
+//! Creates the copies of topics, and keeps their partitions and settings like the source's.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Error, Result, bail};
+
+use super::survey::{Pair, State, Topic};
+use crate::cluster::Cluster;
+use crate::command_line::UsageError;
+use crate::connection::code_of;
+use crate::records::now_ms;
+use crate::settings::{Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, values};
+use crate::topic::change::{NewTopic, add_partitions, create};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::SOURCE_SETTING;
+use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+
+/// These are copied even if the topic has them from its brokers, whose defaults may differ here.
+const IN_EFFECT: [&str; 10] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    MAX_MESSAGE_BYTES,
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// The result of a look at some topics.
+#[derive(Debug, Default)]
+pub struct Followed {
+    /// Whether the target has got partitions.
+    pub has_grown: bool,
+    /// A sentence for each setting that is left behind.
+    pub notes: Vec<String>,
+    /// Why topics couldn't be created or changed, by their names.
+    pub failed: BTreeMap<String, String>,
+}
+
+/// Creates the new ones among these topics, and changes the mirrored ones. With `dry`, the target
+/// only says whether it would create them.
+///
+/// # Errors
+/// A cluster can't be asked. It is a [`UsageError`] if the target takes no mirrors.
+pub fn follow(pair: &mut Pair, topics: &[&Topic], dry: bool) -> Result<Followed> {
+    let mut followed = Followed::default();
+    for some in topics.chunks(RESOURCES_PER_REQUEST) {
+        let names = Vec::from_iter(some.iter().map(|it| Of::Topic(&it.name)));
+        let mut sources = values(&mut pair.source, &names, None)?;
+        let mut copies = values(&mut pair.target, &names, None)?;
+        for topic in some {
+            let (name, target) = (topic.name.as_str(), &mut pair.target);
+            let own = |all: &mut BTreeMap<String, Result<_>>, side| {
+                let told = all.remove(name).context("the answer leaves them out").flatten();
+                told.with_context(|| format!("can't read its settings at the {side}"))
+            };
+            let done = own(&mut sources, "source").and_then(|source: Vec<_>| match topic.state {
+                State::New => followed.create(target, topic, &source, dry),
+                _ => followed.change(target, topic, &source, &own(&mut copies, "target")?),
+            });
+            match done {
+                Err(error) if code_of(&error).is_none() => return Err(error),
+                Err(error) => _ = followed.failed.insert(name.to_owned(), format!("{error:#}")),
+                Ok(()) => {}
+            }
+        }
+    }
+    Ok(followed)
+}
+
+fn is_refusal(error: &Error) -> bool {
+    code_of(error) == Some(ErrorCode::INVALID_CONFIG)
+}
+
+impl Followed {
+    fn note(&mut self, topic: &Topic, setting: &str, why: impl std::fmt::Display) {
+        self.notes
+            .push(format!("{setting} of topic {} is left behind: {why}", topic.name.as_str()));
+    }
+
+    /// The value that the copy should have of its own for a setting of the source.
+    fn wanted(&mut self, topic: &Topic, setting: &Described) -> Option<String> {
+        let (name, value) = (setting.name.as_str(), setting.value.as_deref()?);
+        let is_own = setting.config_source == SOURCE_TOPIC || IN_EFFECT.contains(&name);
+        let is_large = || value.parse().is_ok_and(|bytes: usize| bytes > RECORD_BATCH_BYTES_MAX);
+        if name == MAX_MESSAGE_BYTES && is_large() {
+            self.note(topic, name, "Hutong takes 16 MiB, and a larger batch stops its partition");
+            return Some(RECORD_BATCH_BYTES_MAX.to_string());
+        }
+        if name == "remote.storage.enable" && value == "true" {
+            self.note(topic, name, "all records will be on local disks, also those of the bucket");
+        }
+        (is_own && name != SOURCE_SETTING).then(|| value.to_owned())
+    }
+
+    fn create(
+        &mut self,
+        target: &mut Cluster,
+        topic: &Topic,
+        source: &[Described],
+        dry: bool,
+    ) -> Result<()> {
+        let mut ask = |settings: &[(&str, String)], validate_only| {
+            let settings = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
+            let (name, partitions) = (topic.name.as_str(), Some(topic.partitions as i32));
+            let new =
+                NewTopic { name, partitions, replication_factor: None, settings, validate_only };
+            create(target, &new).map(drop)
+        };
+        let mut wanted = vec![(SOURCE_SETTING, topic.mark(now_ms()))];
+        wanted.extend(source.iter().filter_map(|it| Some((&*it.name, self.wanted(topic, it)?))));
+        let mut made = ask(&wanted, dry);
+        if made.as_ref().is_err_and(is_refusal) {
+            let mut taken = Vec::new();
+            for setting in wanted {
+                match ask(std::slice::from_ref(&setting), true) {
+                    Err(why) if is_refusal(&why) && setting.0 == SOURCE_SETTING => {
+                        let cure = "--bootstrap must name a Hutong cluster at level 3, to which \
+                                    'hutong cluster upgrade' raises it";
+                        bail!(UsageError(format!("the target takes no mirrors: {cure}")));
+                    }
+                    Err(why) if is_refusal(&why) => self.note(topic, setting.0, why),
+                    _ => taken.push(setting),
+                }
+            }
+            made = ask(&taken, dry);
+        }
+        self.has_grown |= made.is_ok();
+        match made.as_ref().err().and_then(code_of) {
+            // Another mirror was quicker, or the metadata was old.
+            Some(ErrorCode::TOPIC_ALREADY_EXISTS) if !dry => Ok(()),
+            _ => made.context("the target doesn't create it"),
+        }
+    }
+
+    fn change(
+        &mut self,
+        target: &mut Cluster,
+        topic: &Topic,
+        source: &[Described],
+        copy: &[Described],
+    ) -> Result<()> {
+        if topic.parts.len() < topic.partitions {
+            add_partitions(target, &topic.name, topic.partitions as i32)
+                .context("the target doesn't give it more partitions")?;
+            self.has_grown = true;
+        }
+        for setting in source.iter().filter(|it| it.name.as_str() != SOURCE_SETTING) {
+            let Ok(at) = copy.binary_search_by(|it| it.name.cmp(&setting.name)) else { continue };
+            let own = copy[at].value.as_deref().filter(|_| copy[at].config_source == SOURCE_TOPIC);
+            let (name, wanted) = (setting.name.as_str(), self.wanted(topic, setting));
+            if own != wanted.as_deref() {
+                match alter(target, Of::Topic(&topic.name), [(name, wanted.as_deref())]) {
+                    Err(why) if is_refusal(&why) => self.note(topic, name, why),
+                    done => {
+                        done.with_context(|| format!("the target doesn't change its {name}"))?
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,78 @@
+//! Writes excerpts to the target, with a thread for each of its brokers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::Receiver;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+
+use super::stream::{Flow, Load};
+use super::survey::{Ends, Part, by_leader};
+use crate::cluster::{Cluster, Dialer};
+use crate::connection::{Connection, check};
+use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS};
+
+/// A request takes no more excerpts once it has this many bytes.
+const REQUEST_BYTES: usize = 4 << 20;
+/// How long the target may take to make a request durable.
+const TIMEOUT_MS: i32 = 10_000;
+
+/// Writes until no reader is left. All that arrives during a request goes into the next one.
+pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
+    let (mut connection, goes_on) = (None, |load: &Load| load.stream.goes_on());
+    while let Some(first) = queue.iter().find(goes_on) {
+        let (mut bytes, mut loads) = (first.excerpt.len(), vec![first]);
+        while bytes < REQUEST_BYTES
+            && let Some(load) = queue.try_iter().find(goes_on)
+        {
+            bytes += load.excerpt.len();
+            loads.push(load);
+        }
+        let all = Vec::from_iter(loads.iter().map(|it| (&it.stream.part, it.excerpt.clone())));
+        let open = connection.take().map_or_else(|| dialer.open(), Ok);
+        let outcomes = open.and_then(|open| write(connection.insert(open), &all));
+        for (at, load) in loads.iter().enumerate() {
+            let bytes = (load.excerpt.len() - FROM_BYTES) as u64;
+            match outcomes.as_ref().and_then(|all| all[at].as_ref()) {
+                Ok(()) => {
+                    flow.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+                    load.stream.written.store(load.end, Ordering::Relaxed);
+                }
+                Err(error) => load.stream.end(&format!("at the target, {error:#}")),
+            }
+        }
+    }
+}
+
+/// Returns the outcome of each excerpt.
+fn write(connection: &mut Connection, all: &[(&Part, Bytes)]) -> Result<Vec<Result<()>>> {
+    let topics = all.iter().map(|(part, excerpt)| {
+        let data = PartitionProduceData::default().with_index(part.key.1);
+        TopicProduceData::default()
+            .with_name(part.key.0.clone())
+            .with_topic_id(part.copy.map(|it| it.topic_id).unwrap_or_default())
+            .with_partition_data(vec![data.with_records(Some(excerpt.clone()))])
+    });
+    let request = ProduceRequest::default().with_acks(MIRROR_ACKS).with_timeout_ms(TIMEOUT_MS);
+    let answer = connection.send(&request.with_topic_data(topics.collect()))?;
+    let told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let outcomes = Vec::from_iter(told.map(|it| check(it.error_code, it.error_message.as_ref())));
+    ensure!(outcomes.len() == all.len(), "the answer doesn't name each partition");
+    Ok(outcomes)
+}
+
+/// Moves the log starts of these copies to their sources', where they have come that far.
+pub fn trim<'a>(target: &mut Cluster, all: impl Iterator<Item = (&'a Part, Ends)>) -> Result<()> {
+    let behind = all.filter(|(_, it)| it.start < it.source_start && it.source_start <= it.end);
+    let moves = behind.filter_map(|(part, ends)| {
+        Some((part.copy?.leader, (part, Excerpt::new(ends.source_start, 0).finish())))
+    });
+    let done = by_leader(moves).into_iter().map(|(leader, own)| -> Result<()> {
+        write(target.broker(leader)?, &own)?.into_iter().collect()
+    });
+    // A leader that fails doesn't keep the others from their work.
+    Result::from_iter(Vec::from_iter(done)).context("can't delete the first records of a copy")
+}
