@@ -49,8 +49,11 @@ check_confinement() {
 }
 
 # The manual's service copies a topic from a second broker, and ends with the promotion.
-mirror_as_a_service() {
+test_mirror() {
     local source=127.0.0.1:19092
+    step "mirror: as a service"
+    boot
+    on 'apt-get install -y /packages/1/*.deb' >/dev/null
     on "systemd-run --quiet --unit source hutong serve --dev --no-page --listen $source
         cd /etc/hutong && echo bootstrap.servers=$source >source.properties && touch target.properties
         chgrp hutong source.properties && chmod 640 source.properties"
@@ -59,7 +62,6 @@ mirror_as_a_service() {
     eventually prints far on 'hutong consume remote --from beginning --until-end'
     says 'promoted 1 topic' on "hutong mirror promote --all --from $source"
     eventually prints inactive on 'systemctl show --value --property ActiveState hutong-mirror'
-    on 'systemctl disable --quiet hutong-mirror && systemctl stop source && rm /etc/hutong/{*.properties,mirror.env}'
 }
 
 # Counts until it is told to stop, and then a little more.
@@ -99,8 +101,6 @@ test_deb() {
     on 'apt-get install -y /packages/1/*.deb' >/dev/null
     first_steps
     says hutong on 'source /usr/share/bash-completion/completions/hutong; complete -p hutong'
-    step "deb: a mirror as a service"
-    mirror_as_a_service
     step "deb: confined, on loopback, with io_uring and pinned; a reload"
     check_confinement
     before=$(unit MainPID)
