@@ -163,27 +163,52 @@ fn a_node_that_dies_while_it_is_brought_up_begins_again() {
 }
 
 #[test]
-fn a_node_that_is_being_brought_up_does_not_vote() {
-    let (mut cluster, leader) = while_one_is_brought_up(3);
+fn a_node_that_is_being_brought_up_does_not_vote_for_who_may_lack_its_snapshot() {
+    let (mut cluster, leader) = while_one_is_away(3);
     let other = 3 - leader;
-    // Node 0 hears from the leader, which continues to send the snapshot. But it must not give a
-    // candidate a majority.
+    // This entry is in the snapshot, but not in the other node's checkpoint.
+    cluster.commit_offset(leader, "t", 150);
     cluster.kill(other);
-    cluster.run_ms(2000);
+    cluster.stall_disk(0, true);
+    cluster.restart(0);
+    cluster.run_ms(5000);
+    assert!(cluster.is_marked(0));
     cluster.kill(leader);
     cluster.restart(other);
     cluster.run_ms(5000);
-    assert!((0..3).all(|node| !cluster.leads(node)));
+    assert!(!cluster.is_elected(other));
     // The node must still know after a restart that it has no journal.
     cluster.kill(0);
     cluster.stall_disk(0, false);
     cluster.restart(0);
     cluster.run_ms(5000);
-    assert!(cluster.is_marked(0));
-    assert!((0..3).all(|node| !cluster.leads(node)));
+    assert!(cluster.is_marked(0) && !cluster.is_elected(other));
     assert_eq!(cluster.said(0, "takes no part in the group until it has a snapshot"), 1);
     cluster.restart(leader);
     assert_brought_up(&mut cluster);
+}
+
+#[test]
+fn two_of_three_nodes_go_on_after_a_crash_in_the_middle_of_a_snapshot() {
+    for both_crash in [false, true] {
+        let (mut cluster, leader) = while_one_is_brought_up(3);
+        assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(0));
+        cluster.kill(3 - leader);
+        cluster.kill(leader);
+        if both_crash {
+            cluster.kill(0);
+            cluster.restart(0);
+        }
+        cluster.stall_disk(0, false);
+        cluster.run_ms(1000);
+        assert!(cluster.is_marked(0));
+        cluster.restart(leader);
+        cluster.run_ms(12_000);
+        assert!(!cluster.is_marked(0));
+        let leader = cluster.leader();
+        assert_eq!(cluster.fetch(leader, "t", RECORDS - KEPT), Outcome::At(RECORDS));
+        assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(1));
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub struct Outgoing {
     pub to: NodeId,
     /// The places of the entries whose bytes are sent with it.
     pub places: Vec<Descriptor>,
-    message: Message,
+    pub(super) message: Message,
 }
 
 impl Outgoing {
@@ -43,7 +43,7 @@ impl Outgoing {
 pub struct Incoming {
     /// The places of the entries whose bytes came with it.
     pub places: Vec<Descriptor>,
-    message: Message,
+    pub(super) message: Message,
 }
 
 impl Incoming {

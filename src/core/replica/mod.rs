@@ -23,6 +23,7 @@
 //! - `members`: which nodes belong to the group, and how that changes
 //! - `received`: up to where a majority has the log in memory
 //! - `vote`: the file with Raft's term and vote. It has two slots, which are written in turn
+//! - `ballot`: the vote of a member that waits for a snapshot
 //! - `status`: how far each member is, for metrics and tools
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,7 @@ use hutong_protocol::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_MESSAGES_IN_FLIGHT_MA
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
+pub(crate) mod ballot;
 mod guard;
 pub mod log_store;
 pub mod members;

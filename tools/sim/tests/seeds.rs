@@ -69,6 +69,12 @@ fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
 }
 
 #[test]
+#[ignore = "takes long; tests/full runs it"]
+fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
+    assert!((1..300).any(|seed| all_pass(seed..=seed, 3).counts.filling_votes > 0));
+}
+
+#[test]
 fn seeds_with_transactions_pass_and_do_everything_to_them() {
     for nodes in [1, 3] {
         let mut counts = all_pass_with_transactions(1..4, nodes).transactions;

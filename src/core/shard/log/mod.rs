@@ -183,6 +183,17 @@ impl<P: Page> Log<P> {
         self.votes.waiting = Some((vote, count + 1));
     }
 
+    /// A member without Raft wants this vote on disk. No other vote may be under way.
+    pub(crate) fn vote_without_raft(&mut self, vote: Vote) {
+        self.replica.step_down(vote.term);
+        self.votes.waiting = Some((vote, 0));
+    }
+
+    /// Whether no write of the vote file waits, or is under way.
+    pub(crate) fn is_vote_on_disk(&self) -> bool {
+        self.votes.out.is_none() && self.votes.waiting.is_none()
+    }
+
     /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
     /// says so.
     pub(crate) fn note_truncation(&mut self, cut: Position) {
@@ -208,7 +219,7 @@ impl<P: Page> Log<P> {
         if self.journal.flush_position() != self.vote_file.flushed {
             self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
         }
-        self.votes.out.is_none() && self.votes.waiting.is_none()
+        self.is_vote_on_disk()
     }
 
     /// The next write of the vote file, if there is one and no other is under way: where, and what.
@@ -365,9 +376,8 @@ impl<P: Page> Log<P> {
 
     /// Whether no write of this group is under way, not even a repair.
     pub(crate) fn is_quiet(&self) -> bool {
-        let votes = self.votes.out.is_some() || self.votes.waiting.is_some();
         let files = self.checkpoint.is_writing() || self.settled.is_keeping;
-        self.journal.is_at_rest() && !votes && !files
+        self.journal.is_at_rest() && self.is_vote_on_disk() && !files
     }
 
     /// Whether this node led at the last check. Then somebody may still wait for an answer.

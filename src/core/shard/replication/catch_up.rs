@@ -145,7 +145,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// In a new term, forgets all members. What they were sent may have been cut off meanwhile.
-    fn lead_in_this_term(&mut self) {
+    pub(super) fn lead_in_this_term(&mut self) {
         if self.snapshots.lead(self.log.replica.term()) {
             self.catch_ups.members.clear();
             self.catch_ups.probed.clear();

@@ -160,6 +160,7 @@ impl<P: Page> RaftGroup<P> {
     ) -> Option<ReceivedAnswer> {
         let refused = ReceivedAnswer { to: reply, term: incoming.term(), index: LogIndex(0) };
         if self.is_filling() || self.following.withdrawn || self.following.trouble.is_some() {
+            self.hear_while_filling(&incoming);
             return Some(refused);
         }
         if !incoming.brings_entries() {
@@ -339,6 +340,7 @@ impl<P: Page> RaftGroup<P> {
     /// candidate now, while the group is being filled, and after this member has withdrawn.
     pub fn tick(&mut self) {
         self.fitness.pace.sample(&self.log);
+        self.filling.iter_mut().for_each(|filling| filling.ballot.tick());
         if self.is_filling() || self.following.withdrawn {
             return;
         }

@@ -398,7 +398,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn send_raft(&mut self, index: GroupIndex, message: &Outgoing) {
+    pub(super) fn send_raft(&mut self, index: GroupIndex, message: &Outgoing) {
         let group = self.groups.at(index);
         let mut pages = Vec::with_capacity(message.places.len());
         for place in &message.places {

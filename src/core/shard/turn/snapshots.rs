@@ -68,8 +68,9 @@ impl<P: Page> Shard<P> {
     /// Members that are being filled report to their leaders if they hear nothing, or lack space.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
-            let leader = self.cluster.leading(group.log.id).map(|leader| leader.node);
-            let Some(leader) = leader.filter(|leader| *leader != self.config.node) else {
+            let serving = self.cluster.leading(group.log.id).map(|it| (it.term, it.node));
+            let latest = serving.max(group.filling.as_ref().and_then(|it| it.ballot.leader));
+            let Some((_, leader)) = latest.filter(|(_, node)| *node != self.config.node) else {
                 continue;
             };
             if group.must_tell_of_full_disk(now) {
@@ -103,6 +104,7 @@ impl<P: Page> Shard<P> {
             match work {
                 FillWork::Answer { to, standing } => self.answer_standing(to, standing),
                 FillWork::Refuse { to } => self.answer_received(ReceivedAnswer::nothing(to)),
+                FillWork::Send(message) => self.send_raft(index, &message),
                 FillWork::WriteVote { at, page } => {
                     self.outputs.push_back(Output::WriteVote { group, at, page });
                 }

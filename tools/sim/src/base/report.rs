@@ -93,6 +93,7 @@ counts! {
         checkpoints: "checkpoints",
         /// How many members discarded a group's journal to get a snapshot.
         snapshots: "snapshots",
+        filling_votes: "votes during a snapshot",
         /// How many snapshots were offered so that a member could free its full disk.
         reliefs: "offers to full disks",
         segments_removed: "segments removed",
@@ -200,7 +201,7 @@ counts! {
 }
 
 counts! {
-    /// What has happened to a mirror topic.
+    /// The events of a mirror topic.
     MirrorCounts {
         excerpts: "excerpts mirrored",
         misfits: "refused for their place",

@@ -31,12 +31,7 @@ impl World {
             return;
         }
         let node = self.random_node();
-        let until = self.now + self.random.around(self.plan.pause_for);
-        let until = until.max(self.hosts[node].paused_until);
-        self.hosts[node].paused_until = until;
-        self.trace.event(self.now, &[57, node as u64, until], || {
-            format!("node {node} is paused until {:.6}", until as f64 / 1e9)
-        });
+        self.pause(node, self.plan.pause_for);
         self.after(self.plan.pause_every, Event::Fault(Fault::Pause));
     }
 

@@ -176,6 +176,16 @@ impl World {
         self.events.push(at, Event::CrashOf { node, life: self.hosts[node].life });
     }
 
+    /// Gives a node no CPU time for about this long.
+    pub fn pause(&mut self, node: usize, mean: u64) {
+        let until = self.now + self.random.around(mean);
+        let until = until.max(self.hosts[node].paused_until);
+        self.hosts[node].paused_until = until;
+        self.trace.event(self.now, &[57, node as u64, until], || {
+            format!("node {node} is paused until {:.6}", until as f64 / 1e9)
+        });
+    }
+
     /// Both clocks of a node.
     pub fn clocks(&self, node: usize) -> Now {
         self.hosts[node].clocks(self.now)

@@ -1,9 +1,10 @@
 //! The driver's part for the disk: carries out what shards ask for, and reports the results.
 
-use crate::base::{Event, Lie, MS, Place};
-use crate::machine::Work;
+use crate::base::{Event, Lie, MS, Place, SECOND};
+use crate::machine::{Replica, Work, replicas};
 use crate::world::World;
 use hutong_core::journal::page::MemoryPage;
+use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::log::marker::is_marker;
 use hutong_core::shard::output::Output;
@@ -50,8 +51,8 @@ impl World {
                 self.report.counts.groups_moved += 1;
             }
             Output::RemoveGroup { group, .. } => self.removes_group(node, group)?,
-            Output::WriteVote { .. }
-            | Output::CreateSegment { .. }
+            Output::WriteVote { group, .. } => self.votes(node, group),
+            Output::CreateSegment { .. }
             | Output::GrowSegment { .. }
             | Output::RememberNodes { .. }
             | Output::MarkDirectory { .. } => {}
@@ -106,6 +107,37 @@ impl World {
                 self.checks.consensus.lost(node, group);
             }
             self.checks.compaction.repaired.insert((node, group));
+            self.strand(node, group);
+        }
+    }
+
+    /// Sometimes kills the sender of a snapshot, and pauses so many others that the next election
+    /// needs the receiver.
+    fn strand(&mut self, receiver: usize, group: RaftGroupId) {
+        // The vote needs a checkpoint that the crash may prevent. So the others must come back.
+        let all_return = !self.hosts.iter().any(|host| host.is_gone || host.is_damaged());
+        let has_term =
+            self.hosts[receiver].held(group).is_some_and(|it| it.log.replica.term().0 > 0);
+        let leads = |it: &Replica| it.log.id == group && it.log.replica.is_leader();
+        let Some((sender, led)) = replicas(&self.hosts).find(|(_, it)| leads(it)) else { return };
+        let voters = Vec::from_iter(led.log.replica.voters().iter().map(|it| it.0 as usize));
+        let may_vote = has_term && voters.contains(&receiver);
+        if !may_vote || !all_return || !self.is_loaded() || self.random.chance(40) {
+            return;
+        }
+        let (at, host) = (self.now + self.random.around(200 * MS), &mut self.hosts[receiver]);
+        host.stalled_until = host.stalled_until.max(at);
+        self.crash_at(at, sender);
+        let others = voters.iter().filter(|it| ![sender, receiver].contains(it));
+        others.take((voters.len() - 1) / 2).for_each(|other| self.pause(*other, 10 * SECOND));
+    }
+
+    fn votes(&mut self, node: usize, group: RaftGroupId) {
+        let host = &self.hosts[node];
+        if let Some(replica) = host.held(group).filter(|it| it.is_filling()) {
+            let old = VoteFile::decode(&host.disk.group_files(group).vote).unwrap_or_default();
+            let is_new = replica.log.vote_file().vote.term > old.vote.term;
+            self.report.counts.filling_votes += u64::from(is_new && host.disk.is_given_up(group));
         }
     }
 

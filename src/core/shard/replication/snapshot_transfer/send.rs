@@ -19,9 +19,8 @@ use hutong_protocol::model::time::Time;
 
 impl<P: Page> RaftGroup<P> {
     /// A member has answered a message. While it is being filled it has no Raft, so Raft would take
-    /// it for dead. But it votes for no other candidate either. A leader that has a majority only
-    /// with this member must go on leading until the member has its snapshot. Otherwise there may
-    /// be no leader at all.
+    /// it for dead. A leader that has a majority only with this member must go on leading until the
+    /// member has its snapshot.
     pub(crate) fn on_answer(&mut self, from: NodeId, term: Term) {
         if self.snapshots.is_filling(from) {
             self.log.replica.hear(from, term);
@@ -114,6 +113,7 @@ impl<P: Page> RaftGroup<P> {
         if !self.log.replica.is_leader() {
             return Vec::new();
         }
+        self.lead_in_this_term();
         if let Some(note) = self.relieve(from, standing, now) {
             return [note].into_iter().chain(self.catch_up(now)).collect();
         }

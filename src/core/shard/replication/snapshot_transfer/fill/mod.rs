@@ -1,4 +1,5 @@
-//! The member's side of a snapshot transfer. `parts` checks and writes what arrives.
+//! The member's side of a snapshot transfer. `parts` checks and writes what arrives, and
+//! `elections` answers candidates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,6 +9,8 @@ use bytes::Bytes;
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
+use crate::replica::Outgoing;
+use crate::replica::ballot::Ballot;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -21,6 +24,7 @@ use hutong_protocol::model::ids::{NodeId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
+mod elections;
 mod parts;
 
 /// A member that has heard nothing for this long, and has nothing to do, reports to its leader.
@@ -44,6 +48,7 @@ pub enum FillWork<P> {
     Refuse {
         to: ReplyTo,
     },
+    Send(Box<Outgoing>),
     WriteVote {
         at: u64,
         page: P,
@@ -95,6 +100,9 @@ pub struct Filling {
     is_told: bool,
     /// The node uses the catalog as of this entry already, and can't go back to an older snapshot.
     published: LogIndex,
+    pub(crate) ballot: Ballot,
+    /// An answer that waits for the vote file.
+    for_candidate: Option<Box<Outgoing>>,
 }
 
 /// What the member waits for.
@@ -298,6 +306,7 @@ impl<P: Page> RaftGroup<P> {
             Stage::Resting => self.rest(now, &mut work),
             Stage::Taking => self.take(now, &mut work),
         }
+        self.vote(&mut work);
         self.watch_room(now, &mut work);
         let standing = self.standing();
         let answers = std::mem::take(&mut self.filling_mut().answers);
@@ -341,10 +350,6 @@ impl<P: Page> RaftGroup<P> {
 
     /// Waits until nothing is under way, then writes the marker.
     fn rest(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
-        // Raft may have asked for this write before the group gave it up.
-        if let Some((at, page)) = self.log.poll_vote() {
-            work.push(FillWork::WriteVote { at, page });
-        }
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
         let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
@@ -414,7 +419,6 @@ impl<P: Page> RaftGroup<P> {
             self.log.checkpoint.begin();
             work.push(FillWork::WriteCheckpoint { position: until, bytes });
         }
-        work.extend(self.log.poll_vote().map(|(at, page)| FillWork::WriteVote { at, page }));
     }
 
     /// The write of the marker, or of the snapshot's checkpoint, has succeeded or failed.

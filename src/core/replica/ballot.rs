@@ -1,0 +1,97 @@
+//! The vote of a member that has given up its log for a snapshot, and has no Raft meanwhile.
+//!
+//! Without this vote, a group that has lost one member would have no leader after a restart of the
+//! node that sends the snapshot. A candidate must know that all entries of the snapshot are
+//! committed. So it has them, and would get the member's vote if the snapshot were complete.
+
+use raft::eraftpb::{Message, MessageType};
+
+use crate::replica::{ELECTION_TICKS, Incoming, Outgoing, Vote, node_of};
+use hutong_protocol::limits::RAFT_NUMBER_MAX;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{LogIndex, Term};
+
+/// The members that have their logs get this long to elect a leader by themselves. Only they know
+/// the entries that were acknowledged from memory.
+const LEADERLESS_TICKS: usize = 10 * ELECTION_TICKS;
+
+/// The leader as such a member knows it.
+#[derive(Debug, Default)]
+pub(crate) struct Ballot {
+    /// The latest leader that was heard. It may not serve yet.
+    pub leader: Option<(Term, NodeId)>,
+    leaderless_ticks: usize,
+}
+
+impl Ballot {
+    pub(crate) fn tick(&mut self) {
+        self.leaderless_ticks += 1;
+    }
+
+    /// Notes a leader's heartbeat. Returns whether it ends a long time without one.
+    pub(crate) fn hear(&mut self, incoming: &Incoming) -> bool {
+        let Message { msg_type: MessageType::MsgHeartbeat, from, term, .. } = incoming.message
+        else {
+            return false;
+        };
+        self.leader = self.leader.max(node_of(from).map(|node| (Term(term), node)));
+        std::mem::take(&mut self.leaderless_ticks) >= LEADERLESS_TICKS
+    }
+
+    /// The answer to a candidate, and the vote that must be on disk before it is sent. `known` is
+    /// the member's term, and `given_up` the snapshot's last entry.
+    pub(crate) fn answer(
+        &self,
+        request: &Incoming,
+        known: Term,
+        given_up: LogIndex,
+    ) -> Option<(Outgoing, Option<Vote>)> {
+        let Message { msg_type, from, term, commit, .. } = request.message;
+        let (msg_type, binds) = match msg_type {
+            MessageType::MsgRequestPreVote => (MessageType::MsgRequestPreVoteResponse, false),
+            MessageType::MsgRequestVote => (MessageType::MsgRequestVoteResponse, true),
+            _ => return None,
+        };
+        // A member without a term has lost its vote file, and may have voted in any term.
+        let may_vote = self.leaderless_ticks >= LEADERLESS_TICKS && known > Term(0);
+        if !may_vote || commit < given_up.0 || term > RAFT_NUMBER_MAX {
+            return None;
+        }
+        // A refusal tells the candidate which term it must get past.
+        let (to, reject, term) = (node_of(from)?, term <= known.0, term.max(known.0));
+        let message = Message { msg_type, to: from, term, reject, ..Message::default() };
+        let vote = (binds && !reject).then_some(Vote { term: Term(term), voted_for: Some(to) });
+        Some((Outgoing { to, places: Vec::new(), message }, vote))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MessageType::{MsgHeartbeat, MsgRequestPreVote, MsgRequestVote};
+
+    fn message(msg_type: MessageType, term: u64, commit: u64) -> Incoming {
+        let message = Message { msg_type, from: 3, term, commit, ..Message::default() };
+        Incoming { places: Vec::new(), message }
+    }
+
+    #[test]
+    fn only_a_candidate_that_has_the_snapshot_gets_the_vote_of_a_new_term() {
+        let mut ballot = Ballot::default();
+        let ask = |ballot: &Ballot, kind, term, commit, known| {
+            let answer = ballot.answer(&message(kind, term, commit), Term(known), LogIndex(20));
+            answer.map(|(it, vote)| (it.message.term, it.message.reject, vote))
+        };
+        (0..LEADERLESS_TICKS).for_each(|_| ballot.tick());
+        let vote = Vote { term: Term(6), voted_for: Some(NodeId(2)) };
+        assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 5), Some((6, false, Some(vote))));
+        assert_eq!(ask(&ballot, MsgRequestPreVote, 6, 20, 5), Some((6, false, None)));
+        assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 6), Some((6, true, None)));
+        assert_eq!(ask(&ballot, MsgRequestPreVote, 6, 20, 8), Some((8, true, None)));
+        assert_eq!(ask(&ballot, MsgRequestVote, 6, 19, 5), None, "it may lack an entry");
+        assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 0), None, "earlier votes are unknown");
+        assert_eq!(ask(&ballot, MsgRequestVote, u64::MAX, 20, 5), None);
+        assert!(ballot.hear(&message(MsgHeartbeat, 5, 0)));
+        assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 5), None, "there is a leader");
+    }
+}

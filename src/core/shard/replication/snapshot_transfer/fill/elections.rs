@@ -1,0 +1,41 @@
+//! The part that a member takes in elections while it is being filled.
+
+use super::{FillWork, Stage};
+use crate::journal::page::Page;
+use crate::replica::Incoming;
+use crate::shard::replication::RaftGroup;
+use hutong_protocol::model::time::Time;
+
+impl<P: Page> RaftGroup<P> {
+    /// Handles a message of Raft, if the group is being filled.
+    pub(crate) fn hear_while_filling(&mut self, incoming: &Incoming) {
+        let Some(filling) = &mut self.filling else { return };
+        if filling.ballot.hear(incoming) {
+            // The new leader must hear of this member within an election timeout.
+            filling.heard = Time(0);
+        }
+        // The vote file also tells a start whether the journal has lost entries. So it is only
+        // written while the marker says that the journal doesn't count.
+        let may_write = filling.marked && filling.stage != Stage::Finishing;
+        let takes_part = !self.following.is_closed() && !self.following.is_withdrawn();
+        if may_write
+            && takes_part
+            && self.log.is_vote_on_disk()
+            && filling.for_candidate.is_none()
+            && let Some(given_up) = filling.given_up
+            && let Some((answer, vote)) =
+                filling.ballot.answer(incoming, self.log.replica.term(), given_up)
+        {
+            vote.into_iter().for_each(|vote| self.log.vote_without_raft(vote));
+            filling.for_candidate = Some(Box::new(answer));
+        }
+    }
+
+    /// Writes the vote file, and then answers the candidate.
+    pub(super) fn vote(&mut self, work: &mut Vec<FillWork<P>>) {
+        work.extend(self.log.poll_vote().map(|(at, page)| FillWork::WriteVote { at, page }));
+        if self.log.is_vote_on_disk() {
+            work.extend(self.filling_mut().for_candidate.take().map(FillWork::Send));
+        }
+    }
+}
