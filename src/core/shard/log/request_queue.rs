@@ -52,14 +52,6 @@ pub struct BatchPlace {
     pub bytes: u32,
 }
 
-/// Bytes that were read from a socket together. They are kept as long as any of their batches
-/// waits.
-#[derive(Debug)]
-struct Read {
-    bytes: Bytes,
-    batches: u32,
-}
-
 /// Who gets the outcome of a batch.
 #[derive(Clone, Debug)]
 pub enum ProduceAnswer {
@@ -86,8 +78,8 @@ pub struct SingleProduce {
 #[derive(Debug)]
 pub struct RequestQueue {
     batches: VecDeque<QueuedBatch>,
-    /// The reads that the batches came from, in the same order.
-    reads: VecDeque<Read>,
+    /// The bytes that were read from a socket together, in the order of their batches.
+    reads: VecDeque<Bytes>,
     /// The number of the first read in `reads`.
     first_read: u64,
     bytes: usize,
@@ -117,11 +109,9 @@ impl RequestQueue {
     /// the same read that follow each other share one reference to it.
     #[inline(always)]
     pub fn place(&mut self, read: &Bytes, records: Range<usize>) -> BatchPlace {
-        let same =
-            |last: &Read| last.bytes.as_ptr() == read.as_ptr() && last.bytes.len() == read.len();
-        match self.reads.back_mut() {
-            Some(last) if same(last) => last.batches += 1,
-            _ => self.reads.push_back(Read { bytes: read.clone(), batches: 1 }),
+        let same = |last: &Bytes| last.as_ptr() == read.as_ptr() && last.len() == read.len();
+        if !self.reads.back().is_some_and(same) {
+            self.reads.push_back(read.clone());
         }
         let read = self.first_read + self.reads.len() as u64 - 1;
         // A frame has far fewer bytes than fit into a `u32`, and so has a read.
@@ -137,22 +127,22 @@ impl RequestQueue {
         self.batches.push_back(batch);
     }
 
-    /// The size of the batch at an index.
-    pub(crate) fn next_bytes(&self, at: usize) -> Option<usize> {
-        self.batches.get(at).map(|batch| batch.place.bytes as usize)
+    /// The size of each batch, from the front on.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.batches.iter().map(|batch| batch.place.bytes as usize)
     }
 
     /// The bytes of a batch in this queue.
     #[inline]
     pub fn bytes_of(&self, batch: &QueuedBatch) -> &[u8] {
         let BatchPlace { read, at, bytes } = batch.place;
-        let read = &self.reads[(read - self.first_read) as usize].bytes;
+        let read = &self.reads[(read - self.first_read) as usize];
         &read[at as usize..(at + bytes) as usize]
     }
 
     /// The same bytes, for a caller that keeps them.
     pub(crate) fn shared_bytes_of(&self, batch: &QueuedBatch) -> Bytes {
-        let read = &self.reads[(batch.place.read - self.first_read) as usize].bytes;
+        let read = &self.reads[(batch.place.read - self.first_read) as usize];
         read.slice_ref(self.bytes_of(batch))
     }
 
@@ -166,19 +156,21 @@ impl RequestQueue {
     pub fn pop(&mut self) -> Option<QueuedBatch> {
         let batch = self.batches.pop_front()?;
         self.bytes -= batch.place.bytes as usize;
-        self.let_go(&batch);
-        if self.batches.is_empty() {
-            (self.earliest_deadline, self.hurries) = (Time::NEVER, false);
-        }
+        self.let_go();
         Some(batch)
     }
 
-    /// Forgets a batch's place. Reads at the front are dropped once none of their batches waits.
+    /// Drops the reads before that of the first batch.
     #[inline(always)]
-    fn let_go(&mut self, batch: &QueuedBatch) {
-        let at = (batch.place.read - self.first_read) as usize;
-        self.reads[at].batches -= 1;
-        while self.reads.front().is_some_and(|read| read.batches == 0) {
+    fn let_go(&mut self) {
+        let needed = match self.batches.front() {
+            Some(first) => first.place.read,
+            None => {
+                (self.earliest_deadline, self.hurries) = (Time::NEVER, false);
+                self.first_read + self.reads.len() as u64
+            }
+        };
+        while self.first_read < needed {
             self.reads.pop_front();
             self.first_read += 1;
         }
@@ -193,13 +185,10 @@ impl RequestQueue {
         let (expired, kept): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.batches).into_iter().partition(|it| it.deadline <= now);
         self.batches = kept.into();
-        for batch in &expired {
-            self.bytes -= batch.place.bytes as usize;
-            self.let_go(batch);
-        }
+        self.bytes = self.sizes().sum();
+        self.let_go();
         let deadlines = self.batches.iter().map(|batch| batch.deadline);
         self.earliest_deadline = deadlines.min().unwrap_or(Time::NEVER);
-        self.hurries &= !self.batches.is_empty();
         expired
     }
 
@@ -249,5 +238,40 @@ impl Backlog {
     /// Whether the shard may read requests again.
     pub(crate) fn has_room_again(&self, bytes_max: usize) -> bool {
         self.bytes <= bytes_max / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_is_kept_while_a_batch_needs_it() {
+        let reads = ["ab", "cd", "ef"].map(|text| Bytes::from(text.to_owned()));
+        let mut queue = RequestQueue::default();
+        for (at, deadline) in [1, 9, 1, 1, 9, 5].into_iter().enumerate() {
+            let place = queue.place(&reads[at / 2], at % 2..at % 2 + 1);
+            queue.push(QueuedBatch {
+                partition: PartitionSlot(0),
+                key: PartitionKey(0),
+                place,
+                append_time: false,
+                goes_on: false,
+                pass: None,
+                is_mirrored: false,
+                ack_level: AckLevel::Received,
+                queued_at: Time(0),
+                deadline: Time(deadline),
+                answer: ProduceAnswer::None,
+            });
+        }
+        assert_eq!(queue.take_expired(Time(1)).len(), 3);
+        assert_eq!((queue.bytes(), queue.bytes_of(queue.get(0))), (3, &b"b"[..]));
+        queue.pop();
+        assert_eq!(queue.bytes_of(queue.get(0)), b"e");
+        assert_eq!(reads.each_ref().map(Bytes::is_unique), [true, true, false]);
+        assert_eq!(queue.take_expired(Time(9)).len(), 2);
+        assert!(reads[2].is_unique() && !queue.hurries());
+        assert_eq!((queue.bytes(), queue.next_deadline()), (0, None));
     }
 }

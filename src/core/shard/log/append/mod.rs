@@ -132,7 +132,7 @@ fn next_entry_size<P: Page>(log: &Log<P>, is_held: bool) -> (usize, usize) {
     // A control item can be as large as the state of a consumer group. Such an item gets an entry
     // of its own. Together with the largest batch it would exceed the size limit of an entry.
     let alone = bytes > ENTRY_BYTES_TARGET;
-    while let Some(next) = log.queue.next_bytes(count) {
+    for next in log.queue.sizes() {
         if alone || is_held || (count > 0 && bytes + next > ENTRY_BYTES_TARGET) {
             break;
         }
