@@ -301,9 +301,10 @@ fn a_long_poll_gets_no_records_of_a_forbidden_topic() {
 
 #[test]
 fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
-    use hutong::kafka::mirror::{Excerpt, MIRROR_ACKS, SOURCE_SETTING};
+    use hutong::kafka::mirror::{Excerpt, MIRROR_ACKS};
+    use hutong::model::MIRROR_SOURCE;
     let mut node = Node::guarded();
-    node.must(&create_topic("copy", 1, 1, &[(SOURCE_SETTING, "elsewhere")]));
+    node.must(&create_topic("copy", 1, 1, &[(MIRROR_SOURCE, "elsewhere")]));
     let (mut request, mut excerpt) =
         (produce(&["copy"], 1).with_acks(MIRROR_ACKS), Excerpt::new(0, 0));
     excerpt.add_marker(4, 0);

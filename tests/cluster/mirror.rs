@@ -2,8 +2,9 @@
 
 use crate::settled::bring_back;
 use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::mirror::{Excerpt, MIRROR_ACKS, SOURCE_SETTING};
+use hutong::kafka::mirror::{Excerpt, MIRROR_ACKS};
 use hutong::kafka::record_batch::{self, Producer, build_batch, set_base_offset_and_epoch};
+use hutong::model::MIRROR_SOURCE;
 use hutong::model::release::FeatureLevel;
 use hutong_testkit::requests::{fetch_from, produce};
 use hutong_testkit::{Cluster, Outcome};
@@ -17,7 +18,7 @@ fn cluster(nodes: usize) -> Cluster {
         (config.segment_bytes, config.journal_cache_bytes) = (1 << 20, 256 << 10);
         config.journal_bytes = 0;
     });
-    cluster.configure(Some("t"), SOURCE_SETTING, "elsewhere");
+    cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     cluster.configure(Some("t"), "retention.ms", "-1");
     cluster
 }
@@ -138,11 +139,11 @@ fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     let own = build_batch(&[(None, &b"v"[..])], 5, Producer { id: 0, epoch: 0, base_sequence: 0 });
     assert_eq!(send(&mut cluster, excerpt(0, &[5], 9)), ErrorCode::NONE);
     assert_eq!(send_with(&mut cluster, -1, own.clone()), ErrorCode::POLICY_VIOLATION);
-    cluster.configure(Some("t"), SOURCE_SETTING, "");
+    cluster.configure(Some("t"), MIRROR_SOURCE, "");
     assert_eq!(send(&mut cluster, excerpt(6, &[6], 9)), ErrorCode::INVALID_REQUIRED_ACKS);
     assert_eq!(cluster.produce_value(0, "t", -1, b"v"), Outcome::At(6));
     assert_eq!(send_with(&mut cluster, -1, own), ErrorCode::NONE);
     // This is how a new leader sees it whose catalog is behind.
-    cluster.configure(Some("t"), SOURCE_SETTING, "elsewhere");
+    cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     assert_eq!(send(&mut cluster, excerpt(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
 }

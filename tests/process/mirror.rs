@@ -193,6 +193,16 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
 }
 
 #[test]
+fn a_mirror_waits_for_a_source_that_is_away_at_its_start() {
+    let mut sites = Sites::with(&["t"]);
+    sites.source.kill();
+    let mirror = sites.start("");
+    wait_for_words(&mirror, "; trying again\n");
+    sites.source.restart();
+    sites.wait_until_equal("t");
+}
+
+#[test]
 fn a_mirror_waits_for_a_full_target() {
     let Some(disk) = SmallDisk::mount() else { return };
     let ballast = disk.path().join("ballast");

@@ -17,7 +17,8 @@ use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{by_leader, offsets};
-use hutong_protocol::kafka::mirror::{SOURCE_SETTING, source_of};
+use hutong_protocol::kafka::mirror::source_of;
+use hutong_protocol::model::MIRROR_SOURCE;
 
 const MAY_BE_LOST: &str = "\
 The source's records from these ends on are lost, and new records will get their offsets.
@@ -187,7 +188,7 @@ fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()
     for name in names {
         let promoted = args.wait.until(|| {
             // The controller may have failed.
-            alter(target, Of::Topic(name), [(SOURCE_SETTING, None)])
+            alter(target, Of::Topic(name), [(MIRROR_SOURCE, None)])
                 .inspect_err(|_| drop(target.metadata(Some(&[]))))
         });
         promoted.with_context(|| format!("can't promote topic {name}: run the command again"))?;

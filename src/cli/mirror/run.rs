@@ -16,7 +16,7 @@ use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::survey::Pair;
-use hutong_client::records::retry::is_final;
+use hutong_client::records::retry::Patience;
 use hutong_protocol::model::units::size;
 
 /// The pause between two steps of the mirror.
@@ -100,26 +100,19 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     print(&format!("{last}\n"))
 }
 
-/// A cluster may be away at the start, too. Only a wrong option or login ends the wait.
+/// A cluster may be away at the start, too. A wrong option or login ends the wait. So does a
+/// malformed response, whose likely cause is a wrong port.
 fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<Pair> {
-    let mut told = String::new();
-    loop {
+    let (topics, pair) = Patience::new(Duration::MAX, Arc::default(), complain).retry(|| {
         match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair))) {
-            Ok((topics, pair)) => {
-                for name in choice.unmatched(topics.iter().map(|it| it.name.as_str())) {
-                    complain(&format!("the source has no topic {name} yet; waiting for it"));
-                }
-                return Ok(pair);
-            }
-            Err(error) if is_final(&error) || !error.is::<ClientError>() => return Err(error),
-            Err(error) => {
-                if std::mem::replace(&mut told, format!("{error:#}; trying again")) != told {
-                    complain(&told);
-                }
-            }
+            Err(error) if error.is::<ClientError>() => Err(error),
+            other => Ok(other),
         }
-        std::thread::sleep(Duration::from_secs(1));
+    })??;
+    for name in choice.unmatched(topics.iter().map(|it| it.name.as_str())) {
+        complain(&format!("the source has no topic {name} yet; waiting for it"));
     }
+    Ok(pair)
 }
 
 fn summary(mirror: &Mirror) -> String {

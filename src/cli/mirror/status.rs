@@ -14,7 +14,7 @@ use hutong_client::mirror::survey::{Pair, Part, State, Topic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;
 
-/// So many troubles of a topic are printed. The JSON has all.
+/// The number of troubles that are printed for a topic. The JSON has all.
 const TROUBLES_SHOWN: usize = 3;
 /// Shorter trouble, such as a log start that has just moved, isn't reported.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -37,7 +37,7 @@ pub struct StatusArgs {
     json: bool,
 }
 
-/// What the audit of a topic has found.
+/// The result of a topic's audit.
 pub struct Row<'a> {
     pub topic: &'a Topic,
     state: &'static str,

@@ -152,7 +152,7 @@ pub fn fetch_offsets(
     Ok((told.offsets.into_iter().map(|(key, it)| (key, it.offset)).collect(), told.unstable))
 }
 
-/// What a group has committed in a partition.
+/// A group's commit in a partition.
 #[derive(Debug)]
 pub struct Commit {
     pub offset: i64,

@@ -6,7 +6,7 @@ use super::survey::Pair;
 use crate::access::{AclsOff, acls, add_acls, alter_quotas, quotas, shown};
 use crate::connection::code_of;
 
-/// So many ACLs fit into a request.
+/// The number of ACLs that fit into a request.
 const ACLS_PER_REQUEST: usize = 500;
 
 /// How many items the source has, and a sentence for each that is left behind.

@@ -39,7 +39,7 @@ pub struct Sound {
     last: Option<Print>,
 }
 
-/// What an audit has found of a partition.
+/// The result of a partition's audit.
 pub type Finding = Result<Sound, Trouble>;
 
 /// Stands for a record in a comparison.
@@ -110,8 +110,8 @@ fn begin(part: &Part, ends: Ends, tombstone_ms: Option<i64>, skips_lost: bool) -
     if let Some(lost) = lost.as_ref().filter(|_| !skips_lost) {
         return Err(Trouble::Stopped(format!("{lost}: 'mirror run --skip-lost' goes on")));
     }
-    let (next, safe_since_ms) = (end.max(source_start), part.since_ms);
-    let cursor = Cursor { end, next, tombstone_ms, safe_since_ms };
+    let safe_since_ms = part.since_ms.max(part.reached.within(ends).at_ms);
+    let cursor = Cursor { end, next: end.max(source_start), tombstone_ms, safe_since_ms };
     Ok(Sound { ends, next_timestamp: None, lost, cursor, last: None })
 }
 

@@ -72,7 +72,7 @@ pub fn hidden(groups: &Groups) -> Vec<String> {
     ids.map(|id| format!("group {id} is left behind: the source's user lacks DESCRIBE")).collect()
 }
 
-/// What has become of a group's offsets.
+/// The result of copying a group's offsets.
 #[derive(Debug)]
 pub enum Copied {
     /// The target has them, or later ones.

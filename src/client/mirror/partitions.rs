@@ -13,7 +13,7 @@ use super::audit::{Sound, Trouble, audit};
 use super::notes::Notes;
 use super::reader::{self, Lane};
 use super::stream::{Flow, Load, Stream};
-use super::survey::{Ends, Pair, Part};
+use super::survey::{DatedEnd, Ends, Pair, Part};
 use super::writer;
 use crate::cluster::{Cluster, Dialer, Key};
 use crate::connection::Endpoint;
@@ -33,19 +33,26 @@ enum State {
     Stopped,
 }
 
-/// What a mirror remembers of a partition.
+/// The result of a partition's last audit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Unknown,
+    /// Its stream may have lost against another mirror since.
+    Sound,
+    /// It stops if a second audit agrees. A deposed leader may have misled the first.
+    Suspect,
+}
+
+/// The state of a partition in a running mirror.
 pub(super) struct Slot {
     copy_id: Option<Uuid>,
     state: State,
     failures: u32,
-    /// Whether the last audit wanted to stop it. A deposed leader may have misled that one.
-    is_suspect: bool,
-    /// Whether it has passed the last audit. Its stream may have lost against another mirror since.
-    pub is_sound: bool,
-    /// An end of the source that the copy hasn't reached, and when the source had it.
-    goal: Option<(i64, i64)>,
-    /// The copy has all that the source had at this time. It is 0 until that is known.
-    pub complete_at_ms: i64,
+    verdict: Verdict,
+    /// An end of the source that the copy hasn't reached.
+    goal: Option<DatedEnd>,
+    /// The last one that it has reached. The time is 0 until there is one.
+    pub reached: DatedEnd,
     /// How many offsets were left to copy at the last look.
     pub lag: i64,
 }
@@ -119,10 +126,9 @@ impl Partitions {
         notes: &mut Notes,
     ) {
         let now = Instant::now();
-        let due = parts.iter().zip(self.slots.values()).filter(|(_, slot)| slot.is_due(now));
-        let due = Vec::from_iter(due.map(|(part, slot)| Part {
-            since_ms: part.since_ms.max(slot.complete_at_ms),
-            ..(*part).clone()
+        let due = Vec::from_iter(parts.iter().filter_map(|&part| {
+            let slot = self.slots.get(&part.key).filter(|it| it.is_due(now))?;
+            Some(Part { reached: slot.reached, ..part.clone() })
         }));
         for (part, finding) in due.iter().zip(audit(pair, &Vec::from_iter(&due), skips_lost)) {
             let begun = finding.and_then(|sound| {
@@ -130,18 +136,22 @@ impl Partitions {
                 self.begin(pair, part, &sound).map_err(|why| Trouble::Waits(format!("{why:#}")))
             });
             let Some(slot) = self.slots.get_mut(&part.key) else { continue };
-            slot.is_sound = begun.is_ok();
             match begun {
-                Ok(stream) => (slot.state, slot.is_suspect) = (State::Flows(stream, now), false),
-                Err(Trouble::Stopped(why)) if slot.is_suspect => {
+                Ok(stream) => {
+                    (slot.state, slot.verdict) = (State::Flows(stream, now), Verdict::Sound)
+                }
+                Err(Trouble::Stopped(why)) if slot.verdict == Verdict::Suspect => {
                     notes.tell(format!("{part} has stopped: {why}"));
                     slot.state = State::Stopped;
                 }
                 Err(Trouble::Stopped(_)) => {
                     let again = State::Waits(Instant::now() + Duration::from_secs(1));
-                    (slot.state, slot.is_suspect) = (again, true);
+                    (slot.state, slot.verdict) = (again, Verdict::Suspect);
                 }
-                Err(Trouble::Waits(why)) => slot.fail(part, why, notes),
+                Err(Trouble::Waits(why)) => {
+                    slot.verdict = Verdict::Unknown;
+                    slot.fail(part, why, notes);
+                }
             }
         }
     }
@@ -165,10 +175,9 @@ impl Slot {
             copy_id,
             state,
             failures: 0,
-            is_suspect: false,
-            is_sound: false,
+            verdict: Verdict::Unknown,
             goal: None,
-            complete_at_ms: 0,
+            reached: DatedEnd::default(),
             lag: 0,
         }
     }
@@ -200,25 +209,25 @@ impl Slot {
         stream.written.load(Ordering::Relaxed)
     }
 
-    /// Takes the ends. They were asked for after this time, and after `written`.
-    pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) {
-        self.lag = ends.lag();
-        if !self.is_sound {
-            return;
+    /// Takes the ends. They were asked for after this time, and after `written`. Returns them if
+    /// the copy is sound.
+    pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
+        (self.lag, self.reached) = (ends.lag(), self.reached.within(ends));
+        if self.verdict != Verdict::Sound {
+            return None;
         }
-        let newest = (ends.source_end, asked_ms);
-        let reached = self.goal.take_if(|(end, _)| *end <= ends.end);
-        if let Some((_, at_ms)) = if self.lag == 0 { Some(newest) } else { reached } {
-            self.complete_at_ms = at_ms;
-        }
+        let newest = DatedEnd { end: ends.source_end, at_ms: asked_ms };
+        let goal = self.goal.take_if(|it| it.end <= ends.end);
+        self.reached = if self.lag == 0 { newest } else { goal.unwrap_or(self.reached) };
         self.goal.get_or_insert(newest);
         if let State::Flows(stream, _) = &self.state {
-            stream.complete_at_ms.store(self.complete_at_ms, Ordering::Relaxed);
+            stream.complete_at_ms.store(self.reached.at_ms, Ordering::Relaxed);
             // A restored target has lost records, and a quiet stream would never notice.
             if ends.end < written {
                 stream.end("the copy has gone back");
             }
         }
+        Some(ends)
     }
 }
 
@@ -226,6 +235,22 @@ impl Drop for Slot {
     fn drop(&mut self) {
         if let State::Flows(stream, _) = &self.state {
             stream.end("it isn't mirrored any more");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_only_as_fresh_as_the_last_end_that_it_still_has() {
+        let mut slot = Slot::new(None);
+        slot.verdict = Verdict::Sound;
+        let rounds = [(0, 10, 0), (10, 20, 1), (20, 20, 3), (20, 30, 3), (5, 30, 0), (30, 40, 4)];
+        for ((end, source_end, fresh), now_ms) in rounds.into_iter().zip(1..) {
+            slot.measure(Ends { source_start: 0, start: 0, end, source_end }, 0, now_ms);
+            assert_eq!(slot.reached.at_ms, fresh, "in round {now_ms}");
         }
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::groups::{self, Copied, Groups};
 use super::notes::Notes;
-use super::partitions::{Partitions, Slot};
+use super::partitions::Partitions;
 use super::stream::Flow;
 use super::survey::{Ends, Pair, Part, State, Topic, mirrored};
 use super::{access, settings, writer};
@@ -21,10 +21,10 @@ const ROUND: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause between two copies of ACLs and quotas, and of the settings of groups.
 const RARE: Duration = Duration::from_secs(30);
-/// The settings of so many topics are compared in a round.
+/// The number of topics whose settings are compared in a round.
 const TOPICS_PER_ROUND: usize = 200;
 
-/// What to copy, and how.
+/// The operator's choices.
 pub struct Options {
     pub is_wanted: Box<dyn Fn(&str) -> bool>,
     pub bytes_per_second: Option<u64>,
@@ -53,6 +53,21 @@ struct Pending {
     groups: Groups,
     ends: BTreeMap<Key, i64>,
     read_at_ms: i64,
+}
+
+impl Pending {
+    /// Takes the ends of the partitions that go on, and forgets the others.
+    fn is_reached(&mut self, known: &BTreeMap<&Key, Ends>) -> bool {
+        let mut is_reached = true;
+        self.ends.retain(|key, goal| {
+            let Some(ends) = known.get(key) else { return false };
+            // The source may have lost records that weren't copied.
+            *goal = ends.source_end.min(*goal);
+            is_reached &= ends.end >= *goal;
+            true
+        });
+        is_reached
+    }
 }
 
 /// A mirror between two of its steps.
@@ -184,10 +199,11 @@ impl Mirror {
 
     /// Moves the log starts. Returns the ends of the partitions that are being copied.
     fn measure(&mut self, parts: &[&Part], began_ms: i64) -> Vec<Option<Ends>> {
-        let written = Vec::from_iter(self.partitions.slots.values().map(Slot::written));
-        let told = self.pair.ends(parts).into_iter().zip(self.partitions.slots.values_mut());
-        let ends = Vec::from_iter(told.zip(written).map(|((ends, slot), written)| {
-            ends.ok().inspect(|it| slot.measure(*it, written, began_ms)).filter(|_| slot.is_sound)
+        let slots = &mut self.partitions.slots;
+        let written = Vec::from_iter(parts.iter().map(|it| slots[&it.key].written()));
+        let told = parts.iter().zip(self.pair.ends(parts)).zip(written);
+        let ends = Vec::from_iter(told.map(|((part, ends), written)| {
+            slots.get_mut(&part.key)?.measure(ends.ok()?, written, began_ms)
         }));
         let known = parts.iter().zip(&ends).filter_map(|(part, ends)| Some((*part, (*ends)?)));
         self.notes.bear(writer::trim(&mut self.pair.target, known));
@@ -202,9 +218,9 @@ impl Mirror {
         read_at_ms: i64,
     ) {
         // A stopped partition would hold back the offsets of all others for good.
-        let all = parts.iter().zip(ends).zip(self.partitions.slots.values());
-        let going = all.filter(|(_, slot)| !slot.is_stopped());
-        let known = going.map(|((part, ends), _)| Some((&part.key, (*ends)?)));
+        let slots = &self.partitions.slots;
+        let going = parts.iter().zip(ends).filter(|(part, _)| !slots[&part.key].is_stopped());
+        let known = going.map(|(part, ends)| Some((&part.key, (*ends)?)));
         let Some(known): Option<BTreeMap<_, _>> = known.collect() else { return };
         if let Some(mut groups) = read {
             groups::hidden(&groups).into_iter().for_each(|line| self.notes.tell(line));
@@ -212,15 +228,7 @@ impl Mirror {
             let ends = known.iter().map(|(key, ends)| ((*key).clone(), ends.source_end)).collect();
             self.pending = Some(Pending { groups, ends, read_at_ms });
         }
-        let reached = self.pending.take_if(|pending| {
-            let mut is_reached = true;
-            pending.ends.retain(|key, goal| {
-                // The source may have lost records that nobody had read.
-                let ends = known.get(key);
-                ends.inspect(|it| is_reached &= it.end >= it.source_end.min(*goal)).is_some()
-            });
-            is_reached
-        });
+        let reached = self.pending.take_if(|it| it.is_reached(&known));
         let Some(Pending { groups, ends, read_at_ms }) = reached else { return };
         if !groups.is_empty() && Instant::now() >= self.next_group_settings {
             self.next_group_settings = Instant::now() + RARE;
@@ -248,23 +256,19 @@ impl Mirror {
             }
             self.notes.tell("the source has no topic to copy; waiting for one".into());
         }
-        let mut slots = self.partitions.slots.values();
+        let slots = &self.partitions.slots;
         for topic in topics {
             let name = topic.name.as_str();
-            let count = match topic.state {
+            match topic.state {
                 State::Open => {
                     self.notes.tell(format!("topic {name} is open to producers, and isn't copied"));
                     continue;
                 }
-                State::Stopped(why) => {
-                    self.notes.tell(format!("topic {name} has stopped: {why}"));
-                    0
-                }
-                State::New => 0,
-                State::Mirrored => topic.parts.len(),
-            };
-            let own = Vec::from_iter(slots.by_ref().take(count));
-            let complete_at_ms = own.iter().map(|it| it.complete_at_ms).min().unwrap_or(0);
+                State::Stopped(why) => self.notes.tell(format!("topic {name} has stopped: {why}")),
+                State::New | State::Mirrored => {}
+            }
+            let own = Vec::from_iter(topic.parts.iter().filter_map(|it| slots.get(&it.key)));
+            let complete_at_ms = own.iter().map(|it| it.reached.at_ms).min().unwrap_or(0);
             self.progress.push(Progress {
                 topic: name.to_owned(),
                 lag: own.iter().fold(0, |sum, it| it.lag.saturating_add(sum)),
@@ -280,5 +284,22 @@ impl Mirror {
         // An audit may have stopped some since the last round.
         let audited = self.partitions.slots.values().filter(|it| it.is_stopped()).count();
         audited.max(self.progress.iter().map(|it| it.stopped).sum())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_offset_goes_past_a_source_that_has_lost_its_last_records() {
+        let [kept, stopped] = [0, 1].map(|number| (crate::cluster::topic("t"), number));
+        let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
+        let mut pending = Pending { groups: Groups::new(), ends, read_at_ms: 0 };
+        for (end, source_end, is_reached) in [(10, 30, false), (15, 15, true)] {
+            let ends = Ends { source_start: 0, start: 0, end, source_end };
+            assert_eq!(pending.is_reached(&[(&kept, ends)].into()), is_reached);
+        }
+        assert_eq!(pending.ends, [(kept, 15)].into());
     }
 }

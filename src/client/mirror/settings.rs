@@ -12,8 +12,8 @@ use crate::records::now_ms;
 use crate::settings::{Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, values};
 use crate::topic::change::{NewTopic, add_partitions, create};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::SOURCE_SETTING;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+use hutong_protocol::model::MIRROR_SOURCE;
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
@@ -95,7 +95,7 @@ impl Followed {
         if name == "remote.storage.enable" && value == "true" {
             self.note(topic, name, "all records will be on local disks, also those of the bucket");
         }
-        (is_own && name != SOURCE_SETTING).then(|| value.to_owned())
+        (is_own && name != MIRROR_SOURCE).then(|| value.to_owned())
     }
 
     fn create(
@@ -112,14 +112,14 @@ impl Followed {
                 NewTopic { name, partitions, replication_factor: None, settings, validate_only };
             create(target, &new).map(drop)
         };
-        let mut wanted = vec![(SOURCE_SETTING, topic.mark(now_ms()))];
+        let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms()))];
         wanted.extend(source.iter().filter_map(|it| Some((&*it.name, self.wanted(topic, it)?))));
         let mut made = ask(&wanted, dry);
         if made.as_ref().is_err_and(is_refusal) {
             let mut taken = Vec::new();
             for setting in wanted {
                 match ask(std::slice::from_ref(&setting), true) {
-                    Err(why) if is_refusal(&why) && setting.0 == SOURCE_SETTING => {
+                    Err(why) if is_refusal(&why) && setting.0 == MIRROR_SOURCE => {
                         let cure = "--bootstrap must name a Hutong cluster at level 3, to which \
                                     'hutong cluster upgrade' raises it";
                         bail!(UsageError(format!("the target takes no mirrors: {cure}")));
@@ -150,7 +150,7 @@ impl Followed {
                 .context("the target doesn't give it more partitions")?;
             self.has_grown = true;
         }
-        for setting in source.iter().filter(|it| it.name.as_str() != SOURCE_SETTING) {
+        for setting in source.iter().filter(|it| it.name.as_str() != MIRROR_SOURCE) {
             let Ok(at) = copy.binary_search_by(|it| it.name.cmp(&setting.name)) else { continue };
             let own = copy[at].value.as_deref().filter(|_| copy[at].config_source == SOURCE_TOPIC);
             let (name, wanted) = (setting.name.as_str(), self.wanted(topic, setting));

@@ -1,4 +1,4 @@
-//! What the readers and the writers share.
+//! The state that the readers and the writers share.
 //!
 //! A *stream* carries one partition from a reader to a writer. Any failure ends it for good, and
 //! only an audit begins a new one. So neither thread has anything to repair.

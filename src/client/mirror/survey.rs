@@ -57,6 +57,22 @@ pub struct Part {
     pub copy: Option<Place>,
     /// When the copy was created, in milliseconds since 1970.
     pub since_ms: i64,
+    /// The last end of the source that a running mirror has seen the copy reach.
+    pub reached: DatedEnd,
+}
+
+/// The end that a source had at a time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DatedEnd {
+    pub end: i64,
+    pub at_ms: i64,
+}
+
+impl DatedEnd {
+    /// Forgets it if the copy ends before it, as after a restore of the target.
+    pub(super) fn within(self, ends: Ends) -> DatedEnd {
+        if self.end <= ends.end { self } else { DatedEnd::default() }
+    }
 }
 
 /// A partition in one cluster.
@@ -200,9 +216,9 @@ impl Topic {
         let since_ms = mark.and_then(|(_, since)| since.parse().ok()).unwrap_or(0);
         let copies = copy.map(places).unwrap_or_default();
         let parts = places(source).into_iter().filter_map(|(number, source)| {
-            let copy = copies.get(&number).copied();
+            let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
             let counts = state == State::New || state == State::Mirrored && copy.is_some();
-            counts.then(|| Part { key: (name.clone(), number), source, copy, since_ms })
+            counts.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
         });
         Topic { parts: parts.collect(), name, state, origin, partitions: counted.partitions.len() }
     }

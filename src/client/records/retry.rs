@@ -75,7 +75,8 @@ impl Patience {
             return Err(error.context(format!("gave up after {seconds} s{option}")));
         }
         if lasted >= SILENCE && !std::mem::replace(&mut self.has_warned, true) {
-            self.warn(&format!("{error:#}; trying again for up to {seconds} s"));
+            let until = (self.limit < Duration::MAX).then(|| format!(" for up to {seconds} s"));
+            self.warn(&format!("{error:#}; trying again{}", until.unwrap_or_default()));
         }
         std::thread::sleep((lasted / 2).clamp(PAUSE_MIN, PAUSE_MAX));
         Ok(())

@@ -32,11 +32,15 @@ pub fn mark_with_gaps(batches: &[u8]) -> u32 {
     let (mut sum, mut next) = (mark(batches), None);
     for (_, batch) in record_batch::batches(batches) {
         if next.is_some_and(|next| next != batch.base_offset) {
-            sum = checksum(&(i128::from(batch.base_offset) << 32 | i128::from(sum)).to_le_bytes());
+            sum = with_gap(sum, batch.base_offset);
         }
         next = Some(batch.last_offset().saturating_add(1));
     }
     sum
+}
+
+fn with_gap(mark: u32, until: i64) -> u32 {
+    checksum(&(i128::from(until) << 32 | i128::from(mark)).to_le_bytes())
 }
 
 /// The memory in which a block is put together.
@@ -176,7 +180,11 @@ impl<M: Memory> Gathered<M> {
         let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
         for &(bytes, expected) in &self.runs {
             let (run, mut epoch, mut end) = (&rest[..bytes as usize], None, 0);
+            let mut found = mark(run);
             for (range, batch) in record_batch::batches(run) {
+                if end > 0 && next != Some(batch.base_offset) {
+                    found = with_gap(found, batch.base_offset);
+                }
                 let follows = next.is_none_or(|next| next <= batch.base_offset)
                     && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
                 end = range.end;
@@ -185,7 +193,7 @@ impl<M: Memory> Gathered<M> {
                 }
                 next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));
             }
-            if end != run.len() || mark_with_gaps(run) != expected {
+            if end != run.len() || found != expected {
                 return false;
             }
             rest = &rest[end..];

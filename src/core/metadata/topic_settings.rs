@@ -7,6 +7,7 @@ use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, i
 use super::topic_config::Compaction;
 use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
 
 pub(super) const RETENTION_MS: &str = "retention.ms";
@@ -29,7 +30,6 @@ pub(super) const DELAY_MS: &str = "hutong.delay.ms";
 pub(super) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
 pub(super) const PRIORITIES: &str = "hutong.priorities";
 pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
-pub(super) const MIRROR_SOURCE: &str = "hutong.mirror.source";
 
 /// The items of [`CLEANUP_POLICY`].
 pub(super) const COMPACT: &str = "compact";

@@ -1,4 +1,4 @@
-//! What a mirror sends to Hutong: batches that keep the offsets of their source.
+//! The requests of a mirror, whose batches keep the offsets of their source.
 //!
 //! The request is Produce with [`MIRROR_ACKS`]. In place of its records, each partition has an
 //! *excerpt*:
@@ -22,11 +22,8 @@ use crate::limits::RECORD_BATCH_BYTES_MAX;
 /// The `acks` of a mirror. Kafka refuses it, and so does Hutong for a topic that is no mirror.
 pub const MIRROR_ACKS: i16 = 1000;
 
-/// The topic setting that makes a topic a mirror.
-pub const SOURCE_SETTING: &str = "hutong.mirror.source";
-
 /// If a Metadata request has this tagged field, each mirror topic in the response has it too, with
-/// the value of [`SOURCE_SETTING`]. Kafka numbers its own tags from 0.
+/// the value of [`MIRROR_SOURCE`](crate::model::MIRROR_SOURCE). Kafka numbers its own tags from 0.
 pub const SOURCE_TAG: i32 = 10_000;
 
 /// The size of `from`.
@@ -78,7 +75,7 @@ impl Excerpt {
         self.0.len() - FROM_BYTES
     }
 
-    /// What stands in the request.
+    /// Its bytes in the request.
     pub fn finish(mut self) -> Bytes {
         self.0.shrink_to_fit();
         self.0.into()

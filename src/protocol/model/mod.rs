@@ -25,5 +25,8 @@ pub mod time;
 pub mod units;
 pub mod words;
 
+/// The setting that makes a topic a mirror.
+pub const MIRROR_SOURCE: &str = "hutong.mirror.source";
+
 #[doc(hidden)]
 pub use ack_level as qos;

@@ -13,10 +13,11 @@ use crate::kafka::{Batch, Keyed, LATEST, RecordId, Reply, SentBatch, What, wire}
 use crate::world::World;
 use hutong_protocol::kafka::compact::retain;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS, SOURCE_SETTING};
+use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{
     NewRecord, Producer, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
 };
+use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
 
 const TIMEOUT: u64 = 3 * SECOND;
@@ -46,7 +47,7 @@ impl Owner {
         let name = format!("mirror-{}", world.topics.by_name.len());
         let may_compact = !world.plan.settling.has_large_runs && world.random.chance(60);
         let settings = [
-            (SOURCE_SETTING, "made up"),
+            (MIRROR_SOURCE, "made up"),
             ("cleanup.policy", if may_compact { "compact" } else { "delete" }),
             ("retention.ms", "-1"),
             ("delete.retention.ms", "3000"),
@@ -115,7 +116,7 @@ impl Behaviour for Owner {
         let Some(id) = link.follow_leader(world, &partition) else { return again };
         if world.now > self.promotes_at && world.random.chance(10) {
             world.checks.mirror.may_be_promoted = true;
-            let request = alter(TOPIC, &name, &[(SOURCE_SETTING, "")]);
+            let request = alter(TOPIC, &name, &[(MIRROR_SOURCE, "")]);
             world.ask(id, 1, What::ChangePolicy, None, &request);
         } else if world.random.chance(20) {
             let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };

@@ -25,7 +25,7 @@ pub(super) const IS_OPEN: ProduceOutcome =
     Refused(ErrorCode::INVALID_REQUIRED_ACKS, "this topic is no mirror, so acks must be -1 to 5");
 
 impl<P: Page> Produce<'_, P> {
-    /// Decodes the request again, so that a producer's stays in registers.
+    /// Queues or refuses each excerpt of a request.
     #[cold]
     #[inline(never)]
     pub(super) fn on_mirror(
