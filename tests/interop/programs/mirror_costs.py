@@ -73,12 +73,12 @@ def beside_mirror_maker(stage: Stage, ours: Topics, theirs: Topics) -> None:
     for _ in range(2 + ROUNDS):
         fill(source, [("bulk", it) for it in range(8)], RECORDS // 8)
         rounds.append({name: copy(name) for name in targets})
-    megabytes = sum(it.stat().st_size for it in stage.folder.glob("kafka/bulk-*/*.log")) / 1e6 / len(rounds)
+    megabytes = sum(it.stat().st_size for it in stage.folder.glob("kafka-1/bulk-*/*.log")) / 1e6 / len(rounds)
     for name in targets:
         rates = [round(megabytes / it[name]) for it in rounds[2:]]
         print(f"     {name}: {statistics.median(rates)} MB for each CPU second, the median of {rates}")
         stage.kill(name)
-    stage.kill("kafka")
+    stage.kill("kafka-1")
     stage.done("beside-mirror-maker")
 
 

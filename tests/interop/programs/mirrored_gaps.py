@@ -44,8 +44,9 @@ def scenario(stage: Stage) -> None:
     mirror = f"hutong mirror --from-config {kafka.login} --user mirror --password-file password"
     said = here(f"{mirror} check")
     check("the password of ann" in said and "1 group" in said and "AUTHORIZATION" not in said, said)
-    guarded = Path(kafka.login).read_text().split()[0].split("=")[1]
-    said = here(f"hutong mirror check --from {guarded}", status=1)
+    said = here(f"hutong mirror check --from {kafka.tls['bootstrap.servers']}", status=1)
+    check("TLS" in said and "--from-config" in said, said)
+    said = here(f"hutong mirror check --from-config {stage.properties('tls', kafka.tls)}", status=1)
     check("expects a login; the file of --from-config" in said, said)
     # At this rate a fetch has one large batch, so that markers stand for the gaps at their ends.
     stage.start("mirror", "bash", "-c", f"exec {mirror} run --per-second 64KiB")

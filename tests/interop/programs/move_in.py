@@ -215,8 +215,7 @@ class Move:
         load.go_on(stage, 5)
         load.stop()
         run(*self.next_step("promote"))
-        check(stage.running["mirror"].wait(SECONDS) == 0, "the mirror has failed")
-        stage.kill("mirror")
+        stage.wait_for_end("mirror")
         for topic in ("first", "silent", "emptied", "later", "orders", "text", "counts"):
             self.until_equal(topic)
         tables = [{it[2]: it for it in side.read("prices", shape=whole)} for side in (self.old, self.new)]

@@ -12,26 +12,50 @@ PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
 class Kafka:
-    """One node with ACLs. Its first listener is open, and its second one has a login."""
+    """As many nodes as the target has, with ACLs. Each has an open listener, and one with TLS and a login."""
 
     def __init__(self, stage: Stage) -> None:
-        self.stage = stage
-        address, guarded, controller = (stage.address() for _ in range(3))
-        listeners = f"PLAINTEXT://{address},SASL_PLAINTEXT://{guarded}"
-        settings = {
-            "process.roles": "broker,controller",
-            "node.id": 1,
-            "controller.quorum.voters": f"1@{controller}",
+        self.stage, self.controller = stage, stage.address()
+        self.certificates = stage.folder / "certificates"
+        run(stage.hutong, "cert", "create-ca", str(self.certificates))
+        run(stage.hutong, "cert", "create-node", str(self.certificates), "--host", "127.0.0.1")
+        addresses, guarded = zip(*(self.start(node + 1) for node in range(stage.nodes)), strict=True)
+        self.tls: dict[str, object] = {
+            "bootstrap.servers": ",".join(guarded),
+            "security.protocol": "SSL",
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": self.certificates / "ca.crt",
+        }
+        login = {
+            "security.protocol": "SASL_SSL",
+            "sasl.mechanism": "PLAIN",
+            "sasl.jaas.config": f'{PLAIN} username="mirror" password="secret";',
+        }
+        self.login = stage.properties("source", self.tls | login)
+        self.topics = Topics(",".join(addresses), stage.nodes)
+        stage.until("Kafka is ready", lambda: self.count_brokers() == stage.nodes)
+
+    def start(self, node: int) -> tuple[str, str]:
+        """Returns the addresses of its listeners. The first node is the controller."""
+        stage, name = self.stage, f"kafka-{node}"
+        address, guarded = stage.address(), stage.address()
+        listeners = f"PLAINTEXT://{address},SASL_SSL://{guarded}"
+        settings: dict[str, object] = {
+            "process.roles": "broker,controller" if node == 1 else "broker",
+            "node.id": node,
+            "controller.quorum.voters": f"1@{self.controller}",
             "controller.listener.names": "CONTROLLER",
-            "listeners": f"{listeners},CONTROLLER://{controller}",
+            "listeners": f"{listeners},CONTROLLER://{self.controller}" if node == 1 else listeners,
             "advertised.listeners": listeners,
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,"
-            "SASL_PLAINTEXT:SASL_PLAINTEXT",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.key": (self.certificates / "node.key").read_text().replace("\n", " "),
+            "ssl.keystore.certificate.chain": (self.certificates / "node.crt").read_text().replace("\n", " "),
             "sasl.enabled.mechanisms": "PLAIN",
-            "listener.name.sasl_plaintext.plain.sasl.jaas.config": f'{PLAIN} user_mirror="secret";',
+            "listener.name.sasl_ssl.plain.sasl.jaas.config": f'{PLAIN} user_mirror="secret";',
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS",
-            "log.dirs": stage.folder / "kafka",
+            "log.dirs": stage.folder / name,
             "log.retention.hours": 720,
             # Without this checkpoint, deleted records are back after a kill.
             "log.flush.start.offset.checkpoint.interval.ms": 200,
@@ -39,34 +63,31 @@ class Kafka:
             "log.cleaner.backoff.ms": 200,
             "log.cleaner.dedupe.buffer.size": 4 << 20,
             "group.initial.rebalance.delay.ms": 0,
+            "transaction.max.timeout.ms": 3_600_000,
             "transaction.state.log.min.isr": 1,
         }
         for topic in ("offsets.topic", "transaction.state.log"):
-            settings |= {f"{topic}.replication.factor": 1, f"{topic}.num.partitions": 2}
-        file = stage.properties("kafka", settings)
+            settings |= {f"{topic}.replication.factor": stage.nodes, f"{topic}.num.partitions": 2}
+        file = stage.properties(name, settings)
         java = [*JAVA, f"-Djava.io.tmpdir={stage.folder}", "-cp", f"{os.environ['KAFKA_LIBS']}/*"]
         java.append("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
         run(*java, "kafka.tools.StorageTool", "format", "-t", "q1Sh-9_ISia_zwGINzRvyQ", "-c", file)
-        stage.start("kafka", *java, "kafka.Kafka", file)
-        login = {
-            "bootstrap.servers": guarded,
-            "security.protocol": "SASL_PLAINTEXT",
-            "sasl.mechanism": "PLAIN",
-            "sasl.jaas.config": f'{PLAIN} username="mirror" password="secret";',
-        }
-        self.login = stage.properties("source", login)
-        self.topics = Topics(address, 1)
-        stage.until("Kafka is ready", self.answers)
+        stage.start(name, *java, "kafka.Kafka", file)
+        return address, guarded
 
-    def answers(self) -> bool:
+    def count_brokers(self) -> int:
         try:
-            return bool(self.topics.admin.list_topics(timeout=1).brokers)
+            return len(self.topics.admin.list_topics(timeout=1).brokers)
         except KafkaException:
-            return False
+            return 0
 
     def kill_and_start(self) -> None:
-        self.stage.start("kafka", *self.stage.kill("kafka"))
-        self.stage.until("Kafka is back", self.answers)
+        """Kills the last node. If there are others, they take its partitions over."""
+        stage, name = self.stage, f"kafka-{self.stage.nodes}"
+        command = stage.kill(name)
+        stage.until("the node is missed", lambda: self.count_brokers() == stage.nodes - 1)
+        stage.start(name, *command)
+        stage.until("the node is back", lambda: self.count_brokers() == stage.nodes)
 
 
 def run(*command: str, status: int | None = 0) -> str:

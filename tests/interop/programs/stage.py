@@ -84,6 +84,10 @@ class Stage:
         process.wait()
         return process.args
 
+    def wait_for_end(self, name: str) -> None:
+        check(self.running[name].wait(SECONDS) == 0, f"{name} has failed")
+        del self.running[name]
+
     def cluster(self, name: str) -> Topics:
         """Starts one node with two shards, or three nodes with one each."""
         shards = 2 if self.nodes == 1 else 1
