@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import kafka
 import streams
 from brokers import Brokers
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
@@ -24,6 +25,14 @@ EXACTLY_ONCE = {"processing.guarantee": "exactly_once_v2", "commit.interval.ms":
 
 def whole(it: Message) -> tuple:
     return it.partition(), it.offset(), it.key(), it.value(), it.timestamp(), it.headers()
+
+
+def commits_of_streams(topics: Topics) -> list[tuple[int, str]]:
+    """confluent-kafka returns the metadata with stray bytes behind it, so kafka-python asks."""
+    consumer = kafka.KafkaConsumer(bootstrap_servers=topics.bootstrap, group_id="count", enable_auto_commit=False)
+    found = [consumer.committed(kafka.TopicPartition("text", n), metadata=True) for n in range(3)]
+    consumer.close()
+    return [(it.offset, it.metadata) for it in found if it]
 
 
 class Load(threading.Thread):
@@ -220,8 +229,7 @@ class Move:
             self.until_equal(topic)
         tables = [{it[2]: it for it in side.read("prices", shape=whole)} for side in (self.old, self.new)]
         check(tables[0] == tables[1], "the last prices differ")
-        both = [side.consumer("count").committed(side.partitions("text")) for side in (self.old, self.new)]
-        times = [[(it.offset, it.metadata) for it in side if it.offset >= 0] for side in both]
+        times = [commits_of_streams(side) for side in (self.old, self.new)]
         check(times[0] == times[1] and times[0][0][1], f"Streams has other commits: {times}")
         stage.done(f"promoted equal({len(self.new.read('orders'))})")
 
