@@ -58,14 +58,13 @@ struct Pending {
 impl Pending {
     /// Takes the ends of the partitions that go on, and forgets the others.
     fn is_reached(&mut self, known: &BTreeMap<&Key, Ends>) -> bool {
-        let mut is_reached = true;
-        self.ends.retain(|key, goal| {
-            let Some(ends) = known.get(key) else { return false };
-            // The source may have lost records that weren't copied.
-            *goal = ends.source_end.min(*goal);
-            is_reached &= ends.end >= *goal;
-            true
-        });
+        self.ends.retain(|key, _| known.contains_key(key));
+        // The source may have lost records that weren't copied.
+        let left = |key: &Key, goal: i64| known[key].source_end.min(goal);
+        let is_reached = self.ends.iter().all(|(key, goal)| known[key].end >= left(key, *goal));
+        if is_reached {
+            self.ends.iter_mut().for_each(|(key, goal)| *goal = left(key, *goal));
+        }
         is_reached
     }
 }
@@ -296,7 +295,7 @@ mod tests {
         let [kept, stopped] = [0, 1].map(|number| (crate::cluster::topic("t"), number));
         let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
         let mut pending = Pending { groups: Groups::new(), ends, read_at_ms: 0 };
-        for (end, source_end, is_reached) in [(10, 30, false), (15, 15, true)] {
+        for (end, source_end, is_reached) in [(10, 12, false), (14, 30, false), (15, 15, true)] {
             let ends = Ends { source_start: 0, start: 0, end, source_end };
             assert_eq!(pending.is_reached(&[(&kept, ends)].into()), is_reached);
         }
