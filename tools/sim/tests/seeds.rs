@@ -229,3 +229,9 @@ fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     }
     all_pass_with(fresh(1), options);
 }
+
+#[test]
+#[ignore = "takes long; tests/full runs it"]
+fn a_seed_with_a_verdict_on_a_lock_of_an_earlier_term_passes() {
+    all_pass_with(66..=66, Options { mirror: true, queues: true, ..Options::new(0, 3) });
+}

@@ -41,6 +41,8 @@ pub struct Shares {
 struct Fate {
     /// The term and the count of each delivery.
     deliveries: Vec<(u64, i16)>,
+    /// For each connection that has got it, the term of the last such delivery.
+    holders: BTreeMap<u64, u64>,
     delivered_at: u64,
     lock: Option<Lock>,
     /// Whether any consumer has sent such a verdict.
@@ -107,6 +109,10 @@ impl Checker<'_> {
         for &(Delivery { offset, count, .. }, verdict) in timely {
             let is_kept = self.is_kept(ask.partition, offset);
             let fate = self.checks.shares.fate(ask.group.number, ask.partition, offset);
+            // A lock also ends with its term, even if the same node leads again.
+            if fate.holders.get(&ask.connection).is_some_and(|since| *since < term) {
+                continue;
+            }
             let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
             // The answer to a release may come late, with the records of its fetch.
             let is_second = has_ended || fate.has_letter && verdict == Verdict::Accept;
@@ -183,6 +189,7 @@ impl Checker<'_> {
         }
         fate.lock = Some(Lock { connection: ask.connection, term, count, until });
         fate.deliveries.push((term, count));
+        fate.holders.insert(ask.connection, term);
         fate.delivered_at = now;
         self.report.queues.delivered += 1;
         self.report.queues.repeated += u64::from(count > 1);
