@@ -7,7 +7,7 @@ import statistics
 import sys
 import time
 
-from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from pipe import Login
 
 ROUNDS, RECORDS = 3, 100
@@ -18,7 +18,9 @@ WARM_UP_SECONDS = 1.5
 def times(settings: dict[str, object], producer: Producer, topic: str, rack: str) -> list[float]:
     own = {"group.id": "latency", "client.rack": rack, "enable.auto.commit": False}
     consumer = Consumer(settings | own)
-    consumer.assign([TopicPartition(topic, 0, OFFSET_END)])
+    # A slow consumer that looks for the end by itself may find it behind the first record.
+    _, end = consumer.get_watermark_offsets(TopicPartition(topic, 0), 30)
+    consumer.assign([TopicPartition(topic, 0, end)])
     consumer.poll(WARM_UP_SECONDS)
     taken = []
     for _ in range(RECORDS):
@@ -35,6 +37,8 @@ def times(settings: dict[str, object], producer: Producer, topic: str, rack: str
 def main(properties: str, topic: str, *racks: str) -> None:
     settings = Login(properties).for_librdkafka()
     producer = Producer(settings | {"linger.ms": 0})
+    producer.produce(topic, b"the topic has a leader")
+    producer.flush(30)
     taken: dict[str, list[float]] = {rack: [] for rack in ("", *racks)}
     for _ in range(ROUNDS):
         for rack, own in taken.items():
