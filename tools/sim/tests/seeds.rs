@@ -232,6 +232,9 @@ fn seeds_with_a_mirror_pass_and_promote_its_topic() {
 
 #[test]
 #[ignore = "takes long; tests/full runs it"]
-fn a_seed_with_a_verdict_on_a_lock_of_an_earlier_term_passes() {
+fn seeds_with_late_news_pass() {
+    // A failed read is reported after the other reads of its block.
+    all_pass_with_transactions(56..=56, 3);
+    // A verdict comes for a lock of an earlier term.
     all_pass_with(66..=66, Options { mirror: true, queues: true, ..Options::new(0, 3) });
 }
