@@ -177,12 +177,14 @@ fn a_node_that_is_being_brought_up_does_not_vote_for_who_may_lack_its_snapshot()
     cluster.restart(other);
     cluster.run_ms(5000);
     assert!(!cluster.is_elected(other));
+    assert!((0..3).all(|node| !cluster.leads(node)));
     // The node must still know after a restart that it has no journal.
     cluster.kill(0);
     cluster.stall_disk(0, false);
     cluster.restart(0);
     cluster.run_ms(5000);
     assert!(cluster.is_marked(0) && !cluster.is_elected(other));
+    assert!((0..3).all(|node| !cluster.leads(node)));
     assert_eq!(cluster.said(0, "takes no part in the group until it has a snapshot"), 1);
     cluster.restart(leader);
     assert_brought_up(&mut cluster);
