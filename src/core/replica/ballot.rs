@@ -6,8 +6,8 @@
 
 use raft::eraftpb::{Message, MessageType};
 
+use crate::replica::guard::has_valid_numbers;
 use crate::replica::{ELECTION_TICKS, Incoming, Outgoing, Vote, node_of};
-use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{LogIndex, Term};
 
@@ -30,10 +30,10 @@ impl Ballot {
 
     /// Notes a leader's heartbeat. Returns whether it ends a long time without one.
     pub(crate) fn hear(&mut self, incoming: &Incoming) -> bool {
-        let Message { msg_type: MessageType::MsgHeartbeat, from, term, .. } = incoming.message
-        else {
+        let Message { msg_type, from, term, .. } = incoming.message;
+        if msg_type != MessageType::MsgHeartbeat || !has_valid_numbers(&incoming.message) {
             return false;
-        };
+        }
         self.leader = self.leader.max(node_of(from).map(|node| (Term(term), node)));
         std::mem::take(&mut self.leaderless_ticks) >= LEADERLESS_TICKS
     }
@@ -54,7 +54,7 @@ impl Ballot {
         };
         // A member without a term has lost its vote file, and may have voted in any term.
         let may_vote = self.leaderless_ticks >= LEADERLESS_TICKS && known > Term(0);
-        if !may_vote || commit < given_up.0 || term > RAFT_NUMBER_MAX {
+        if !may_vote || commit < given_up.0 || !has_valid_numbers(&request.message) {
             return None;
         }
         // A refusal tells the candidate which term it must get past.
@@ -91,7 +91,9 @@ mod tests {
         assert_eq!(ask(&ballot, MsgRequestVote, 6, 19, 5), None, "it may lack an entry");
         assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 0), None, "earlier votes are unknown");
         assert_eq!(ask(&ballot, MsgRequestVote, u64::MAX, 20, 5), None);
+        assert!(!ballot.hear(&message(MsgHeartbeat, u64::MAX, 0)));
         assert!(ballot.hear(&message(MsgHeartbeat, 5, 0)));
+        assert_eq!(ballot.leader, Some((Term(5), NodeId(2))));
         assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 5), None, "there is a leader");
     }
 }

@@ -27,12 +27,10 @@ pub enum Trouble {
 impl Replica {
     /// Whether a member of this group could send this message now. Any other message is ignored.
     pub(super) fn is_sound(&self, message: &Message) -> bool {
-        let Message { term, log_term, index, commit, commit_term, reject_hint, .. } = *message;
-        let numbers = [term, log_term, index, commit, commit_term, reject_hint];
-        // Raft uses term 0 for messages that a member sends to itself.
-        if term == 0 || numbers.iter().any(|number| *number > RAFT_NUMBER_MAX) {
+        if !has_valid_numbers(message) {
             return false;
         }
+        let Message { term, index, reject_hint, .. } = *message;
         let log = &self.raw.raft.raft_log;
         let is_persisted = log.persisted == log.last_index();
         match message.msg_type {
@@ -96,6 +94,14 @@ impl Replica {
         }
         store.contradicts(index, term).then(|| Some((index, store.term_had(index)?)))?
     }
+}
+
+/// Whether another member could send these terms and indexes at any time.
+pub(super) fn has_valid_numbers(message: &Message) -> bool {
+    let Message { term, log_term, index, commit, commit_term, reject_hint, .. } = *message;
+    let numbers = [term, log_term, index, commit, commit_term, reject_hint];
+    // Raft uses term 0 for messages that a member sends to itself.
+    term > 0 && numbers.iter().all(|number| *number <= RAFT_NUMBER_MAX)
 }
 
 /// Whether the terms of a message's entries, and of the entry before them, are in a valid order.
