@@ -200,13 +200,12 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member reports how far its journal reaches.
-    pub(crate) fn on_reach(
+    pub(super) fn on_reach(
         &mut self,
         from: NodeId,
         reach: Reach,
         now: Time,
     ) -> Vec<CatchUpWork<P>> {
-        self.lead_in_this_term();
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
         if up.state != State::Asked {
             return Vec::new();
