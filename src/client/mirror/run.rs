@@ -56,16 +56,16 @@ struct Pending {
 }
 
 impl Pending {
-    /// Takes the ends of the partitions that go on, and forgets the others.
-    fn is_reached(&mut self, known: &BTreeMap<&Key, Ends>) -> bool {
-        self.ends.retain(|key, _| known.contains_key(key));
-        // The source may have lost records that weren't copied.
-        let left = |key: &Key, goal: i64| known[key].source_end.min(goal);
-        let is_reached = self.ends.iter().all(|(key, goal)| known[key].end >= left(key, *goal));
-        if is_reached {
-            self.ends.iter_mut().for_each(|(key, goal)| *goal = left(key, *goal));
-        }
-        is_reached
+    /// The highest offset that may be committed for each partition that goes on. `None` until the
+    /// copies have reached all of them.
+    fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<BTreeMap<Key, i64>> {
+        let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
+        let each = going.map(|(key, goal, ends)| {
+            // The source may have lost records that weren't copied.
+            let goal = goal.min(ends.source_end);
+            (ends.end >= goal).then(|| (key.clone(), goal))
+        });
+        each.collect()
     }
 }
 
@@ -227,8 +227,8 @@ impl Mirror {
             let ends = known.iter().map(|(key, ends)| ((*key).clone(), ends.source_end)).collect();
             self.pending = Some(Pending { groups, ends, read_at_ms });
         }
-        let reached = self.pending.take_if(|it| it.is_reached(&known));
-        let Some(Pending { groups, ends, read_at_ms }) = reached else { return };
+        let Some(ends) = self.pending.as_ref().and_then(|it| it.reached(&known)) else { return };
+        let Some(Pending { groups, read_at_ms, .. }) = self.pending.take() else { return };
         if !groups.is_empty() && Instant::now() >= self.next_group_settings {
             self.next_group_settings = Instant::now() + RARE;
             self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups));
@@ -294,11 +294,11 @@ mod tests {
     fn no_offset_goes_past_a_source_that_has_lost_its_last_records() {
         let [kept, stopped] = [0, 1].map(|number| (crate::cluster::topic("t"), number));
         let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
-        let mut pending = Pending { groups: Groups::new(), ends, read_at_ms: 0 };
-        for (end, source_end, is_reached) in [(10, 12, false), (14, 30, false), (15, 15, true)] {
+        let pending = Pending { groups: Groups::new(), ends, read_at_ms: 0 };
+        for (end, source_end, highest) in [(10, 12, None), (14, 30, None), (15, 15, Some(15))] {
             let ends = Ends { source_start: 0, start: 0, end, source_end };
-            assert_eq!(pending.is_reached(&[(&kept, ends)].into()), is_reached);
+            let expected = highest.map(|offset| [(kept.clone(), offset)].into());
+            assert_eq!(pending.reached(&[(&kept, ends)].into()), expected);
         }
-        assert_eq!(pending.ends, [(kept, 15)].into());
     }
 }
