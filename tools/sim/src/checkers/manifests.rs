@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use crate::base::Place;
 use crate::checkers::Checker;
-use crate::machine::{Replica, Work, replicas};
+use crate::machine::{Replica, replicas};
 use hutong_core::dense::Block;
 use hutong_core::partition::Partition;
 use hutong_core::shard::log::settled::Waits;
@@ -49,11 +49,8 @@ impl Checker<'_> {
                 None => self.check_deleted(node, group, partition).map_err(wrong)?,
             }
         }
-        // A job under way may still report a read that has failed.
-        if was_damaged && is_whole && !host.work.values().any(|work| work.may_report_damage(id)) {
-            // A gathered block has several reads. One that has failed is reported after the last.
-            let reads = |work: &Work| matches!(work, Work::Read { name, .. } if name.0 == id);
-            if host.work.values().any(reads) {
+        if was_damaged && is_whole {
+            if host.work.values().any(|work| work.may_report_damage(id)) {
                 self.hosts[node].unchecked.insert(id);
                 return Ok(());
             }

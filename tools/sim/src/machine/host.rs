@@ -169,7 +169,8 @@ impl Work {
         match self {
             Work::Job(job) => job.group == group,
             Work::Report(report) => report.group == group,
-            Work::Read { .. } => false,
+            // A gathered block has several reads. One that has failed is reported after the last.
+            Work::Read { name, .. } => name.0 == group,
         }
     }
 }
