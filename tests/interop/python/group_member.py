@@ -46,7 +46,8 @@ def member(bootstrap, topic, group, protocol, file):
             # Errors are expected while the broker is dead. The client recovers by itself.
             if message is not None and message.error() is None:
                 seen.write(message.value().decode() + "\n")
-                consumer.commit(message)
+            # A rebalance or a dead broker can fail a commit. This sends all that isn't committed yet.
+            consumer.commit()
 
 
 {"setup": setup, "feed": feed, "member": member}[sys.argv[1]](*sys.argv[2:])
