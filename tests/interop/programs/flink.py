@@ -1,21 +1,25 @@
 """Flink copies a topic exactly once, and is killed with open transactions."""
 
-import subprocess
-
 from plan import check
+from source import run
 from stage import Stage, main
+from topics import Topics
 
 RECORDS = 500
 NEVER_SECONDS = "1000000"
 
 
-def scenario(stage: Stage) -> None:
+def start_cluster(stage: Stage) -> Topics:
+    """A cluster that takes the transactions of Flink's default sink."""
     topics = stage.cluster("broker")
+    run(stage.hutong, "cluster", "config", "set", "transaction.max.timeout.ms=1h", "--bootstrap", topics.bootstrap)
+    return topics
+
+
+def scenario(stage: Stage) -> None:
+    topics = start_cluster(stage)
     topics.create("in", 3)
     topics.create("out", 3)
-    setting = ["cluster", "config", "set", "transaction.max.timeout.ms=1h"]
-    command = [stage.hutong, *setting, "--bootstrap", topics.bootstrap]
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     checkpoints = stage.folder / "checkpoints"
     values: list[bytes] = []
 

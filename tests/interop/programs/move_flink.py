@@ -1,5 +1,6 @@
 """An exactly-once job of Flink stops at Kafka with a savepoint, and goes on from it at Hutong."""
 
+import flink
 from confluent_kafka import Producer
 from plan import check
 from source import Kafka, run
@@ -8,10 +9,9 @@ from topics import SECONDS, Topics
 
 
 def scenario(stage: Stage) -> None:
-    old, new = Kafka(stage).topics, stage.cluster("broker")
+    old, new = Kafka(stage).topics, flink.start_cluster(stage)
     old.create("in", 3)
     old.create("out", 3)
-    run(stage.hutong, "cluster", "config", "set", "transaction.max.timeout.ms=1h", "--bootstrap", new.bootstrap)
     mirror = [stage.hutong, "mirror", "--from", old.bootstrap, "--bootstrap", new.bootstrap]
     checkpoints = stage.folder / "checkpoints"
     values: list[bytes] = []
