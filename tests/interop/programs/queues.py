@@ -1,15 +1,17 @@
 """Workers of one client library share a queue, while they and the brokers are killed."""
 
+import json
 import re
 from collections import defaultdict
 
 from brokers import GROUP
 from jobs import GROUP_ID, LIMIT, TOPIC, Jobs
-from plan import check
+from plan import Failed, check
 from stage import Stage, main
 
 WORKERS = ["worker-1", "worker-2"]
 REJECTED, HOPELESS = -1, 1000
+ROUNDS_MAX = 5
 
 
 def failures(number: int) -> int:
@@ -55,15 +57,29 @@ class Queue(Jobs):
             check(last > failures(number) or number in bad, f"job {number} ends at delivery {last}")
         self.stage.done(step)
 
+    def leader_epochs(self) -> list[int] | None:
+        done = self.attempt(f"topic describe {TOPIC} --json")
+        return None if done.returncode else [it["leader_epoch"] for it in json.loads(done.stdout)[0]["partitions"]]
+
+    def work_without_election(self) -> range:
+        """Returns the numbers of the jobs. A new leader may repeat deliveries, and a busy machine causes elections."""
+        for _ in range(ROUNDS_MAX):
+            first, epochs = self.count, self.stage.until("all partitions have leaders", self.leader_epochs)
+            self.begin_work()
+            self.finish("verdicts")
+            if self.leader_epochs() == epochs:
+                return range(first, self.count)
+        raise Failed(f"each of {ROUNDS_MAX} rounds has had an election without a fault")
+
 
 def scenario(stage: Stage) -> None:
     queue = Queue(stage)
     for worker in WORKERS:
         queue.start(worker)
     stage.until("both have joined", lambda: len(queue.describe().get("members", [])) == 2)
-    queue.begin_work()
-    queue.finish("verdicts")
-    for number, seen in queue.deliveries().items():
+    numbers, deliveries = queue.work_without_election(), queue.deliveries()
+    for number in numbers:
+        seen = deliveries[number]
         expected = list(range(1, min(max(failures(number), 0) + 1, LIMIT) + 1))
         check(sorted(seen) == expected, f"without faults, job {number} has the deliveries {seen}")
     stage.done("counts")
