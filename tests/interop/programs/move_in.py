@@ -20,7 +20,8 @@ from topics import COMPACT_SOON, SECONDS, Topics
 
 PAGE = Path(__file__).parents[3] / "docs/start/coming-from-kafka.md"
 COMPACTED = COMPACT_SOON | {"cleanup.policy": "compact", "segment.ms": "100"}
-EXACTLY_ONCE = {"processing.guarantee": "exactly_once_v2", "commit.interval.ms": 500}
+STREAMS = {"processing.guarantee": "exactly_once_v2", "commit.interval.ms": 500, "counts.minutes": "true"}
+FIRST_MINUTE = int(time.time()) // 60 - 10
 
 
 def whole(it: Message) -> tuple:
@@ -33,6 +34,17 @@ def commits_of_streams(topics: Topics) -> list[tuple[int, str]]:
     found = [consumer.committed(kafka.TopicPartition("text", n), metadata=True) for n in range(3)]
     consumer.close()
     return [(it.offset, it.metadata) for it in found if it]
+
+
+def tick(topics: Topics, minutes: list[int]) -> None:
+    producer = Producer(topics.settings | {"enable.idempotence": True})
+    for minute in minutes:
+        producer.produce("ticks", b"", b"clock", timestamp=(FIRST_MINUTE + minute) * 60_000)
+    check(producer.flush(SECONDS) == 0, "the ticks are not acknowledged")
+
+
+def ticks_by_minute(topics: Topics) -> list[int]:
+    return [int(it.value) for it in topics.read("minutes")]
 
 
 class Load(threading.Thread):
@@ -149,7 +161,10 @@ class Move:
         self.old.create("prices", 2, COMPACTED | {"segment.ms": "1000"})
         for topic in ("orders", "text", "counts"):
             self.old.create(topic, 3)
-        streams.start(self.stage, self.old, "count-there", EXACTLY_ONCE)
+        for topic in ("ticks", "minutes"):
+            self.old.create(topic, 1)
+        tick(self.old, [0, 1, 1, 2, 2, 2])
+        streams.start(self.stage, self.old, "count-there", STREAMS)
         load = Load(self.old)
         load.go_on(self.stage, 20)
         self.trim("orders", 7)
@@ -219,6 +234,7 @@ class Move:
         check("nothing was promoted" in said, said)
         slow.commit_transaction(SECONDS)
         stage.until("Streams has results", lambda: self.old.read("counts"))
+        stage.until("two minutes are counted", lambda: ticks_by_minute(self.old) == [1, 2])
         # Its transaction stays open, and its input goes on.
         stage.kill("count-there")
         load.go_on(stage, 5)
@@ -238,7 +254,7 @@ class Move:
         # The first producers of both clusters have the same id and sequence numbers.
         new.write("first", [(b"k", b"new")] * 9)
         check([it.offset for it in new.read("first")] == list(range(18)), "records are dropped")
-        streams.start(stage, new, "count-here", EXACTLY_ONCE)
+        streams.start(stage, new, "count-here", STREAMS)
         load = Load(new)
         load.go_on(stage, 10)
         load.stop()
@@ -249,11 +265,14 @@ class Move:
         words = Counter(it.value.decode() for it in new.read("text"))
         stage.until("all words are counted", lambda: len(new.read("counts")) >= words.total())
         streams.check_each_count(new, words)
+        tick(new, [2, 3])
+        stage.until("the open minute is counted", lambda: 4 in ticks_by_minute(new))
+        check(ticks_by_minute(new) == [1, 2, 4], f"the minutes have {ticks_by_minute(new)} ticks")
         new.write("horizon", [(b"a", b"2")])
         self.until_compacted(new, "horizon", (b"a", b"1"))
         kept = new.read("horizon", shape=whole)[:2]
         check(kept == self.old.read("horizon", shape=whole)[1:3], f"compaction has left {kept}")
-        stage.done("read-once counted-once timestamps")
+        stage.done("read-once counted-once windows timestamps")
 
 
 def scenario(stage: Stage) -> None:

@@ -1,5 +1,6 @@
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
 import org.apache.kafka.common.TopicPartition;
@@ -7,10 +8,13 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.kstream.EmitStrategy;
 import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
+import org.apache.kafka.streams.kstream.TimeWindows;
 import org.apache.kafka.streams.processor.StateRestoreListener;
+import org.apache.kafka.streams.state.Stores;
 
 /** Counts the words of the topic "text" in RocksDB, for ../streams.py. Takes a properties file. */
 public final class WordCount implements StateRestoreListener {
@@ -27,9 +31,32 @@ public final class WordCount implements StateRestoreListener {
                 .count(Materialized.as("store"))
                 .toStream()
                 .to("counts", Produced.with(text, Serdes.Long()));
+        if (properties.containsKey("counts.minutes")) {
+            countMinutes(builder);
+            // By default, Streams looks for closed windows once a second at most.
+            properties.put("__emit.interval.ms.kstreams.windowed.aggregation__", 0L);
+        }
         var streams = new KafkaStreams(builder.build(), properties);
         streams.setGlobalStateRestoreListener(new WordCount());
         streams.start();
+    }
+
+    /**
+     * Writes the number of ticks in each minute, once it is over. Only the metadata of the committed
+     * offsets says which minutes were written. The store keeps them for an hour.
+     */
+    private static void countMinutes(StreamsBuilder builder) {
+        var text = Serdes.String();
+        var minute = Duration.ofMinutes(1);
+        var store = Stores.persistentTimestampedWindowStore("windows", Duration.ofHours(1), minute, false);
+        builder.stream("ticks", Consumed.with(text, text))
+                .groupByKey()
+                .windowedBy(TimeWindows.ofSizeWithNoGrace(minute))
+                .emitStrategy(EmitStrategy.onWindowClose())
+                .count(Materialized.as(store))
+                .toStream((window, count) -> window.key())
+                .mapValues(count -> count.toString())
+                .to("minutes", Produced.with(text, text));
     }
 
     @Override
