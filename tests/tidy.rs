@@ -54,8 +54,12 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // It reads the files of a stopped node, so it must know their contents and recover them like a
     // start.
     ("cli/journal", CORE),
-    // It sends requests to nodes that Kafka clients can't send.
-    ("cli/cluster_cmd", &["kafka", "metadata::layout", "model", "shard::peers"]),
+    // It sends requests to nodes that Kafka clients can't send, and knows which of Kafka's settings
+    // have other names here.
+    (
+        "cli/cluster_cmd",
+        &["kafka", "metadata::first_settings", "metadata::layout", "model", "shard::peers"],
+    ),
     ("lib.rs", CORE),
     // All others are clients like any other.
     ("", &["kafka", "limits", "model", "security"]),

@@ -44,6 +44,9 @@ fn a_cluster_gets_first_settings_and_keeps_its_own() {
     assert_eq!(of("retention.bytes"), ["1610612736", "topic"]);
     assert_eq!(of("max.message.bytes"), ["2097152", "all brokers, at run time"]);
     assert_eq!(of("cleanup.policy"), ["delete", "default"]);
+    let said = ask(at, "cluster config set num.io.threads=4 hutong.authorizer=false")
+        .expect(0, "num.io.threads has no effect; here it is the option shards");
+    assert_eq!(said.matches("no effect").count(), 1, "{said}");
     for (line, code, words) in [
         ("cluster config set log.retention.hours=1", 1, "here it is log.retention.ms"),
         ("cluster config set log.retention.ms=3M", 2, "minutes or months"),
