@@ -108,12 +108,12 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     drop(shown);
     let (own, all) = restored.groups;
     print(&format!(
-        "{} has {}\n{} has {own} of its {} for node {node} of {}\n",
+        "{} has {}\n{} has {own} of its {} for node {node}, in a cluster of {}\n",
         restored.from.display(),
         said(&restored.contents),
         args.dir.display(),
         plural(all, "journal"),
-        nodes.len()
+        plural(nodes.len(), "node")
     ))
 }
 
