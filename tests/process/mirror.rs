@@ -193,6 +193,23 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
 }
 
 #[test]
+fn a_topics_delay_holds_the_consumers_of_a_copy_and_not_its_mirror() {
+    let sites = Sites::with(&["late", "t"]);
+    let (east, west) = (sites.source.address(), sites.target.address());
+    run(&east, "topic alter late -c hutong.delay.ms=1d");
+    run(&east, "consume t --group billing --from beginning --count 4");
+    let _mirror = sites.start("");
+    wait_until("the group is copied", LONG_PATIENCE, || {
+        ask(&west, "group describe billing").is_ok()
+    });
+    write(&sites.source, "late", 10..20);
+    sites.ask("promote --all").expect(0, "promoted 2 topics");
+    assert!(run(&west, "topic describe late").contains("86400000"));
+    run(&west, "topic alter late --delete-config hutong.delay.ms");
+    assert_eq!(consume(&west, "late --from beginning"), lines(0..20));
+}
+
+#[test]
 fn a_mirror_waits_for_a_source_that_is_away_at_its_start() {
     let mut sites = Sites::with(&["t"]);
     sites.source.kill();

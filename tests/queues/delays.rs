@@ -1,9 +1,11 @@
 //! Tests backoff, delays, priorities and filters.
 
 use crate::*;
+use hutong::kafka::fetch::UNDELAYED_TAG;
 use hutong::kafka::queue_headers::{DELIVER_AT, PRIORITY};
 use hutong::kafka::share::Verdict::{Accept, Release};
 use hutong::limits::QUEUE_UNFINISHED_MAX;
+use hutong_testkit::requests::list_offsets_at;
 use hutong_testkit::shares::Got;
 use hutong_testkit::{Dice, Outcome};
 
@@ -74,6 +76,26 @@ fn a_topics_delay_holds_every_consumer_and_a_groups_only_its_own() {
     assert_eq!(cluster.queue(G, HERE).map(|it| (it.waiting, it.ready)), Some((3, 0)));
     assert_eq!(slow.result(cluster, 9000).unwrap().records, nth(1, 0..2));
     assert_eq!(now(cluster), written + 5000);
+}
+
+#[test]
+fn a_topics_delay_holds_neither_a_search_for_a_time_nor_a_tool() {
+    let cluster = &mut lone(&[]);
+    configure(cluster, On::Topic("t"), &[("hutong.delay.ms", DAY_MS)]);
+    let written = now(cluster);
+    fill(cluster, 0..2, 2);
+    // Kafka's -3 asks for the record with the latest timestamp.
+    for timestamp in [written, -3] {
+        let answer = cluster.call(0, 7, &list_offsets_at(&["t"], timestamp));
+        assert_eq!(answer.topics[0].partitions[0].offset, 0, "{timestamp}");
+    }
+    let plain = fetch_from("t", &[(0, 0)]);
+    let tagged = plain.clone().with_unknown_tagged_field(UNDELAYED_TAG, Default::default());
+    for (request, next) in [(plain, 0), (tagged, 2)] {
+        let call = cluster.send(0, 12, &request.with_max_wait_ms(0));
+        cluster.run_ms(5);
+        assert_eq!(cluster.fetched(&call, 0), Some(Outcome::At(next)));
+    }
 }
 
 #[test]

@@ -47,7 +47,12 @@ pub fn start(
     events: SyncSender<Event>,
 ) -> Result<Thread> {
     let committed_only = !args.uncommitted;
-    let options = FetchOptions { wait: FETCH_WAIT, bytes: CONSOLE_FETCH_BYTES, committed_only };
+    let options = FetchOptions {
+        wait: FETCH_WAIT,
+        bytes: CONSOLE_FETCH_BYTES,
+        committed_only,
+        is_delayed: true,
+    };
     let reader = Reader { broker, options, progress, events };
     let thread = std::thread::Builder::new().spawn(move || {
         let outcome = dialer.open().and_then(|connection| reader.run(connection));

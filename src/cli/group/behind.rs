@@ -18,7 +18,7 @@ const LOOK_TIME: Duration = Duration::from_secs(3);
 
 /// A broker sends one whole batch, however few bytes are asked for.
 const ONE_BATCH: FetchOptions =
-    FetchOptions { wait: Duration::ZERO, bytes: 1, committed_only: false };
+    FetchOptions { wait: Duration::ZERO, bytes: 1, committed_only: false, is_delayed: false };
 
 /// The ages of records, each of which is fetched once.
 pub struct Ages {

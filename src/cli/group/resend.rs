@@ -113,8 +113,8 @@ impl Resender<'_> {
 
     /// Fetches from a partition's leader. An offset that is gone is no error.
     fn fetch(&mut self, topic: &str, partition: i32, offset: i64, bytes: i32) -> Result<Fetched> {
-        let options =
-            FetchOptions { wait: Duration::from_millis(500), bytes, committed_only: false };
+        let wait = Duration::from_millis(500);
+        let options = FetchOptions { wait, bytes, committed_only: false, is_delayed: false };
         self.patience.retry(|| {
             let leader = Leaders::ask(self.cluster, topic, false)?.of(partition)?;
             let mut all =

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::survey::{Place, by_leader};
 use crate::cluster::{Cluster, Key};
 use crate::connection::{ClientError, Connection, check, explained};
-use crate::records::{FETCH_BY_NAME, Fetched};
+use crate::records::{FETCH_BY_NAME, Fetched, undelayed};
 
 /// How many partitions a peek asks for at once, and how many bytes of each. Only the first one gets
 /// a batch that is larger, so the others are asked for again in the next way.
@@ -75,7 +75,8 @@ pub(super) fn request(wanted: &[Wanted<'_>], bytes: i32) -> FetchRequest {
         let topic = FetchTopic::default().with_topic(name.clone()).with_topic_id(place.topic_id);
         topic.with_partitions(partitions.collect())
     });
-    FetchRequest::default().with_min_bytes(1).with_isolation_level(1).with_topics(topics.collect())
+    let request = FetchRequest::default().with_min_bytes(1).with_isolation_level(1);
+    undelayed(request.with_topics(topics.collect()))
 }
 
 /// Shows `visit` at least one batch of each partition, unless that has none to give. Each comes

@@ -20,6 +20,7 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::UNDELAYED_TAG;
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches, has_old_format};
 pub use hutong_protocol::kafka::unpack::Record;
 use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
@@ -36,6 +37,8 @@ pub struct FetchOptions {
     pub bytes: i32,
     /// Whether to leave out the records of open and aborted transactions.
     pub committed_only: bool,
+    /// Whether a topic's delay holds, as it does for consumers.
+    pub is_delayed: bool,
 }
 
 /// What a broker has sent of one partition.
@@ -93,6 +96,7 @@ pub fn fetch_all(
         .with_max_bytes(options.bytes)
         .with_isolation_level(i8::from(options.committed_only))
         .with_topics(topics.collect());
+    let request = if options.is_delayed { request } else { undelayed(request) };
     let answer = leader.send_up_to(&request, FETCH_BY_NAME)?;
     check(answer.error_code, None)?;
     let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
@@ -106,6 +110,11 @@ pub fn fetch_all(
         }));
     }
     Ok(all)
+}
+
+/// Lets a request get the batches that a topic's delay keeps from consumers.
+pub(crate) fn undelayed(request: FetchRequest) -> FetchRequest {
+    request.with_unknown_tagged_field(UNDELAYED_TAG, Bytes::new())
 }
 
 impl Fetched {

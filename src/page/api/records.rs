@@ -143,7 +143,8 @@ fn read(
     let leader = leader(topic, partition)?;
     let (mut bytes, mut goes_on) = (PAGE_FETCH_BYTES_FIRST, true);
     while goes_on && !range.is_empty() {
-        let options = FetchOptions { wait: Duration::ZERO, bytes, committed_only };
+        let options =
+            FetchOptions { wait: Duration::ZERO, bytes, committed_only, is_delayed: false };
         let from = [(partition, range.start)];
         let fetched = fetch(cluster.broker(leader)?, &name(topic), &from, options)?.pop();
         // A broker sends no partitions to a client that is over its quota.

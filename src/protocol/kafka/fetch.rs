@@ -22,6 +22,9 @@ const FETCH_FLEXIBLE_FROM: i16 = 12;
 pub const FETCH_TOPIC_IDS_FROM: i16 = 13;
 /// The isolation level of readers of committed records, in Fetch and ListOffsets.
 pub const READ_COMMITTED: i8 = 1;
+/// A request with this tagged field also gets the batches that a topic's delay keeps from
+/// consumers. It is for tools that copy or show records. Kafka numbers its own tags from 0.
+pub const UNDELAYED_TAG: i32 = 10_000;
 /// The first version that can carry endpoints (KIP-951).
 const ENDPOINTS_FROM: i16 = 16;
 /// The session id of requests and responses without a fetch session (KIP-227).

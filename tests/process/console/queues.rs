@@ -52,6 +52,20 @@ fn the_exit_code_decides_and_a_long_command_keeps_its_lock() {
 }
 
 #[test]
+fn records_that_a_topic_delays_are_shown_and_count_as_young() {
+    let broker = Broker::start(1, &["--page", "127.0.0.1:0"]);
+    let at = &broker.address();
+    run(at, "topic create t -p 1 --config hutong.delay.ms=1d");
+    produce(at, "t", "a\nb\n");
+    let found = Browser::at(&broker).get("records?topic=t&limit=9&ranges=[[0,0,2]]");
+    assert_eq!(column(&found[0]["records"], "offset"), json!([0, 1]));
+    run(at, "topic trim t --before 1h --execute");
+    run(at, "group reset-offsets g --topic t --to-time 1h --execute");
+    let groups: Value = serde_json::from_str(&run(at, "group list --json")).unwrap();
+    assert!(groups[0]["lag"] == 2 && groups[0]["lag_ms"].is_u64(), "{groups}");
+}
+
+#[test]
 fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
     let broker = Broker::start(1, &["--page", "127.0.0.1:0", "--metrics", "127.0.0.1:0"]);
     let at = &broker.address();

@@ -147,7 +147,7 @@ fn send(
 
 fn read(topic: &Topic, mut next: i64, arrive: impl Fn(i64), stop: &AtomicBool) -> Result<()> {
     let (mut leader, wait) = (leader(topic)?, Duration::from_millis(100));
-    let options = FetchOptions { wait, bytes: 1 << 20, committed_only: false };
+    let options = FetchOptions { wait, bytes: 1 << 20, committed_only: false, is_delayed: true };
     while !stop.load(Relaxed) {
         for fetched in fetch(&mut leader, &topic.name, &[(0, next)], options)? {
             check(fetched.code.0, None)?;

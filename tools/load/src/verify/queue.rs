@@ -195,7 +195,12 @@ fn drain(topic: &Topic, group: &str, partitions: usize, patience: Duration) -> R
 fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
     let (cluster, mut found) = (&mut letters.reach()?, Vec::new());
     let leaders = Leaders::ask(cluster, &letters.name, false)?;
-    let options = FetchOptions { wait: Duration::ZERO, bytes: 1 << 20, committed_only: false };
+    let options = FetchOptions {
+        wait: Duration::ZERO,
+        bytes: 1 << 20,
+        committed_only: false,
+        is_delayed: false,
+    };
     for partition in 0..leaders.count() {
         let (mut next, mut end) = (0, i64::MAX);
         while next < end {

@@ -86,7 +86,7 @@ impl<P: Page> Fetches<P> {
     ) -> Option<Result<Found<P>, ErrorCode>> {
         let Read { place, offsets, bytes_max, committed_only, since } = read;
         let (offset, until) = (Offset(offsets.start), Some(Offset(offsets.end)));
-        let asked = Asked { key: place.key, offset, bytes_max: usize::MAX, committed_only, until };
+        let asked = Asked { committed_only, until, ..Asked::all(place.key, offset) };
         let part = match since {
             Some(timestamp) => FetchPartition::of_lookup(place, Goal::Timestamp(timestamp), offset),
             None => FetchPartition::new(0, Some(place), ErrorCode::NONE, asked),

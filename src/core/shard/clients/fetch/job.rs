@@ -14,7 +14,9 @@ use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use crate::shard::clients::fetch::racks::check_rack;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
+use hutong_protocol::kafka::fetch::{
+    FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED, UNDELAYED_TAG,
+};
 use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 use hutong_protocol::model::position::Offset;
@@ -110,21 +112,24 @@ pub(crate) struct Wanted {
     offset: Offset,
     bytes_max: i32,
     leader_epoch: i32,
+    is_delayed: bool,
 }
 
 impl Wanted {
     /// Copies them from a request.
-    pub fn of(partition: &fetch_request::FetchPartition) -> Wanted {
+    pub fn of(request: &FetchRequest, partition: &fetch_request::FetchPartition) -> Wanted {
         Wanted {
             offset: Offset(partition.fetch_offset),
             bytes_max: partition.partition_max_bytes,
             leader_epoch: partition.current_leader_epoch,
+            is_delayed: !request.unknown_tagged_fields.contains_key(&UNDELAYED_TAG),
         }
     }
 
     fn asked(self, key: PartitionKey, committed_only: bool) -> Asked {
         let bytes_max = usize::try_from(self.bytes_max).unwrap_or(0);
-        Asked { key, offset: self.offset, bytes_max, committed_only, until: None }
+        let Wanted { offset, is_delayed, .. } = self;
+        Asked { key, offset, bytes_max, committed_only, is_delayed, until: None }
     }
 }
 
@@ -179,7 +184,8 @@ impl<P: Page> Job<P> {
         let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
-            let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));
+            let partitions =
+                topic.partitions.iter().map(|it| (it.partition, Wanted::of(request, it)));
             self.add_topic(named, partitions, request, context);
         }
     }

@@ -254,13 +254,7 @@ mod tests {
 
     /// A long poll of `count` partitions with a deadline.
     fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
-        let asked = Asked {
-            key: PartitionKey(7),
-            offset: Offset(0),
-            bytes_max: 1,
-            committed_only: false,
-            until: None,
-        };
+        let asked = Asked::all(PartitionKey(7), Offset(0));
         let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
         let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);
         let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };

@@ -180,7 +180,7 @@ impl<P: Page> FetchPartition<P> {
             lacked: None,
             needs_block: false,
             held_at: None,
-            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false, until: None },
+            asked: Asked::all(key, offset),
         }
     }
 
@@ -232,6 +232,17 @@ pub struct Asked {
     pub bytes_max: usize,
     /// Whether records of open and aborted transactions are kept from it.
     pub committed_only: bool,
-    /// For a queue, the offset from which on no batch is needed. A queue minds delays by itself.
+    /// Whether the topic's delay keeps young batches from it. A queue minds delays by itself, and a
+    /// search for a timestamp must find young batches too.
+    pub is_delayed: bool,
+    /// For a queue, the offset from which on no batch is needed.
     pub until: Option<Offset>,
+}
+
+impl Asked {
+    /// All records from this offset on.
+    pub(super) fn all(key: PartitionKey, offset: Offset) -> Asked {
+        let bytes_max = usize::MAX;
+        Asked { key, offset, bytes_max, committed_only: false, is_delayed: false, until: None }
+    }
 }

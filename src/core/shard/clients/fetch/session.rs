@@ -99,7 +99,8 @@ impl FetchSession {
         for topic in &request.topics {
             let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
             for partition in &topic.partitions {
-                let (name, wanted) = ((named.clone(), partition.partition), Wanted::of(partition));
+                let (name, wanted) =
+                    ((named.clone(), partition.partition), Wanted::of(request, partition));
                 if let Some(cached) = self.wake(&name, sleepers) {
                     cached.wanted = wanted;
                     continue;

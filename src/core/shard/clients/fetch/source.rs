@@ -163,7 +163,7 @@ impl<P: Page> RecordSource<P> {
             reader.bound(part.asked.bytes_max.min(room), others == 0 || is_overtaken);
         }
         reader.end = end;
-        if part.asked.until.is_none()
+        if part.asked.is_delayed
             && let Some((topic, _)) = context.catalog.partition(part.asked.key)
             && topic.config.delay_ms > 0
         {
