@@ -11,7 +11,7 @@ use kafka_protocol::records::RecordBatchDecoder;
 
 use super::PATIENCE;
 use crate::raw::{self, FETCH, PRODUCE, RawClient, now_ms};
-use crate::waiting::wait_until;
+use crate::waiting::{wait_for, wait_until};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 
@@ -232,10 +232,14 @@ impl Stream {
     /// Waits until only the last values are left, and no tombstones. A journal's last entry is
     /// never settled, so another one must follow this topic's last batch.
     pub fn wait_until_compacted(&self, client: &mut Client) {
-        wait_until("only the last values are left", PATIENCE, || {
-            std::thread::sleep(Duration::from_millis(200));
-            self.surplus(client) == 0
-        });
+        // After a long run, gigabytes are rewritten first. So only a standstill is a failure.
+        let mut left = self.surplus(client);
+        while left > 0 {
+            left = wait_for(&format!("one of {left} outdated records goes"), PATIENCE, || {
+                std::thread::sleep(Duration::from_millis(200));
+                Some(self.surplus(client)).filter(|now| *now < left)
+            });
+        }
     }
 }
 
