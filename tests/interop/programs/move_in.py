@@ -239,7 +239,11 @@ class Move:
         stage.kill("count-there")
         load.go_on(stage, 5)
         load.stop()
-        run(*self.next_step("promote"))
+        try:
+            run(*self.next_step("promote"))
+        finally:
+            # A promotion rightly waits for such a transaction, so the failure must name Kafka.
+            check(self.old.is_stable("count-store-changelog"), "Kafka has not aborted the transaction of Streams")
         stage.wait_for_end("mirror")
         for topic in ("first", "silent", "emptied", "later", "orders", "text", "counts"):
             self.until_equal(topic)
