@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from, if that is known: see `src/node/os/program.rs`.
+//! Tells an optimized program which commit it is built from: see `src/node/os/program.rs`.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,11 +7,11 @@ use std::process::Command;
 const SOURCES: [&str; 4] = ["src", "build.rs", "Cargo.toml", "Cargo.lock"];
 
 fn main() {
-    for path in SOURCES {
-        println!("cargo::rerun-if-changed={path}");
-    }
+    println!("cargo::rerun-if-changed=build.rs");
+    // Otherwise each commit would build the program and its tests again.
+    let is_for_tests = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let version = env!("CARGO_PKG_VERSION");
-    let release = match commit() {
+    let release = match (!is_for_tests).then(commit).flatten() {
         Some(commit) => format!("{version} ({commit})"),
         None => version.to_string(),
     };
@@ -21,6 +21,9 @@ fn main() {
 /// The commit, and whether the sources are still as it has them. `None` in a folder that isn't a
 /// clone of the project, such as an unpacked archive, or without git.
 fn commit() -> Option<String> {
+    for path in SOURCES {
+        println!("cargo::rerun-if-changed={path}");
+    }
     let top = git(&["rev-parse", "--show-toplevel"])?;
     if Path::new(&top).canonicalize().ok()? != Path::new(".").canonicalize().ok()? {
         return None;

@@ -5,11 +5,11 @@
 
 use std::time::{Duration, Instant};
 
-use hutong::journal::format::checksum;
-use hutong::model::ids::PartitionKey;
-use hutong::model::position::{Offset, Position, Term};
-use hutong::partition::Partition;
-use hutong::partition::index::RunPlace;
+use hutong_core::journal::format::checksum;
+use hutong_core::partition::Partition;
+use hutong_core::partition::index::RunPlace;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position, Term};
 
 /// Runs of 4 KiB: every fourth gets a landmark.
 const RUN_BYTES: u32 = 4096;

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hutong::coordinator::modern::assignor::{Plan, PlanMember};
-use hutong::coordinator::modern::{
+use hutong_core::coordinator::modern::assignor::{Plan, PlanMember};
+use hutong_core::coordinator::modern::{
     Assignor, ConsumerGroup, Env, GroupState, Heartbeat, Partitions, Settings, Topics,
 };
-use hutong::model::ids::TopicId;
-use hutong::model::time::Time;
+use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::time::Time;
 
 /// One topic.
 struct OneTopic(i32);

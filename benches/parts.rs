@@ -12,24 +12,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use hutong::journal::format::{Run, RunKind};
-use hutong::journal::page::Page;
-use hutong::journal::segments::Segments;
-use hutong::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::frame::{LENGTH_BYTES, next_frame, whole_frames};
-use hutong::kafka::header::RequestHeader;
-use hutong::kafka::produce::ProduceRequest;
-use hutong::kafka::record_batch::{self, BatchHeader};
-use hutong::limits::{
+use hutong_core::journal::format::{Run, RunKind};
+use hutong_core::journal::page::Page;
+use hutong_core::journal::segments::Segments;
+use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
+use hutong_core::partition::index::{Index, Place, RunPlace};
+use hutong_core::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::frame::{LENGTH_BYTES, next_frame, whole_frames};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::ProduceRequest;
+use hutong_protocol::kafka::record_batch::{self, BatchHeader};
+use hutong_protocol::limits::{
     FRAME_BYTES_MAX, JOURNAL_CACHE_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX, SEGMENT_BYTES_DEFAULT,
 };
-use hutong::model::ack_level::AckLevel;
-use hutong::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
-use hutong::model::position::{LogIndex, Offset, Position, Term};
-use hutong::model::time::{Time, Wallclock};
-use hutong::partition::index::{Index, Place, RunPlace};
-use hutong::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+use hutong_protocol::model::time::{Time, Wallclock};
 
 use support::frames;
 use support::page::BenchPage;

@@ -7,8 +7,8 @@ use std::hint::black_box;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::record_batch::{self, Producer, build_batch, check_records};
-use hutong::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
+use hutong_protocol::kafka::record_batch::{self, Producer, build_batch, check_records};
+use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 
 type Compress = fn(&[u8]) -> Vec<u8>;
 const CODECS: [(u8, &str, Compress); 5] = [
@@ -89,7 +89,7 @@ fn compressed(codec: u8, compress: Compress, records: &[(Option<&[u8]>, &[u8])])
     batch[22] = codec;
     let length = batch.len() as u32 - 12;
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = hutong::kafka::crc::crc32c(&batch[21..]);
+    let crc = hutong_protocol::kafka::crc::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch
 }

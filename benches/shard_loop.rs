@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use hutong::limits::JOURNAL_CACHE_BYTES_DEFAULT;
+use hutong_protocol::limits::JOURNAL_CACHE_BYTES_DEFAULT;
 
 use support::rig::{Load, Rig};
 

@@ -19,7 +19,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use hutong_hist::log::LogReader;
+use hutong_hlog::log::LogReader;
 
 use crate::broker::Broker;
 use crate::child::{Process, output_of, pinned};

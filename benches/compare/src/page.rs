@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail};
-use hutong_hist::units::{count, duration};
+use hutong_hlog::units::{count, duration};
 
 use crate::claims::{self, AIMS, Bound};
 use crate::load::Table;

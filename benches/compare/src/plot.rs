@@ -1,6 +1,6 @@
 //! The plot of latency over rate, as SVG. Both axes are logarithmic.
 
-use hutong_hist::units::{count, tick};
+use hutong_hlog::units::{count, tick};
 
 use crate::load::{self, Table};
 use crate::results::{Figure, Results, Row};

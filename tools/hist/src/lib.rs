@@ -1,17 +1,13 @@
-//! Latency histograms, kept in HdrHistogram interval logs (`.hlog`). This library reads, writes,
-//! adds up and shows them.
+//! Adds up, shows, compares and plots the latency histograms of `hutong_hlog`.
 //!
-//! Read the modules in this order: `units` (numbers as text), `summary` (a histogram in numbers),
-//! and `log` (the file). Then come `totals`, which adds up all intervals of a log, and the
-//! commands. The tools that measure use only the first three. Nothing here knows the broker.
+//! `totals` adds up all intervals of a log, and each command has a module.
 
 pub mod args;
 pub mod diff;
 pub mod error;
-pub mod log;
 pub mod merge;
 pub mod plot;
 pub mod show;
-pub mod summary;
 pub mod totals;
-pub mod units;
+
+pub use hutong_hlog::{log, summary, units};

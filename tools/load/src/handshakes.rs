@@ -23,8 +23,8 @@ use crate::report::histogram;
 use crate::topic::ANSWER_TIMEOUT;
 use hutong_client::connection::{Connection, Endpoint};
 use hutong_client::login::{Login, LoginArgs};
-use hutong_hist::summary::Summary as Percentiles;
-use hutong_hist::units::{count, duration};
+use hutong_hlog::summary::Summary as Percentiles;
+use hutong_hlog::units::{count, duration};
 
 /// How often a thread that sleeps looks whether the run is over.
 const LOOK: Duration = Duration::from_millis(50);

@@ -16,7 +16,7 @@ use crate::args::seconds;
 use crate::broker::free_ports;
 use crate::child::{go_on, output_of};
 use crate::disk::WRITES;
-use hutong_hist::log::LogReader;
+use hutong_hlog::log::LogReader;
 
 const FOLDERS: [&str; 3] = ["1", "2", "3"];
 

@@ -20,7 +20,7 @@ use crate::process::cpu_of;
 use crate::topic::{Topic, patiently};
 use hutong_client::login::LoginArgs;
 use hutong_client::settings::{Of, alter};
-use hutong_hist::units::count;
+use hutong_hlog::units::count;
 use hutong_protocol::kafka::share::Verdict;
 use worker::{Round, Work};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 
-use hutong_hist::summary::Summary as Percentiles;
-use hutong_hist::units::{count, duration};
+use hutong_hlog::summary::Summary as Percentiles;
+use hutong_hlog::units::{count, duration};
 
 use super::log::IntervalLog;
 use super::summary::{Description, Summary, Total};

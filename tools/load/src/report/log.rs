@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use hutong_hist::log::{LogWriter, WriteError};
+use hutong_hlog::log::{LogWriter, WriteError};
 
 use super::{Interval, Kind};
 

@@ -8,8 +8,8 @@ use super::{Flow, Interval, Kind};
 use crate::args::PlaceArgs;
 use crate::leaders::Leaders;
 use crate::pace::Pace;
-use hutong_hist::summary::{PERCENTILES, Summary as Percentiles};
-use hutong_hist::units::{count, duration};
+use hutong_hlog::summary::{PERCENTILES, Summary as Percentiles};
+use hutong_hlog::units::{count, duration};
 
 /// How large the generator's own delay may be, as a part of the latency it reports. Above this, it
 /// prints a warning.

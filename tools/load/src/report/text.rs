@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use hutong_hist::units::{count, duration};
+use hutong_hlog::units::{count, duration};
 
 use super::Summary;
 

@@ -35,7 +35,7 @@ use args::VerifyArgs;
 pub use checker::{Anomaly, Example, Found};
 use hutong_client::command_line::bootstrap;
 use hutong_client::login::Login;
-use hutong_hist::units::count;
+use hutong_hlog::units::count;
 pub use queue::Queue;
 pub use report::{Report, Transactions};
 

@@ -9,7 +9,7 @@ use super::checker::{Anomaly, Findings, Found};
 use super::evidence::{Outcome, Told, Transaction, View};
 use super::queue::Queue;
 use super::state::State;
-use hutong_hist::units::count;
+use hutong_hlog::units::count;
 
 /// The findings of a run.
 #[derive(Clone, Debug, Serialize)]

@@ -1,0 +1,32 @@
+//! Tests that wrong clocks don't delete records.
+
+use hutong_core::shard::peers::visit::Change;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_testkit::{Cluster, Outcome};
+
+#[test]
+fn a_wrong_clock_deletes_nobodys_records() {
+    let mut cluster = Cluster::with_topic(3);
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
+    let leader = (cluster.leader() + 1) % 3;
+    let to = NodeId(leader as u32);
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.run_ms(1000);
+    assert_eq!(cluster.leader(), leader);
+    // Records are kept for a week.
+    cluster.set_ahead(leader, 8);
+    cluster.run_ms(11_000);
+    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
+    assert_eq!(cluster.said(leader, "691200 s ahead of the other nodes'"), 1);
+    cluster.set_ahead(leader, 0);
+    cluster.run_ms(11_000);
+    assert_eq!(cluster.said(leader, "agrees with the other nodes' again"), 1);
+    // If the records are really old, they are deleted.
+    cluster.pass_days(8);
+    cluster.run_ms(11_000);
+    let leader = cluster.leader();
+    let gone = Outcome::Error(ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!(cluster.fetch(leader, "t", 0), gone);
+    assert_eq!(cluster.said(leader, "deleted 1 old records"), 1);
+}

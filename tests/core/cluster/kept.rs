@@ -1,0 +1,274 @@
+//! Tests that a busy journal keeps its segments, and copies only what pays.
+
+use kafka_protocol::messages::FetchRequest;
+
+use crate::cluster::settled::{bring_back, put, restart_keeping};
+use hutong_core::dense::{Job, Lane};
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_core::shard::output::Output;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_testkit::requests::fetch_from;
+use hutong_testkit::{Cluster, Outcome};
+
+const SEGMENT_BYTES: u64 = 1 << 20;
+const VALUE_BYTES: usize = 16_000;
+/// How many records of that size fill a segment.
+const PER_SEGMENT: usize = 63;
+
+/// Nodes with the topics "a", "b" and "t", whose journals keep one segment.
+fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
+    let mut cluster = Cluster::start_with(nodes, |_, config| {
+        (config.formed_level, config.marked_level) = (level, level);
+        (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
+        config.journal_bytes = 0;
+    });
+    ["a", "b", "t"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
+    cluster
+}
+
+fn cluster(nodes: usize) -> Cluster {
+    cluster_at(FeatureLevel::NEWEST, nodes)
+}
+
+/// Produces a record whose bytes are the low byte of its offset.
+fn produce(cluster: &mut Cluster, topic: &str, offset: usize, bytes: usize) {
+    let outcome = cluster.produce_value(cluster.leader(), topic, -1, &vec![offset as u8; bytes]);
+    assert_eq!(outcome, Outcome::At(offset as i64));
+}
+
+/// Fills this many segments with records of "a" and "b" in turn. Returns how many each one has.
+fn fill(
+    cluster: &mut Cluster,
+    segments: usize,
+    mut between: impl FnMut(&mut Cluster, usize),
+) -> usize {
+    let count = segments * PER_SEGMENT / 2;
+    for offset in 0..count {
+        ["a", "b"].into_iter().for_each(|topic| produce(cluster, topic, offset, VALUE_BYTES));
+        between(cluster, offset);
+    }
+    cluster.run_ms(11_000);
+    count
+}
+
+/// Reads topics in common fetches, checks their records, and returns the bytes read from the disk.
+fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
+    let (leader, mut next) = (cluster.leader(), vec![0; topics.len()]);
+    let before = cluster.read_bytes(leader);
+    while next.iter().any(|next| *next < count as i64) {
+        let wanted = topics
+            .iter()
+            .zip(&next)
+            .flat_map(|(topic, next)| fetch_from(topic, &[(0, *next)]).topics);
+        let request =
+            FetchRequest::default().with_max_bytes(50 << 20).with_topics(wanted.collect());
+        let answer = cluster.call_within(leader, 12, &request, 1000);
+        let before = next.clone();
+        for (topic, next) in answer.responses.iter().zip(&mut next) {
+            assert_eq!(topic.partitions[0].error_code, 0, "{:#?}", cluster.log_of(leader));
+            let records = topic.partitions[0].records.clone().unwrap_or_default();
+            for (range, batch) in record_batch::batches(&records) {
+                assert!(record_batch::crc_matches(&records[range.clone()]));
+                assert_eq!((batch.base_offset, records[range.end - 2]), (*next, *next as u8));
+                *next += 1;
+            }
+        }
+        assert_ne!(before, next, "a fetch brings a record");
+    }
+    cluster.read_bytes(leader) - before
+}
+
+/// How many kept segments a node has.
+fn kept(cluster: &mut Cluster, node: usize) -> usize {
+    cluster.dense_files(node).values().filter(|file| file.starts_with(b"HTJS")).count()
+}
+
+#[test]
+fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
+    let mut cluster = cluster(3);
+    let count = fill(&mut cluster, 12, |_, _| ());
+    for node in 0..3 {
+        assert_eq!(cluster.take_job_bytes(node), (0, 0));
+        assert!(kept(&mut cluster, node) >= 9 && cluster.segment_count(node) <= 5);
+    }
+    cluster.kill(0);
+    bring_back(&mut cluster);
+    read(&mut cluster, &["a", "b"], count);
+    ["a", "b"].into_iter().for_each(|topic| cluster.delete_records(0, topic, count as i64));
+    cluster.run_ms(2000);
+    assert!((0..3).all(|node| cluster.dense_files(node).is_empty()));
+}
+
+#[test]
+fn below_level_3_and_without_hard_links_the_records_are_copied() {
+    for (level, complaints) in [(FeatureLevel(2), 0), (FeatureLevel::NEWEST, 1)] {
+        let mut cluster = cluster_at(level, 1);
+        cluster.disk(0).lacks_links = true;
+        let count = fill(&mut cluster, 6, |_, _| ());
+        assert_eq!((kept(&mut cluster, 0), cluster.said(0, "can't be kept")), (0, complaints));
+        assert!(cluster.first_segment(0) >= 3);
+        read(&mut cluster, &["a", "b"], count);
+    }
+}
+
+#[test]
+fn a_consumer_of_all_partitions_reads_a_kept_segment_once() {
+    let mut cluster = cluster(1);
+    let count = fill(&mut cluster, 12, |_, _| ());
+    let bytes = read(&mut cluster, &["a", "b"], count) as f64;
+    let times = bytes / (2 * count * VALUE_BYTES) as f64;
+    assert!(times < 1.25, "{times}");
+}
+
+#[test]
+fn segments_from_before_a_start_are_read_once_and_kept() {
+    let mut cluster = cluster(1);
+    restart_keeping(&mut cluster, u64::MAX);
+    let count = fill(&mut cluster, 6, |_, _| ());
+    restart_keeping(&mut cluster, 0);
+    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    assert!(files >= 4 && copied == 0, "{files} files, {copied} bytes");
+    read(&mut cluster, &["a", "b"], count);
+}
+
+#[test]
+fn only_the_small_runs_of_a_quiet_topic_are_copied_and_it_pins_nothing() {
+    let mut cluster = cluster(1);
+    let count = fill(&mut cluster, 12, |cluster, offset| produce(cluster, "t", offset, 100));
+    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    assert!(files >= 10 && copied < SEGMENT_BYTES / 2, "{files} files, {copied} bytes");
+    ["a", "b"].into_iter().for_each(|topic| cluster.delete_records(0, topic, count as i64));
+    cluster.run_ms(2000);
+    assert_eq!(kept(&mut cluster, 0), 0);
+    read(&mut cluster, &["t"], count);
+}
+
+#[test]
+fn a_kept_segment_is_rewritten_once_less_than_half_of_it_counts() {
+    let mut cluster = cluster(1);
+    let count = fill(&mut cluster, 6, |_, _| ());
+    cluster.delete_records(0, "a", count as i64);
+    cluster.run_ms(45_000);
+    assert_eq!(kept(&mut cluster, 0), 0);
+    read(&mut cluster, &["b"], count);
+}
+
+#[test]
+fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
+    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
+        let mut cluster = cluster_at(level, 1);
+        let count = fill(&mut cluster, 4, |cluster, at| produce(cluster, "t", at, VALUE_BYTES));
+        let bytes = |it: &mut Cluster| it.dense_files(0).values().map(Vec::len).sum::<usize>();
+        cluster.delete_records(0, "t", count as i64);
+        cluster.run_ms(45_000);
+        let before = bytes(&mut cluster) / cluster.dense_files(0).len();
+        assert!(before > SEGMENT_BYTES as usize / 10 * 9, "{before}");
+        let old: Vec<_> = cluster.dense_files(0).keys().copied().collect();
+        cluster.hang(0, |output| matches!(output, Output::CreateSegment { .. }));
+        (count..count + 70).for_each(|offset| produce(&mut cluster, "t", offset, VALUE_BYTES));
+        let Some(Output::CreateSegment { group, segment, .. }) = cluster.take_hanging(0).pop()
+        else {
+            panic!("no segment was asked for")
+        };
+        cluster.tell(0, Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) });
+        cluster.run_ms(11_000);
+        assert!(old.iter().all(|file| !cluster.dense_files(0).contains_key(file)));
+        read(&mut cluster, &["a", "b"], count);
+    }
+}
+
+#[test]
+fn no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
+    for setting in ["from the start", "later", "deadline"] {
+        let mut cluster = cluster(1);
+        let compact = |cluster: &mut Cluster| {
+            cluster.configure(Some("t"), "cleanup.policy", "compact");
+            cluster.configure(Some("t"), "min.cleanable.dirty.ratio", "0");
+        };
+        (setting != "later").then(|| compact(&mut cluster));
+        if setting == "deadline" {
+            cluster.configure(Some("t"), "max.compaction.lag.ms", "3600000");
+        }
+        let count = fill(&mut cluster, 8, |cluster, _| put(cluster, "key", true));
+        (setting == "later").then(|| compact(&mut cluster));
+        cluster.run_ms(25_000);
+        let group = cluster.shard(0).unwrap().groups().get(RaftGroupId(0)).unwrap();
+        assert_eq!(group.log.settled.metrics.kept_bytes == 0, setting == "deadline");
+        // The small runs had left before the topic became a compacted one.
+        assert_eq!(kept(&mut cluster, 0) == 0, setting != "later", "{setting}");
+        read(&mut cluster, &["a", "b"], count);
+    }
+}
+
+#[test]
+fn producers_do_not_wait_for_copies_that_cannot_keep_up() {
+    let mut cluster = cluster(1);
+    // Each job takes longer than small records need to fill a segment.
+    cluster.slow_reads(0, 2000);
+    let began = cluster.now_ms();
+    (0..10).for_each(|offset| produce(&mut cluster, "a", offset, 3000));
+    let (each, count) = ((cluster.now_ms() - began) / 10, 40 * 255);
+    (10..count).for_each(|offset| produce(&mut cluster, "a", offset, 3000));
+    assert!(cluster.now_ms() - began <= (each + 1) * count as u64);
+    assert_eq!(cluster.said(0, "faster than settling"), 0);
+    cluster.slow_reads(0, 0);
+    cluster.run_ms(15_000);
+    assert!(cluster.segment_count(0) <= 5);
+    read(&mut cluster, &["a"], count);
+}
+
+#[test]
+fn each_flipped_bit_of_a_kept_run_or_its_list_is_noticed_and_repaired_from_another_node() {
+    // The base offset, the length, the leader epoch, the magic, the checksum and the value of a
+    // batch, and then the list behind the segment.
+    for byte in [7, 11, 15, 16, 18, 5000, usize::MAX] {
+        for nodes in [1, 3] {
+            let mut cluster = cluster(nodes);
+            let count = fill(&mut cluster, 4, |_, _| ());
+            let file = cluster.dense_files(0).values_mut().next().unwrap();
+            let list = SEGMENT_BYTES as usize;
+            let first_run = u32::from_le_bytes(file[list..list + 4].try_into().unwrap()) as usize;
+            file[first_run.checked_add(byte).unwrap_or(list + 5)] ^= 1;
+            let refused = Outcome::Error(ErrorCode::KAFKA_STORAGE_ERROR);
+            assert_eq!(cluster.fetch(0, "a", 0), refused, "byte {byte}");
+            assert_eq!(cluster.said(0, "damaged block in dense file"), 1);
+            cluster.run_ms(2000);
+            read(&mut cluster, if nodes == 1 { &["b"] } else { &["a", "b"] }, count);
+        }
+    }
+}
+
+#[test]
+fn a_member_that_was_away_gets_the_records_of_kept_segments() {
+    let mut cluster = cluster(3);
+    cluster.kill(0);
+    cluster.run_ms(2000);
+    let count = fill(&mut cluster, 8, |_, _| ());
+    bring_back(&mut cluster);
+    assert_eq!(cluster.said(0, "goes on from the snapshot"), 1);
+    read(&mut cluster, &["a", "b"], count);
+}
+
+#[test]
+fn a_snapshot_waits_for_the_job_that_keeps_a_segment_of_the_old_journal() {
+    let mut cluster = cluster(3);
+    let keeps =
+        |it: &Output<_>| matches!(it, Output::RunJob(job) if Job::lane(job) == Lane::Settle);
+    cluster.hang(2, keeps);
+    let count = fill(&mut cluster, 3, |_, _| ());
+    cluster.pause(2, true);
+    cluster.run_ms(30_000);
+    (0..8 * PER_SEGMENT).for_each(|offset| produce(&mut cluster, "t", offset, VALUE_BYTES));
+    cluster.run_ms(30_000);
+    cluster.pause(2, false);
+    cluster.run_ms(15_000);
+    assert_eq!(cluster.said(2, "gives up its journal"), 1, "{:#?}", cluster.log_of(2));
+    assert!(!cluster.is_marked(2) && cluster.first_segment(2) == 0);
+    cluster.hang(2, |_| false);
+    cluster.run_ms(30_000);
+    assert_eq!(cluster.said(2, "goes on from the snapshot"), 1);
+    read(&mut cluster, &["a", "b"], count);
+}

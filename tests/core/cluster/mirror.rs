@@ -1,0 +1,151 @@
+//! Tests the broker's side of a mirror: runs with gaps in journals, dense files and snapshots.
+
+use crate::cluster::settled::bring_back;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
+use hutong_protocol::kafka::record_batch::{
+    self, Producer, build_batch, set_base_offset_and_epoch,
+};
+use hutong_protocol::model::MIRROR_SOURCE;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_testkit::requests::{fetch_from, produce};
+use hutong_testkit::{Cluster, Outcome};
+
+const FIRST: i64 = 9_000_000_000;
+
+/// Nodes with the mirror topic "t", whose journals keep one segment.
+fn cluster(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::with_topic_and(nodes, |_, config| {
+        (config.formed_level, config.marked_level) = (FeatureLevel::NEWEST, FeatureLevel::NEWEST);
+        (config.segment_bytes, config.journal_cache_bytes) = (1 << 20, 256 << 10);
+        config.journal_bytes = 0;
+    });
+    cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
+    cluster.configure(Some("t"), "retention.ms", "-1");
+    cluster
+}
+
+/// A batch with one record at each of these offsets.
+fn excerpt(from: i64, offsets: &[i64], value_bytes: usize) -> Vec<u8> {
+    let mut excerpt = Excerpt::new(from, 0);
+    for offset in offsets {
+        let mut batch = build_batch(&[(None, &vec![1; value_bytes][..])], 5, Producer::NONE);
+        set_base_offset_and_epoch(&mut batch, *offset, 40);
+        excerpt.add(&batch);
+    }
+    excerpt.finish().to_vec()
+}
+
+fn send_with(cluster: &mut Cluster, acks: i16, bytes: Vec<u8>) -> ErrorCode {
+    let mut request = produce(&["t"], 1).with_acks(acks);
+    request.topic_data[0].partition_data[0].records = Some(bytes.into());
+    let answer = cluster.call_within(cluster.leader(), 9, &request, 5000);
+    ErrorCode(answer.responses[0].partition_responses[0].error_code)
+}
+
+fn send(cluster: &mut Cluster, bytes: Vec<u8>) -> ErrorCode {
+    send_with(cluster, MIRROR_ACKS, bytes)
+}
+
+/// The offsets of all batches from one on.
+fn read(cluster: &mut Cluster, mut next: i64) -> Result<Vec<i64>, ErrorCode> {
+    let mut found = Vec::new();
+    loop {
+        let answer =
+            cluster.call_within(cluster.leader(), 12, &fetch_from("t", &[(0, next)]), 5000);
+        let part = &answer.responses[0].partitions[0];
+        match ErrorCode(part.error_code) {
+            ErrorCode::NONE if next == part.high_watermark => return Ok(found),
+            ErrorCode::NONE => {}
+            code => return Err(code),
+        }
+        let all = Vec::from_iter(record_batch::batches(part.records.as_ref().unwrap()));
+        assert!(all.iter().all(|(_, it)| it.leader_epoch < 40), "the epochs are this cluster's");
+        found.extend(all.iter().map(|(_, it)| it.base_offset));
+        next = all.last().expect("a fetch brings a record").1.last_offset() + 1;
+    }
+}
+
+/// Returns the offsets.
+fn fill(cluster: &mut Cluster, excerpts: i64, value_bytes: usize) -> Vec<i64> {
+    let mut all = Vec::new();
+    for nth in 0..excerpts {
+        let offsets = [0, 1, 8, 64].map(|it| FIRST + 256 * nth + it);
+        let from = all.last().map_or(0, |last| last + 1);
+        assert_eq!(send(cluster, excerpt(from, &offsets, value_bytes)), ErrorCode::NONE);
+        all.extend(offsets);
+    }
+    cluster.run_ms(11_000);
+    all
+}
+
+#[test]
+fn gaps_stay_in_kept_segments_in_copies_and_on_a_node_that_was_away() {
+    for (excerpts, value_bytes, is_kept) in [(100, 16_000, true), (1400, 10, false)] {
+        let mut cluster = cluster(3);
+        cluster.kill(0);
+        cluster.run_ms(3000);
+        let all = fill(&mut cluster, excerpts, value_bytes);
+        let files = cluster.dense_files(cluster.leader());
+        assert!(files.values().any(|it| it.starts_with(b"HTJS") == is_kept));
+        assert_eq!(read(&mut cluster, 0).unwrap(), all);
+        bring_back(&mut cluster);
+        assert_eq!((cluster.leader(), read(&mut cluster, 0).unwrap()), (0, all.clone()));
+        for at in [2, 4, all.len() - 1] {
+            assert_eq!(read(&mut cluster, all[at] - 3).unwrap(), all[at..]);
+        }
+    }
+}
+
+/// No checksum of the batch covers that offset, and it still rises.
+#[test]
+fn a_kept_segment_notices_a_damaged_offset_behind_a_gap() {
+    let mut cluster = cluster(1);
+    fill(&mut cluster, 100, 16_000);
+    let file = cluster.dense_files(0).values_mut().next().unwrap();
+    let at = file.windows(8).position(|it| it == (FIRST + 8).to_be_bytes()).unwrap();
+    file[at + 7] ^= 1;
+    assert_eq!(read(&mut cluster, 0), Err(ErrorCode::KAFKA_STORAGE_ERROR));
+}
+
+#[test]
+fn an_excerpt_is_only_written_where_the_log_ends_and_only_if_it_is_whole() {
+    let mut cluster = cluster(1);
+    assert_eq!(send(&mut cluster, excerpt(0, &[5, 7], 9)), ErrorCode::NONE);
+    for (from, offsets) in [(0, &[5, 7][..]), (7, &[9]), (9, &[9]), (9, &[])] {
+        assert_eq!(send(&mut cluster, excerpt(from, offsets, 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    let good = excerpt(8, &[9], 9);
+    let changed = |at: usize, byte| {
+        let mut bytes = good.clone();
+        bytes[8 + at] = byte;
+        record_batch::update_crc(&mut bytes[8..]);
+        bytes
+    };
+    let misplaced = [&[7][..], &[9, 9], &[i64::MAX]].map(|offsets| excerpt(8, offsets, 9));
+    let forged = [changed(22, 0x10), changed(22, 0x30), changed(43, 0), changed(60, 0)];
+    let cut = [3, 20, good.len() - 1].map(|bytes| good[..bytes].to_vec());
+    for bad in misplaced.into_iter().chain(forged).chain(cut) {
+        assert_eq!(send(&mut cluster, bad), ErrorCode::INVALID_RECORD);
+    }
+    assert_eq!(read(&mut cluster, 0), Ok(vec![5, 7]));
+    assert_eq!(send(&mut cluster, excerpt(6, &[], 0)), ErrorCode::NONE);
+    cluster.run_ms(100);
+    assert_eq!(read(&mut cluster, 5), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
+    assert_eq!(read(&mut cluster, 6), Ok(vec![7]));
+}
+
+#[test]
+fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
+    let mut cluster = cluster(1);
+    let own = build_batch(&[(None, &b"v"[..])], 5, Producer { id: 0, epoch: 0, base_sequence: 0 });
+    assert_eq!(send(&mut cluster, excerpt(0, &[5], 9)), ErrorCode::NONE);
+    assert_eq!(send_with(&mut cluster, -1, own.clone()), ErrorCode::POLICY_VIOLATION);
+    cluster.configure(Some("t"), MIRROR_SOURCE, "");
+    assert_eq!(send(&mut cluster, excerpt(6, &[6], 9)), ErrorCode::INVALID_REQUIRED_ACKS);
+    assert_eq!(cluster.produce_value(0, "t", -1, b"v"), Outcome::At(6));
+    assert_eq!(send_with(&mut cluster, -1, own), ErrorCode::NONE);
+    // This is how a new leader sees it whose catalog is behind.
+    cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
+    assert_eq!(send(&mut cluster, excerpt(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+}

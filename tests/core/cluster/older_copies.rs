@@ -1,0 +1,98 @@
+//! Tests nodes whose disks have less data than they have acknowledged. Either the disk was replaced
+//! by an older copy, or it has lost writes.
+
+use crate::cluster::{Roles, with_roles};
+use hutong_testkit::{Cluster, Outcome};
+
+/// Produces this many more records.
+pub fn produce(cluster: &mut Cluster, from: i64, count: i64) {
+    cluster.fill(cluster.leader(), -1, from..from + count);
+    // After that, the members know what is committed.
+    cluster.run_ms(100);
+}
+
+/// Three nodes with ten records each.
+pub fn three() -> Roles {
+    let mut cluster = Cluster::with_topic(3);
+    produce(&mut cluster, 0, 10);
+    with_roles(cluster)
+}
+
+/// Checks that a node has received all data again, and counts for a majority.
+fn assert_brought_up(cluster: &mut Cluster, node: usize, records: i64) {
+    cluster.run_ms(6000);
+    assert_eq!(cluster.said(node, "this node has less than it acknowledged"), 1);
+    assert_eq!(cluster.said(node, "goes on from the snapshot"), 1);
+    assert!(!cluster.is_marked(node));
+    produce(cluster, records, 1);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(records + 1));
+    cluster.assert_tails_agree();
+}
+
+#[test]
+fn a_node_that_is_an_older_copy_of_itself_is_brought_up_as_if_it_had_nothing() {
+    let (mut cluster, leader, [other, restored]) = three();
+    let copy = cluster.copy_disk(restored);
+    produce(&mut cluster, 10, 10);
+    cluster.kill(restored);
+    cluster.put_back(restored, copy);
+    cluster.restart(restored);
+    assert_brought_up(&mut cluster, restored, 20);
+    // Its new acknowledgements count.
+    cluster.kill(other);
+    produce(&mut cluster, 21, 1);
+    assert_eq!(cluster.leader(), leader);
+}
+
+#[test]
+fn an_older_copy_is_brought_up_while_another_node_is_away() {
+    let (mut cluster, _, [away, restored]) = three();
+    let copy = cluster.copy_disk(restored);
+    cluster.kill(away);
+    produce(&mut cluster, 10, 10);
+    cluster.kill(restored);
+    cluster.put_back(restored, copy);
+    cluster.restart(restored);
+    cluster.run_ms(6000);
+    assert_eq!(cluster.said(restored, "goes on from the snapshot"), 1);
+    produce(&mut cluster, 20, 1);
+    cluster.restart(away);
+    assert_brought_up(&mut cluster, restored, 21);
+}
+
+#[test]
+fn a_node_that_has_lost_its_last_entry_is_brought_up() {
+    let (mut cluster, _, [_, torn]) = three();
+    let position = cluster.position_of(torn, 9);
+    cluster.kill(torn);
+    cluster.rot(torn, position, 100);
+    cluster.restart(torn);
+    assert_brought_up(&mut cluster, torn, 10);
+}
+
+#[test]
+fn who_has_what_was_committed_cuts_nothing_off_for_a_leader_that_lacks_it() {
+    let (mut cluster, whole, [behind, restored]) = three();
+    let copy = cluster.copy_disk(restored);
+    cluster.kill(behind);
+    produce(&mut cluster, 10, 10);
+    // No other running node knows that the disk is an older copy.
+    cluster.kill(restored);
+    cluster.stop(whole);
+    cluster.put_back(restored, copy);
+    cluster.restart(restored);
+    cluster.restart(behind);
+    cluster.run_ms(3000);
+    produce(&mut cluster, 10, 30);
+    let kept = cluster.position_of(whole, 19);
+    cluster.restart(whole);
+    cluster.run_ms(6000);
+    assert_eq!(cluster.said(whole, "has data that is older than what was acknowledged"), 1);
+    assert_eq!(cluster.position_of(whole, 19), kept, "it has what it had");
+    assert_ne!(cluster.leader(), whole);
+    // The others continue with their data, even if another one becomes the leader.
+    produce(&mut cluster, 40, 1);
+    cluster.kill(cluster.leader());
+    cluster.run_ms(3000);
+    assert_eq!(cluster.leader_if_any(), None, "it doesn't vote");
+}

@@ -1,0 +1,158 @@
+//! Tests consumers that read from a follower in their rack, and Kafka's requests about leaders and
+//! replicas.
+
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, FetchRequest,
+    MetadataRequest, TopicName,
+};
+
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::text;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::fetch_from;
+
+const RACKS: [&str; 3] = ["a", "b", "c"];
+
+/// Node 0 leads the topic `t`, which has three records.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| config.rack = RACKS[node].into());
+    cluster.fill(0, -1, 0..3);
+    cluster.run_ms(100);
+    cluster
+}
+
+fn from(rack: &str, offset: i64) -> FetchRequest {
+    fetch_from("t", &[(0, offset)]).with_rack_id(text(rack))
+}
+
+/// The error, the preferred replica, and whether there are records.
+fn seen(part: &PartitionData) -> (ErrorCode, i32, bool) {
+    let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
+    (ErrorCode(part.error_code), part.preferred_read_replica.0, has_records)
+}
+
+fn fetch(cluster: &mut Cluster, node: usize, request: &FetchRequest) -> (ErrorCode, i32, bool) {
+    seen(&cluster.call_within(node, 12, request, 5).responses[0].partitions[0])
+}
+
+const SERVED: (ErrorCode, i32, bool) = (ErrorCode::NONE, -1, true);
+const TO_LEADER: (ErrorCode, i32, bool) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, -1, false);
+
+#[test]
+fn a_consumer_is_sent_to_its_rack_at_once_and_served_there() {
+    let mut cluster = cluster();
+    let brokers = cluster.call(1, 12, &MetadataRequest::default()).brokers;
+    assert!(brokers.iter().map(|it| it.rack.as_deref()).eq(RACKS.map(Some)));
+    for request in [from("b", 0), from("b", 3).with_max_wait_ms(500).with_session_epoch(0)] {
+        assert_eq!(fetch(&mut cluster, 0, &request), (ErrorCode::NONE, 1000, false));
+    }
+    for (node, rack, told) in [
+        (1, "b", SERVED),
+        (0, "a", SERVED),
+        (0, "z", SERVED),
+        (1, "c", TO_LEADER),
+        (1, "", TO_LEADER),
+    ] {
+        assert_eq!(fetch(&mut cluster, node, &from(rack, 0)), told, "node {node}, rack {rack}");
+    }
+}
+
+#[test]
+fn a_consumer_is_sent_to_its_rack_at_any_moment() {
+    let mut cluster = cluster();
+    for _ in 0..700 {
+        assert_eq!(fetch(&mut cluster, 0, &from("c", 0)), (ErrorCode::NONE, 2000, false));
+        cluster.run_ms(1);
+    }
+}
+
+#[test]
+fn only_the_leader_says_that_an_offset_is_out_of_range() {
+    let mut cluster = cluster();
+    cluster.delete_records(0, "t", 1);
+    cluster.run_ms(100);
+    for offset in [0, 9] {
+        assert_eq!(fetch(&mut cluster, 1, &from("b", offset)), TO_LEADER);
+        assert_eq!(
+            fetch(&mut cluster, 0, &from("b", offset)),
+            (ErrorCode::OFFSET_OUT_OF_RANGE, -1, false)
+        );
+    }
+}
+
+#[test]
+fn a_follower_with_consumers_hears_of_each_commit_at_once() {
+    let mut cluster = cluster();
+    fetch(&mut cluster, 0, &from("b", 0));
+    for offset in 3..13 {
+        let waiting = cluster.send(1, 12, &from("b", offset).with_max_wait_ms(5000));
+        cluster.run_ms(7);
+        cluster.fill(0, -1, offset..offset + 1);
+        let answer = waiting.within(&mut cluster, 3).expect("it doesn't wait for a tick");
+        assert_eq!(seen(&answer.responses[0].partitions[0]), SERVED);
+    }
+}
+
+#[test]
+fn a_follower_that_is_cut_off_gives_its_consumers_back_to_the_leader() {
+    let mut cluster = cluster();
+    let waiting = cluster.send(1, 12, &from("b", 3).with_max_wait_ms(30_000));
+    cluster.cut_off(1, true);
+    let answer = waiting.within(&mut cluster, 1000).expect("the long poll ends");
+    assert_eq!(seen(&answer.responses[0].partitions[0]), TO_LEADER);
+    cluster.run_ms(700);
+    assert_eq!(fetch(&mut cluster, 1, &from("b", 0)), TO_LEADER);
+    assert_eq!(fetch(&mut cluster, 0, &from("b", 0)), SERVED);
+    cluster.cut_off(1, false);
+    cluster.run_ms(4000);
+    assert_eq!(fetch(&mut cluster, 1, &from("b", 0)), SERVED);
+}
+
+#[test]
+fn an_election_waits_for_the_preferred_leader() {
+    let mut cluster = cluster();
+    let topic =
+        TopicPartitions::default().with_topic(TopicName(text("t"))).with_partitions(vec![0, 1]);
+    let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
+    let elect = |cluster: &mut Cluster| {
+        let results =
+            cluster.call(1, 2, &request).replica_election_results.remove(0).partition_result;
+        assert_eq!(ErrorCode(results[1].error_code), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        ErrorCode(results[0].error_code)
+    };
+    assert_eq!(elect(&mut cluster), ErrorCode::ELECTION_NOT_NEEDED);
+    cluster.kill(0);
+    cluster.run_ms(2000);
+    assert_eq!(elect(&mut cluster), ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE);
+    cluster.restart(0);
+    let mut code = ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE;
+    while code == ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE {
+        assert!(cluster.now_ms() < 60_000);
+        code = elect(&mut cluster);
+    }
+    assert_eq!((code, cluster.leader()), (ErrorCode::NONE, 0));
+}
+
+#[test]
+fn a_reassignment_is_refused_with_the_command_that_moves_journals() {
+    let mut cluster = cluster();
+    let mut reassign = |replicas: Option<[i32; 3]>| {
+        let replicas = replicas.map(|ids| ids.map(BrokerId).to_vec());
+        let partitions = vec![ReassignablePartition::default().with_replicas(replicas)];
+        let topic = ReassignableTopic::default()
+            .with_name(TopicName(text("t")))
+            .with_partitions(partitions);
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        cluster.call(1, 1, &request).responses.remove(0).partitions.remove(0)
+    };
+    assert_eq!(reassign(Some([0, 1000, 2000])).error_code, 0);
+    assert_eq!(ErrorCode(reassign(None).error_code), ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
+    assert!(
+        reassign(Some([1000, 0, 2000])).error_message.unwrap().contains("'hutong cluster balance'")
+    );
+}

@@ -1,0 +1,14 @@
+//! Tests of the core through its inputs and outputs, in simulated time.
+//!
+//! They are one program that needs only the protocol, the core and the test kit, so it is quick to
+//! build after a change of the core.
+
+mod access;
+mod admin;
+mod api_versions;
+mod cluster;
+mod consumer_groups;
+mod consumer_protocol;
+mod queues;
+mod shard;
+mod transactions;

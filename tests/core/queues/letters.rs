@@ -1,0 +1,104 @@
+//! Tests dead letters.
+
+use crate::queues::*;
+use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
+use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+use hutong_testkit::shares::Got;
+use hutong_testkit::transactions::{FAR, LAYOUTS};
+
+#[test]
+fn a_letter_says_where_its_record_came_from_and_gets_a_partition_beside_it() {
+    for layout in LAYOUTS {
+        let cluster = &mut with_group(layout.start(), &[TO_DEAD, WITH_COPY]);
+        create_letter_topic(cluster);
+        try_put(cluster, FAR, &[(value_at(0), header("own", "kept"))], 0).unwrap();
+        let mut own = Worker::join(cluster, G, FAR);
+        own.poll(cluster, 1);
+        assert_eq!(own.ack(cluster, &[(0, 0, Reject)]), NO_ERROR);
+        let [letter] = &letters(cluster)[..] else { panic!("not one letter in {layout:?}") };
+        let headers =
+            Vec::from_iter(letter.headers.iter().map(|(name, it)| format!("{name}={it}")));
+        let expected = "delivery.count=1|group=workers|message=Offset rejected by client.|offset=0|\
+                        own=kept|partition=2|topic=t";
+        assert_eq!((headers.join("|"), &letter.value), (expected.into(), &Some(value_at(0))));
+        assert_eq!(cluster.queue(G, FAR).map(|it| (it.lag, it.dead)), Some((0, 1)));
+        let partitions = cluster.catalog().topic(DEAD.as_bytes()).unwrap().partitions.len();
+        assert_eq!(partitions, if layout == Layout::OneGroup { 1 } else { 2 });
+    }
+}
+
+#[test]
+fn trap_one_bad_record_in_500_makes_one_letter() {
+    let cluster = &mut lone(&[TO_DEAD]);
+    create_letter_topic(cluster);
+    fill(cluster, 0..500, 500);
+    let (mut own, mut verdicts) = (worker(cluster), Vec::new());
+    while let got @ Got { bytes: 1.., .. } = own.fetch(cluster, 500, 0, &verdicts) {
+        verdicts = got.all(if got.offsets().contains(&123) { Release } else { Accept });
+    }
+    let [letter] = &letters(cluster)[..] else { panic!("not one letter") };
+    let told = ["offset", "delivery.count", "message"].map(|name| &letter.headers[name]);
+    assert_eq!(told, ["123", "5", "Offset delivery count exceeded the threshold."]);
+    assert_eq!((&letter.value, position(cluster)), (&None, (500, 0)));
+}
+
+#[test]
+fn trap_a_letter_waits_for_its_topic_in_plain_sight_even_if_its_record_goes() {
+    let cluster = &mut lone(&[TO_DEAD, WITH_COPY]);
+    fill(cluster, 0..3, 1);
+    let mut own = worker(cluster);
+    own.poll(cluster, 9);
+    assert_eq!(own.ack(cluster, &[(0, 1, Reject), (2, 2, Accept)]), NO_ERROR);
+    cluster.assert_said(0, "create topic dlq.t with errors.deadletterqueue.group.enable=true");
+    cluster.delete_records(0, "t", 1);
+    cluster.restart_all();
+    cluster.create_topic(DEAD, 1);
+    assert_eq!(cluster.queue(G, HERE).map(|it| (it.lag, it.dying)), Some((2, 2)));
+    assert!(letters(cluster).is_empty(), "the topic doesn't allow them yet");
+    configure(cluster, On::Topic(DEAD), &[("errors.deadletterqueue.group.enable", "true")]);
+    let values = Vec::from_iter(letters(cluster).into_iter().map(|letter| letter.value));
+    assert_eq!((values, position(cluster)), (vec![None, Some(value_at(1))], (3, 0)));
+}
+
+#[test]
+fn dying_records_are_finished_when_their_group_wants_no_letters_any_more() {
+    let cluster = &mut lone(&[TO_DEAD]);
+    fill(cluster, 0..1, 1);
+    let mut own = worker(cluster);
+    own.poll(cluster, 1);
+    assert_eq!((own.ack(cluster, &[(0, 0, Reject)]), position(cluster)), (NO_ERROR, (0, 1)));
+    configure(cluster, On::Group(G), &[(TO_DEAD.0, "")]);
+    cluster.pass_until(100, |_| false);
+    assert_eq!(position(cluster), (1, 0));
+}
+
+#[test]
+fn trap_a_rejected_letter_makes_no_letter_in_its_own_topic() {
+    let cluster = &mut lone(&[TO_DEAD]);
+    create_letter_topic(cluster);
+    try_put(cluster, (DEAD, 0), &[(value_at(0), Vec::new())], 0).unwrap();
+    let mut own = Worker::join(cluster, G, (DEAD, 0));
+    own.poll(cluster, 1);
+    assert_eq!(own.fetch(cluster, 1, 1000, &[(0, 0, Reject)]).records, []);
+    assert_eq!(letters(cluster).len(), 1);
+}
+
+#[test]
+fn trap_records_of_any_size_get_their_letters() {
+    let cluster = &mut lone(&[TO_DEAD, WITH_COPY]);
+    create_letter_topic(cluster);
+    configure(
+        cluster,
+        On::Topic("t"),
+        &[("max.message.bytes", &RECORD_BATCH_BYTES_MAX.to_string())],
+    );
+    let sizes = [900_000, 900_000, 10 << 20, 5, RECORD_BATCH_BYTES_MAX - 100];
+    let mut own = worker(cluster);
+    for bytes in sizes {
+        try_put(cluster, HERE, &[(vec![7; bytes], Vec::new())], 0).unwrap();
+        assert_eq!(own.poll(cluster, 1).records.len(), 1);
+    }
+    assert_eq!(own.ack(cluster, &[(0, 4, Reject)]), NO_ERROR);
+    let copied = letters(cluster).into_iter().map(|letter| letter.value.map(|value| value.len()));
+    assert!(copied.eq(sizes.map(|bytes| (bytes <= 10 << 20).then_some(bytes))));
+}

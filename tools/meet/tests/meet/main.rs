@@ -1,0 +1,4 @@
+//! Tests of `hutong-meet`, as a library and as a program.
+
+mod process;
+mod talk;
