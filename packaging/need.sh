@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For packaging/build and its test.
+# For packaging/build and the test scripts.
 
 # Installs those of the named Debian packages that are missing.
 need() {
@@ -13,6 +13,8 @@ need() {
         echo "Tools are missing: run 'sudo apt-get install ${missing[*]}'." >&2
         exit 1
     fi
-    apt-get update -qq
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+    # A second apt would fail instead of waiting. With --close, no daemon of a package inherits the lock.
+    local apt=(flock --close /run/hutong-apt.lock apt-get -qq)
+    "${apt[@]}" update
+    DEBIAN_FRONTEND=noninteractive "${apt[@]}" install -y --no-install-recommends "${missing[@]}"
 }

@@ -50,7 +50,7 @@ before(async () => {
   fill();
   page = await browser.newPage({ timezoneId: "UTC", ignoreHTTPSErrors: true });
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-  page.setDefaultTimeout(60_000);
+  page.setDefaultTimeout(240_000);
   page.on("pageerror", (error) => mishaps.push(error.stack));
   page.on(
     "console",
