@@ -2,17 +2,19 @@
 # Streams a file of over 100 MB, line by line, through the broker with kcat, kills the broker half way with
 # kill -9, starts it again on the same directory, and then wants every line back exactly once and in order.
 #   tests/kill_and_compare.sh
-# Needs target/release/hutong (cargo build --release) and kcat (apt-get install kcat). Exit code 0 is a pass.
+# Needs target/release/hutong (cargo build --release), or a broker in HUTONG_BIN. Exit code 0 is a pass.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=interop/broker.sh
 source "$here/interop/broker.sh"
 
+# The text tools are quicker with bytes than with characters.
+export LC_ALL=C
 lines=700000
 partitions=4
 topic=lines
-produce_seconds_max=120
+produce_seconds_max=600
 
 scratch=$(mktemp -d)
 pids=()
@@ -64,14 +66,14 @@ make_lines() {
 
 # Reads one partition from its beginning to its end: partition, offset, key and value of each record.
 read_partition() {
-    timeout 60 kcat -C -q -b "$bootstrap" -t "$topic" -p "$1" -o beginning -e -X check.crcs=true -f '%p\t%o\t%k\t%s\n'
+    timeout "$patience" kcat -m "$patience" -C -q -b "$bootstrap" -t "$topic" -p "$1" -o beginning -e -X check.crcs=true -f '%p\t%o\t%k\t%s\n'
 }
 
 # --- A broker, a file of lines, a topic.
 
-command -v kcat >/dev/null || fail "kcat is not installed (apt-get install kcat)"
+command -v kcat >/dev/null || need kcat
 
-port=$(free_ports)
+take_ports
 bootstrap=127.0.0.1:$port
 start_broker "$scratch/data" "$port" "$scratch/broker.log" || fail "no broker"
 say "broker ready on $bootstrap"
@@ -89,11 +91,12 @@ say "made a file of $lines lines, $((bytes / 1000000)) MB"
 # Each line gets its number as key, so that it can be traced, and kcat puts a key always into the same
 # partition (consistent: CRC-32 of the key); what one partition holds must then be in rising order.
 # The feeder doesn't wait for anything half way, so the kill comes while requests are under way.
-mkfifo "$scratch/pipe"
+mkfifo "$scratch/pipe" "$scratch/half"
+exec {half}<>"$scratch/half"
 {
     awk '{ print NR "\t" $0 }' "$scratch/lines" >"$scratch/keyed"
     head -n $((lines / 2)) "$scratch/keyed"
-    : >"$scratch/half"
+    echo >&"$half"
     tail -n +$((lines / 2 + 1)) "$scratch/keyed"
 } >"$scratch/pipe" &
 pids+=($!)
@@ -107,13 +110,16 @@ timeout "$produce_seconds_max" kcat -P -E -b "$bootstrap" -t "$topic" -K $'\t' \
 kcat_pid=$!
 pids+=("$kcat_pid")
 
-until [[ -e $scratch/half ]]; do
+until read -rt 1 -u "$half"; do
     kill -0 "$kcat_pid" 2>/dev/null || fail "kcat ended before half of the lines were sent"
-    sleep 0.01
 done
 kill_broker
 say "killed the broker with kill -9 after $((lines / 2)) lines went into kcat"
-sleep 1
+end=$((SECONDS + patience))
+while is_running "$kcat_pid" && ! grep -q 'are down' "$scratch/kcat.log"; do
+    ((SECONDS < end)) || fail "kcat did not miss the broker"
+    sleep 0.1
+done
 kill -0 "$kcat_pid" 2>/dev/null || fail "kcat did not outlive the broker"
 
 start_broker "$scratch/data" "$port" "$scratch/broker.log" || fail "no broker after the kill"

@@ -1,11 +1,18 @@
-# Functions for other scripts to source. They start and stop a broker, and never touch a process
-# that they didn't start.
-# shellcheck shell=bash
+#!/usr/bin/env bash
+# The one way in which scripts get ports, and start and stop brokers. It never touches a process that
+# it didn't start. Shell scripts source this file, and Python runs `broker.sh FUNCTION [ARGUMENT]...`.
+
+# shellcheck source=packaging/need.sh
+source "${BASH_SOURCE[0]%/*}/../../packaging/need.sh"
 
 # $HUTONG_BIN names another broker to test, such as a debug build. It must take the same arguments.
-hutong=${HUTONG_BIN:-$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)/target/release/hutong}
+hutong=$(realpath -ms "${HUTONG_BIN:-${BASH_SOURCE[0]%/*}/../../target/release/hutong}")
 broker_shards=2
 broker_pid=
+# How many seconds any one thing may take. Only a test that fails waits that long.
+patience=240
+# The logs of the nodes that nobody has waited for yet, by process id.
+starting=()
 
 # skip WHAT WHY: says that a test is left out. Fails if HUTONG_NO_SKIPS forbids that.
 skip() {
@@ -14,17 +21,6 @@ skip() {
         return 1
     fi
     echo "SKIP $1: $2"
-}
-
-# newest_installed NAME: prints the directory into which tests/interop/run last installed NAME.
-newest_installed() {
-    local cache=${HUTONG_INTEROP_CACHE:-$HOME/.cache/hutong-interop} found
-    found=$(find "$cache" -maxdepth 2 -path "*/$1-*/complete" -printf '%T@ %h\n' 2>/dev/null | sort -n | tail -n 1)
-    [[ -n $found ]] || {
-        echo "$1 is not installed: run tests/interop/run first" >&2
-        return 1
-    }
-    echo "${found#* }"
 }
 
 # Makes the directory $scratch. When the script ends, it stops the broker, kills its other jobs and
@@ -50,59 +46,98 @@ kill_job() {
     { wait "$1" || true; } 2>/dev/null
 }
 
-port_is_free() {
-    ! (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null
-}
-
-# Prints the first of several consecutive free ports, because shard s listens on port + s. They lie
-# outside the range from which the kernel takes local ports for outgoing connections. Otherwise a
-# client that keeps trying to reach a dead broker sooner or later connects to itself.
-free_ports() {
-    local lowest highest attempt port i
-    read -r lowest _ </proc/sys/net/ipv4/ip_local_port_range
-    highest=$((lowest > 12000 ? lowest : 32768))
-    for attempt in {1..200}; do
-        port=$((10000 + (RANDOM * 32768 + RANDOM) % (highest - 10000 - broker_shards)))
-        for ((i = 0; i < broker_shards; i++)); do
-            port_is_free $((port + i)) || continue 2
-        done
-        echo "$port"
-        return
+# Sets $port to the first of 64 free ports. A lock keeps other scripts off them until this shell and
+# its children have ended, so also while a broker is down. Rust's tests have the ports below 21000.
+# From 32768 on, the kernel takes ports for outgoing connections: there, a client that keeps trying to
+# reach a dead broker sooner or later connects to itself.
+take_ports() {
+    # Not in $TMPDIR, because all users and clones have the same ports.
+    local locks=/tmp/hutong-test-ports count=64 end lock i
+    read -r end _ </proc/sys/net/ipv4/ip_local_port_range
+    ((end > 23000 && end < 32768)) || end=32768
+    mkdir -m 1777 "$locks" 2>/dev/null || true
+    for _ in {1..200}; do
+        port=$((21000 + count * (RANDOM % ((end - 21000) / count))))
+        (umask 022 && mkdir -p "$locks/$port")
+        exec {lock}<"$locks/$port"
+        if flock --nonblock "$lock"; then
+            for ((i = 0; i < count; i++)); do
+                if true 2>/dev/null <>"/dev/tcp/127.0.0.1/$((port + i))"; then break; fi
+            done
+            ((i < count)) || return 0
+        fi
+        exec {lock}<&-
     done
-    echo "no free ports found in $attempt attempts" >&2
+    echo "found no free ports" >&2
     return 1
 }
 
-# start_broker DATA_DIR PORT LOG [OPTION]...: starts the broker and waits until it is ready. With an
-# empty PORT, the options say where it listens.
-start_broker() {
-    local data_dir=$1 port=$2 log=$3 said i
-    shift 3
+# serve DATA_DIR [OPTION]...: replaces this shell with a node.
+serve() {
+    local options=(--no-pin)
     if [[ ! -x $hutong ]]; then
         echo "there is no $hutong: run cargo build --release first" >&2
-        return 1
+        exit 1
     fi
-    said=$(ready_count "$log")
-    "$hutong" serve --data-dir "$data_dir" ${port:+--listen "127.0.0.1:$port"} --shards "$broker_shards" --no-pin \
-        --no-page --default-partitions 4 "$@" </dev/null >>"$log" 2>&1 &
-    broker_pid=$!
-    for ((i = 0; i < 600; i++)); do
-        # A restarted broker appends to the same log, so only a new line counts.
-        (($(ready_count "$log") > said)) && return
-        broker_is_alive || break
+    # The first release has no page.
+    [[ $("$hutong" serve --help) != *--no-page* ]] || options+=(--no-page)
+    echo "process $BASHPID starts" >&2
+    exec "$hutong" serve --data-dir "$@" "${options[@]}" </dev/null
+}
+
+# Unlike kill -0, this fails for a process that has ended and that its parent hasn't waited for.
+is_running() {
+    local stat
+    read -r stat 2>/dev/null <"/proc/$1/stat" && [[ $stat != *") Z "* ]]
+}
+
+# wait_for_node PID LOG: waits until a node that `serve` has started is ready.
+wait_for_node() {
+    local said='' end=$((SECONDS + patience))
+    while is_running "$1" && ((SECONDS < end)); do
+        read -rd '' said 2>/dev/null <"$2" || true
+        # A restarted node appends to the same log, so only a new line counts.
+        [[ $said != *"process $1 starts"*"hutong ready:"* ]] || return 0
         sleep 0.1
     done
     echo "the broker did not get ready; its last words:" >&2
-    tail -n 20 "$log" >&2
+    tail -n 20 "$2" >&2
     return 1
 }
 
-ready_count() {
-    if [[ -e $1 ]]; then grep -c '^hutong ready:' "$1" || true; else echo 0; fi
+# start_node DATA_DIR LOG [OPTION]...: starts a node as the job $!. It doesn't wait, because the nodes
+# of a cluster need each other to get ready.
+start_node() {
+    serve "$1" "${@:3}" >>"$2" 2>&1 &
+    starting[$!]=$2
+}
+
+wait_for_nodes() {
+    local pid
+    for pid in "${!starting[@]}"; do wait_for_node "$pid" "${starting[pid]}" || return; done
+    starting=()
+}
+
+# start_member DATA_DIR LOG N: start_node for node N of three, which listens on $port + N.
+start_member() {
+    start_node "$1" "$2" --node-id "$3" --cluster-id test --shards 1 --segment-bytes 32MiB \
+        --peers "1@127.0.0.1:$((port + 1)),2@127.0.0.1:$((port + 2)),3@127.0.0.1:$((port + 3))"
+}
+
+member_addresses() {
+    echo "127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2)),127.0.0.1:$((port + 3))"
+}
+
+# start_broker DATA_DIR PORT LOG [OPTION]...: starts a lone node and waits until it is ready. With an
+# empty PORT, the options say where it listens.
+start_broker() {
+    start_node "$1" "$3" ${2:+--listen "127.0.0.1:$2"} --shards "$broker_shards" --default-partitions 4 "${@:4}"
+    broker_pid=$!
+    wait_for_nodes
 }
 
 broker_is_alive() {
-    [[ -n $broker_pid ]] && kill -0 "$broker_pid" 2>/dev/null
+    [[ -n $broker_pid ]] && is_running "$broker_pid"
 }
 
 kill_broker() {
@@ -121,7 +156,7 @@ stop_broker() {
         return 1
     fi
     kill -TERM "$broker_pid"
-    for ((i = 0; i < 100; i++)); do
+    for ((i = 0; i < 10 * patience; i++)); do
         if ! broker_is_alive; then
             wait "$broker_pid" 2>/dev/null || true
             broker_pid=
@@ -129,7 +164,9 @@ stop_broker() {
         fi
         sleep 0.1
     done
-    echo "the broker did not stop within 10 s of SIGTERM" >&2
+    echo "the broker did not stop within $patience s of SIGTERM" >&2
     kill_broker
     return 1
 }
+
+[[ ${BASH_SOURCE[0]} != "$0" ]] || "$@"

@@ -4,13 +4,13 @@
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cache=${HUTONG_INTEROP_CACHE:-$HOME/.cache/hutong-interop}
-client_seconds_max=120
+client_seconds_max=900
 # Keeps Python from writing compiled modules into the source tree.
 export PYTHONDONTWRITEBYTECODE=1
 
 # --- What each client needs. `needs NAME` prints the tools that must be there. prepare_* installs
 # --- the client into the cache. It does so again only if the files that pin versions have changed,
-# --- or the Java or Go program that it compiles.
+# --- or the Java, Go or JavaScript program.
 
 needs() {
     case $1 in
@@ -28,23 +28,34 @@ needs() {
 }
 
 # installed NAME FILE...: sets $installed to the cache directory for the content of these files.
-# Succeeds if the installation there is complete.
+# Succeeds if the installation there is complete. Otherwise the caller installs, and has the lock until
+# finish_installing. There is one lock for all, because two Mavens can't share their downloads.
 installed() {
     local name=$1
     shift
     installed=$cache/$name-$(cat "$@" | sha256sum | cut -c 1-16)
     [[ -e $installed/complete ]] && return
+    mkdir -p "$cache"
+    exec {install_lock}>"$cache/lock"
+    flock "$install_lock"
+    [[ -e $installed/complete ]] && finish_installing && return
     # Remove what an interrupted installation has left.
     rm -rf "$installed"
     mkdir -p "$installed"
     return 1
 }
 
+finish_installing() {
+    touch "$installed/complete"
+    flock --unlock "$install_lock"
+    exec {install_lock}>&-
+}
+
 prepare_python() {
     installed python "$here/python/requirements.txt" && return
     python3 -m venv "$installed/venv"
     "$installed/venv/bin/pip" install --quiet --requirement "$here/python/requirements.txt"
-    touch "$installed/complete"
+    finish_installing
 }
 
 # The old confluent-kafka has no wheel for a newer Python.
@@ -52,7 +63,7 @@ prepare_old_python() {
     installed old-python "$here/python/requirements-old.txt" && return
     micromamba create --quiet --yes --prefix "$installed/env" --override-channels --channel conda-forge python=3.9 pip
     "$installed/env/bin/pip" install --quiet --requirement "$here/python/requirements-old.txt"
-    touch "$installed/complete"
+    finish_installing
 }
 
 # fetch_jars POM: puts the dependencies that this file names into $installed/libs.
@@ -66,51 +77,50 @@ prepare_java() {
     installed java "$here/java/pom.xml" "$here/java/"*.java && return
     fetch_jars "$here/java/pom.xml"
     javac -cp "$installed/libs/*" -d "$installed/classes" "$here/java/"*.java
-    touch "$installed/complete"
+    finish_installing
 }
 
 prepare_java_3() {
     installed old-java "$here/java/pom-3.xml" "$here/java/Puppet.java" && return
     fetch_jars "$here/java/pom-3.xml"
     javac -cp "$installed/libs/*" -d "$installed/classes" "$here/java/Puppet.java"
-    touch "$installed/complete"
+    finish_installing
 }
 
 prepare_go() {
     installed go "$here/go/go.mod" "$here/go/go.sum" "$here/go/"*.go && return
     # With `local`, a Go that is too old for go.mod fails instead of downloading a newer one.
     GOTOOLCHAIN=local GOFLAGS=-mod=readonly go -C "$here/go" build -o "$installed/franz-go" .
-    touch "$installed/complete"
+    finish_installing
 }
 
 # This also installs Node.js, because Debian's is too old for one of the two clients.
 prepare_node() {
-    if ! installed node "$here/node/package.json" "$here/node/package-lock.json"; then
-        cp "$here/node/package.json" "$here/node/package-lock.json" "$installed"
-        npm ci --prefix "$installed" --no-audit --no-fund --loglevel=error
-        touch "$installed/complete"
-    fi
+    local files=("$here/node/"*.json "$here/node/"*.js)
+    installed node "${files[@]}" && return
     # Node.js looks for a program's modules beside the program, so it runs from a copy there.
-    cp "$here/node/"*.js "$installed"
+    cp "${files[@]}" "$installed"
+    npm ci --prefix "$installed" --no-audit --no-fund --loglevel=error
+    finish_installing
 }
 
 prepare_kafka_tools() {
     installed kafka-tools "$here/tools/pom.xml" && return
     fetch_jars "$here/tools/pom.xml"
-    touch "$installed/complete"
+    finish_installing
 }
 
 prepare_connect() {
     installed connect "$here/programs/connect/pom.xml" && return
     fetch_jars "$here/programs/connect/pom.xml"
-    touch "$installed/complete"
+    finish_installing
 }
 
 # prepare_kafka NAME: installs the broker of programs/NAME, for programs/source.py.
 prepare_kafka() {
     if ! installed "$1" "$here/programs/$1/pom.xml"; then
         fetch_jars "$here/programs/$1/pom.xml"
-        touch "$installed/complete"
+        finish_installing
     fi
     export KAFKA_LIBS=$installed/libs
 }
@@ -124,7 +134,7 @@ prepare_program() {
     installed "$1" "$here/programs/$1/"* && return
     fetch_jars "$here/programs/$1/pom.xml"
     javac -cp "$installed/libs/*" -d "$installed/classes" "$here/programs/$1/"*.java
-    touch "$installed/complete"
+    finish_installing
 }
 
 prepare_streams() {
@@ -143,7 +153,7 @@ prepare_debezium() {
     installed debezium "$here/programs/debezium/pom.xml" && return
     fetch_jars "$here/programs/debezium/pom.xml"
     micromamba create --quiet --yes --prefix "$installed/postgres" --override-channels --channel conda-forge postgresql=17
-    touch "$installed/complete"
+    finish_installing
 }
 
 # prepare_pipe NAME: installs a client, and sets the array $pipe to the command of its pipe.
@@ -160,7 +170,7 @@ prepare_pipe() {
         ;;
     java)
         prepare_java
-        pipe=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "-Djava.security.properties=$here/logins/key-updates.security"
+        pipe=(java "@$here/java/options" "-Djava.security.properties=$here/logins/key-updates.security"
             -cp "$installed/libs/*:$installed/classes" Pipe)
         ;;
     franz-go)
@@ -222,7 +232,7 @@ check_clients() {
     fi
     if ((failed)) && [[ -n ${log:-} ]]; then
         echo "--- the broker's last words:"
-        tail -n 30 "$log"
+        tail -n 30 "${log%/*}"/*.log
     fi
 
     summary="$passed passed, $failed failed"

@@ -1,15 +1,13 @@
 # Functions for other scripts to source, after clients.sh. They run the scenarios in programs/.
 # shellcheck shell=bash
 
-client_seconds_max=900
 nodes=1
 
 # run_scenario NAME SCENARIO [PUPPET]...: runs programs/SCENARIO.py with what was installed last.
 run_scenario() {
     local home=$installed port
     prepare_python
-    # Enough for two clusters of three nodes with their metrics, and for Kafka.
-    port=$(broker_shards=16 free_ports)
+    take_ports
     PYTHONPATH=$here/python:$here/logins run_client "$installed/venv/bin/python" "$here/programs/$2.py" \
         --hutong "$hutong" --nodes "$nodes" --port "$port" --home "$home" --dir "$scratch/$1" \
         --puppet "${@:3}"
@@ -31,8 +29,6 @@ check_programs() {
     done
     ((${#only[@]})) && programs=("${only[@]}")
 
-    scratch=$(mktemp -d)
-    trap 'rm -rf "$scratch"' EXIT
-    trap 'exit 130' INT TERM
+    make_scratch
     check_clients "${programs[@]}"
 }

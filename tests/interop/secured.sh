@@ -8,7 +8,7 @@
 start_secured_broker() {
     local dir=$1 port
     shift
-    port=$(broker_shards=$((2 * ${broker_shards:?} + 1)) free_ports)
+    take_ports
     sasl_address=127.0.0.1:$port
     ssl_address=127.0.0.1:$((port + broker_shards))
     metrics_address=127.0.0.1:$((port + 2 * broker_shards))
@@ -30,7 +30,7 @@ start_secured_broker() {
 start_secured_cluster() {
     local dir=$1 port node ip ca listener
     shift
-    port=$(broker_shards=9 free_ports)
+    take_ports
     local inside=$port sasl=$((port + 4)) ssl=$((port + 5)) metrics=$((port + 6)) front=$((port + 7))
     sasl_address=kafka.example.org:$front ssl_address=kafka.example.org:$((front + 1))
     metrics_address=127.0.0.1:$metrics,127.0.0.2:$metrics,127.0.0.3:$metrics
@@ -49,16 +49,17 @@ start_secured_cluster() {
     openssl rand -hex 16 >"$dir/admin.password"
     for node in 1 2 3; do
         ip=127.0.0.$node
-        "$hutong" serve --data-dir "$dir/data-$node" --node-id "$node" --cluster-id secured --shards 4 --no-pin --no-page \
+        start_node "$dir/data-$node" "$dir/node-$node.log" --node-id "$node" --cluster-id secured --shards 4 \
             --peers "1@broker1.example.org:$inside,2@broker2.example.org:$inside,3@broker3.example.org:$inside" \
             --listeners "INSIDE://$ip:$inside,SASL_SSL://$ip:$sasl,SSL://$ip:$ssl" --listener-security-protocol-map INSIDE:SASL_SSL \
             --advertised-listeners "SASL_SSL://s{shard}.broker$node.example.org:$front,SSL://s{shard}.broker$node.example.org:$((front + 1))" \
             --ssl-certificate "$dir/tls/node.crt" --ssl-key "$dir/tls/node.key" --ssl-ca "$dir/tls/ca.crt" --ssl-client-auth required \
             --peer-certificate "$dir/peer/node.crt" --peer-key "$dir/peer/node.key" --peer-ca "$dir/peer/ca.crt" \
             --bootstrap-user admin --bootstrap-password-file "$dir/admin.password" \
-            --metrics "$ip:$metrics" --segment-bytes 32MiB "$@" </dev/null >>"$log" 2>&1 &
+            --metrics "$ip:$metrics" --segment-bytes 32MiB "$@"
         broker_pid=$!
     done
+    wait_for_nodes
     for listener in 0 1; do
         sed -e "s/:443/127.0.0.1:$((front + listener))/" -e "s/:9443/:$((sasl + listener))/" \
             "${here:?}/../../docs/examples/haproxy.cfg" >"$dir/haproxy-$listener.cfg"
@@ -68,12 +69,12 @@ start_secured_cluster() {
 }
 
 log_in() {
-    local end=$((SECONDS + 60))
+    local end=$((SECONDS + patience))
     scram_properties "$1" SCRAM-SHA-512 admin "$(<"$1/admin.password")" >"$1/admin.properties"
     unset HUTONG_USER HUTONG_PASSWORD HUTONG_SSL_CA
     export HUTONG_BOOTSTRAP=$sasl_address HUTONG_COMMAND_CONFIG=$1/admin.properties
     until "$hutong" cluster status &>"$1/status"; do
-        ((SECONDS < end)) || { tail -n 20 "$1/status" "$log" >&2 && return 1; }
+        ((SECONDS < end)) || { tail -n 20 "$1/status" "$1"/*.log >&2 && return 1; }
         sleep 0.3
     done
     "$hutong" acl enable >/dev/null

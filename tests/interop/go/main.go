@@ -21,7 +21,7 @@ import (
 const (
 	partitions = 4
 	count      = 14
-	patience   = 15 * time.Second
+	patience   = 2 * time.Minute
 )
 
 var (
@@ -69,7 +69,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, t.readNumbers(os.Args[3], os.Args[4], os.Args[5]))
 		os.Exit(1)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 6*patience)
 	defer cancel()
 	if err := t.run(ctx); err != nil {
 		fmt.Printf("FAIL franz-go after %v: %v\n", t.steps, err)

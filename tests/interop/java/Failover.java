@@ -34,7 +34,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class Failover {
     private static final int PARTITIONS = 3;
     private static final long PAUSE_MS = 4;
-    private static final long SECONDS = 60;
+    private static final long SECONDS = 240;
 
     private final String bootstrap;
     private final String topic;

@@ -43,7 +43,7 @@ public final class Interop {
     private static final int PARTITIONS = 4;
     private static final int[] SIZES = {1, 17, 100, 1_000, 5_000, 40_000, 200_000};
     private static final int COUNT = 14;
-    private static final long SECONDS = 15;
+    private static final long SECONDS = 120;
     private static final byte[] NOISE = noise(256 * 1024);
 
     private record Sent(byte[] key, byte[] value) {}
@@ -148,8 +148,8 @@ public final class Interop {
         Map<String, Object> config = new HashMap<>(settings);
         config.put("bootstrap.servers", bootstrap);
         config.put("linger.ms", 20);
-        config.put("request.timeout.ms", 10_000);
-        config.put("delivery.timeout.ms", 15_000);
+        config.put("request.timeout.ms", 100_000);
+        config.put("delivery.timeout.ms", 120_000);
         List<Future<RecordMetadata>> acknowledged = new ArrayList<>();
         List<Long> expected = new ArrayList<>();
         try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {

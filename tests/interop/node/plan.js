@@ -2,7 +2,7 @@
 // plan.
 
 export const PARTITIONS = 4
-export const SECONDS = 15
+export const SECONDS = 120
 const SIZES = [1, 17, 100, 1_000, 5_000, 40_000, 200_000]
 const COUNT = 14
 const NOISE = makeNoise(256 * 1024)

@@ -74,6 +74,8 @@ class Queue(Jobs):
 
 def scenario(stage: Stage) -> None:
     queue = Queue(stage)
+    # While deliveries are counted, a slow worker must not pass for a dead one.
+    queue.hutong(f"group alter {GROUP_ID} --config share.session.timeout.ms=30000")
     for worker in WORKERS:
         queue.start(worker)
     stage.until("both have joined", lambda: len(queue.describe().get("members", [])) == 2)
@@ -84,6 +86,7 @@ def scenario(stage: Stage) -> None:
         check(sorted(seen) == expected, f"without faults, job {number} has the deliveries {seen}")
     stage.done("counts")
 
+    queue.hutong(f"group alter {GROUP_ID} --config share.session.timeout.ms=5000")
     queue.begin_work()
     stage.kill(WORKERS[0])
     queue.finish("worker-killed")

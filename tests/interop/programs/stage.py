@@ -18,15 +18,9 @@ from plan import Failed, check
 from topics import SECONDS, Topics
 
 T = TypeVar("T")
-# These programs live for seconds, so the optimising compiler would only take CPU time from them.
-JAVA = [
-    "java",
-    "-XX:TieredStopAtLevel=1",
-    "-XX:+UseSerialGC",
-    "-XX:-UsePerfData",
-    "-Xms128m",
-    "-Xmx512m",
-]
+INTEROP = Path(__file__).parents[1]
+BROKER = str(INTEROP / "broker.sh")
+JAVA = ["java", f"@{INTEROP}/java/options", "-Xms128m", "-Xmx512m"]
 
 
 class Stage:
@@ -98,9 +92,9 @@ class Stage:
             self.metrics.append(self.address())
             self.start(
                 f"{name}-{node}",
-                *(self.hutong, "serve", "--data-dir", f"{self.folder}/{name}-{node}"),
-                *("--shards", str(shards), "--no-pin", "--segment-bytes", "32MiB"),
-                *("--metrics", self.metrics[-1], "--no-page"),
+                *(BROKER, "serve", f"{self.folder}/{name}-{node}"),
+                *("--shards", str(shards), "--segment-bytes", "32MiB"),
+                *("--metrics", self.metrics[-1]),
                 *(member if self.nodes > 1 else ["--listen", address]),
             )
         bootstrap = ",".join(addresses.values())
@@ -108,6 +102,12 @@ class Stage:
         return Topics(bootstrap, self.nodes)
 
     def wait_for_cluster(self, bootstrap: str) -> None:
+        """Waits until all nodes are ready, and each knows a leader for all groups."""
+        for name, process in self.running.items():
+            if process.args[0] == BROKER:
+                waited = subprocess.run([BROKER, "wait_for_node", str(process.pid), self.log(name)])
+                check(waited.returncode == 0, f"{name} doesn't start")
+
         def is_ready(address: str) -> bool:
             status = [self.hutong, "cluster", "status", "--bootstrap", address]
             return not subprocess.run(status, capture_output=True).returncode
@@ -116,11 +116,13 @@ class Stage:
 
     def until(self, what: str, find: Callable[[], T | None]) -> T:
         """Returns the first true result of `find`. Fails at once if a process has ended."""
-        deadline = time.monotonic() + SECONDS
+        deadline, pause = time.monotonic() + SECONDS, 0.2
         while not (found := find()):
             self.check_alive()
             check(time.monotonic() < deadline, f"not so after {SECONDS} s: {what}")
-            time.sleep(0.25)
+            time.sleep(pause)
+            # A look may start a process or read a whole topic, with CPU time that the programs need.
+            pause = min(1.2 * pause, 1)
         return found
 
     def check_alive(self) -> None:

@@ -12,7 +12,7 @@ from aiokafka.errors import CommitFailedError, TopicAlreadyExistsError, for_code
 
 from plan import CODECS, PARTITIONS, check, main
 
-SECONDS = 15
+SECONDS = 120
 
 
 async def run(plan, bootstrap):

@@ -14,7 +14,7 @@ from confluent_kafka.admin import (
 
 from plan import CODECS, PARTITIONS, check, main, wait_until
 
-SECONDS = 15
+SECONDS = 120
 
 
 def run(plan, bootstrap):

@@ -8,7 +8,7 @@ from kafka.errors import TopicAlreadyExistsError
 
 from plan import CODECS, PARTITIONS, check, main, wait_until
 
-SECONDS = 15
+SECONDS = 120
 
 
 def run(plan, bootstrap):

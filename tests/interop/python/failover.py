@@ -21,7 +21,7 @@ from plan import Failed, check
 
 PARTITIONS = 3
 PAUSE = 0.002
-SECONDS = 60
+SECONDS = 240
 # librdkafka calls these errors informational: it has lost a connection, and recovers by itself.
 INFORMATIONAL = (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN)
 

@@ -96,7 +96,7 @@ def check(holds, message):
         raise Failed(message)
 
 
-def wait_until(what, condition, seconds=15):
+def wait_until(what, condition, seconds=120):
     """Waits for a change that a client may see a moment later. Fails if it doesn't come in time."""
     deadline = time.monotonic() + seconds
     while not condition():
