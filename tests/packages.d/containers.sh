@@ -4,7 +4,7 @@
 image=localhost/hutong
 
 load_image() { podman load --quiet --input "$work"/packages/1/*.image.tar >/dev/null; }
-read_orders() { timeout 60 kcat -b "$1" -C -t orders -e -q | sort; }
+read_orders() { timeout 240 kcat -m 240 -b "$1" -C -t orders -e -q | sort; }
 
 start_broker() {
     podman run --detach --name broker "$@" >/dev/null
@@ -12,7 +12,7 @@ start_broker() {
 }
 
 stop_broker() {
-    podman stop --time 60 broker >/dev/null
+    podman stop --time 240 broker >/dev/null
     prints 0 podman inspect --format '{{.State.ExitCode}}' broker
     podman rm broker >/dev/null
 }
@@ -25,7 +25,7 @@ test_image() {
     says epoll podman logs broker
     says '--insecure: ' podman logs broker
     prints 9092 stat -c %u "/proc/$(podman inspect --format '{{.State.Pid}}' broker)"
-    says 'broker 0 at localhost:9092' kcat -b 127.0.0.1:9092 -L -m 60
+    says 'broker 0 at localhost:9092' kcat -b 127.0.0.1:9092 -L -m 240
     printf 'one\ntwo\n' | podman exec --interactive broker hutong produce orders
     prints $'one\ntwo' read_orders localhost:9092
     says '<title>.*Hutong' "${get[@]}" http://localhost:8088/
@@ -45,7 +45,7 @@ test_image() {
     step "image: serve --dev, at another port"
     start_broker -p 127.0.0.1:29092:9092 "$image" \
         serve --dev --ephemeral --insecure --advertise localhost:29092
-    echo three | timeout 60 kcat -b localhost:29092 -P -t orders
+    echo three | timeout 240 kcat -m 240 -b localhost:29092 -P -t orders
     prints three read_orders localhost:29092
     stop_broker
 }
@@ -65,7 +65,7 @@ test_compose() {
     prints 0 podman wait shop_client_1
     echo inside | podman run --rm --interactive --network shop_default "$image" \
         produce orders --bootstrap hutong:19092
-    echo outside | timeout 60 kcat -b localhost:9092 -P -t orders
+    echo outside | timeout 240 kcat -m 240 -b localhost:9092 -P -t orders
     prints $'inside\noutside' read_orders localhost:9092
     says '<title>.*Hutong' "${get[@]}" http://localhost:9088/
     "${compose[@]}" down

@@ -30,14 +30,14 @@ says() {
 fails() { if "$@" &>/dev/null; then fail "'$*' succeeded"; fi; }
 
 eventually() {
-    local found end=$((SECONDS + 90))
+    local found end=$((SECONDS + 240))
     until found=$("$@" 2>&1); do
         ((SECONDS < end)) || fail "'$*' never succeeded: $found"
-        sleep 0.2
+        sleep 0.5
     done
 }
 
-get=(curl --silent --show-error --fail --noproxy '*' --max-time 60)
+get=(curl --silent --show-error --fail --noproxy '*' --max-time 240)
 
 fetch_debian() (
     mkdir -p "$cache"

@@ -70,7 +70,7 @@ count() {
     until [[ -e $work/enough ]]; do
         seq "$next" $((next + 99))
         ((next += 100))
-        sleep 0.02
+        sleep 0.05
     done
     echo "$next"
 }
@@ -131,12 +131,20 @@ test_rpm() {
     on 'test -d /var/lib/hutong/data/group-0'
 }
 
-test_tar() {
-    step "tar: the commands of docs/start/install.md"
+install_tar() {
     boot
     on "cd /packages/1; $(sed -n '/^sudo tar /,/^`/s/^sudo //p' docs/start/install.md)"
     first_steps
-    step "tar: the binary is static, and loads no module of the host to look up a name"
+}
+
+test_tar() {
+    step "tar: the commands of docs/start/install.md"
+    install_tar
+}
+
+test_static() {
+    step "static: the binary is static, and loads no module of the host to look up a name"
+    install_tar
     says 'statically linked|not a dynamic' on 'ldd /usr/local/bin/hutong || true'
     on "echo 'hosts: myhostname' >/etc/nsswitch.conf; echo '127.0.0.1 broker' >>/etc/hosts"
     has_orders --bootstrap broker:9092
