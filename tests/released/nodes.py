@@ -1,34 +1,43 @@
 """Runs a lone node or three nodes on the data directories in a folder, with the options that they were written with."""
 
+import json
+import os
 import signal
-import socket
 import subprocess
-import sys
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any, TypeVar
+
+BROKER = Path(__file__).resolve().parents[1] / "interop/broker.sh"
+HUTONG = os.environ["HUTONG_BIN"]
+# How long any one thing may take. Only a test that fails waits that long.
+SECONDS = 240
+
+T = TypeVar("T")
 
 
-def free_ports(count: int) -> int:
-    """The first of several neighbouring free ports, below those that the kernel gives to clients."""
-    for first in range(19000, 30000, count):
-        try:
-            for port in range(first, first + count):
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", port))
-            return first
-        except OSError:
-            continue
-    sys.exit("no free ports")
+def now() -> int:
+    return int(time.time() * 1000)
+
+
+def wait(what: str, find: Callable[[], T | None], pause: float = 0.5) -> T:
+    """Returns the first true result of `find`."""
+    until = time.monotonic() + SECONDS
+    while not (found := find()):
+        assert time.monotonic() < until, f"waited {SECONDS} s for {what}"
+        time.sleep(pause)
+    return found
 
 
 class Nodes:
-    """`shape` is `lone`, with two shards, or `three`, with one shard each."""
+    """The shape `three` has one shard on each node. Any other is a lone node with two."""
 
-    def __init__(self, hutong: str, work: Path, shape: str, *options: str) -> None:
-        self.hutong, self.work, self.options = hutong, work, options
-        self.ids = [0] if shape == "lone" else [1, 2, 3]
-        self.first_port = free_ports(40)
+    def __init__(self, work: Path, first_port: int, shape: str, *options: str) -> None:
+        self.work, self.first_port, self.options = work, first_port, options
+        self.is_lone = shape != "three"
+        self.ids = [0] if self.is_lone else [1, 2, 3]
         self.processes: list[subprocess.Popen[bytes]] = []
         self.at = ",".join(self.address(node) for node in self.ids)
         self.with_login = ",".join(self.address(node, 4) for node in self.ids)
@@ -36,7 +45,7 @@ class Nodes:
             # Nodes of a cluster with ACLs need certificates. Any will do.
             certificates = str(work / "nodes")
             for command in (["create-ca", certificates], ["create-node", certificates, "--host", "127.0.0.1"]):
-                subprocess.run([hutong, "cert", *command], check=True, stdout=subprocess.DEVNULL)
+                subprocess.run([HUTONG, "cert", *command], check=True, stdout=subprocess.DEVNULL)
 
     def address(self, node: int, further: int = 0) -> str:
         return f"127.0.0.1:{self.first_port + 10 * node + further}"
@@ -46,26 +55,28 @@ class Nodes:
 
     def options_of(self, node: int) -> list[str]:
         listeners = f"PLAINTEXT://{self.address(node)},SASL_PLAINTEXT://{self.address(node, 4)}"
-        common = ["--listeners", listeners, "--metrics", self.address(node, 8), "--super-users", "User:ANONYMOUS", "--no-pin", "--no-page"]
+        common = ["--listeners", listeners, "--metrics", self.address(node, 8), "--super-users", "User:ANONYMOUS"]
         if node == 0:
             return [*common, "--shards", "2"]
         peers = ",".join(f"{other}@{self.address(other)}" for other in self.ids)
         files = ["--peer-ca", "nodes/ca.crt", "--peer-certificate", "nodes/node.crt", "--peer-key", "nodes/node.key"]
-        return [*common, "--shards", "1", "--node-id", str(node), "--cluster-id", "test", "--peers", peers, *files]
+        # Each further group would add three journals to unpack.
+        return [*common, "--shards", "1", "--groups", "3", "--node-id", str(node), "--cluster-id", "test", "--peers", peers, *files]
 
     def start(self) -> None:
         logs = [self.work / f"{folder}.log" for folder in self.folders()]
         for node, folder, path in zip(self.ids, self.folders(), logs, strict=True):
             with path.open("w") as log:
-                command = [self.hutong, "serve", "--data-dir", folder, *self.options_of(node), *self.options]
+                command = [BROKER, "serve", folder, *self.options_of(node), *self.options]
                 self.processes.append(subprocess.Popen(command, cwd=self.work, stdout=log, stderr=log))
-        until = time.monotonic() + 180
-        while not all("hutong ready" in path.read_text() for path in logs):
-            if time.monotonic() > until or any(process.poll() is not None for process in self.processes):
-                sys.exit("a node doesn't start:\n" + "".join(path.read_text()[-1000:] for path in logs))
-            time.sleep(0.1)
+        for process, path in zip(self.processes, logs, strict=True):
+            subprocess.run([BROKER, "wait_for_node", str(process.pid), path], check=True)
         # Leaders move to their places after a start, and some calls of librdkafka don't follow them.
-        time.sleep(0 if self.ids == [0] else 8)
+        wait("the leaders to take their places", lambda: self.is_lone or self.leaders() == self.ids)
+
+    def leaders(self) -> list[int | None]:
+        said = subprocess.run([HUTONG, "cluster", "status", "--json", "--bootstrap", self.at], capture_output=True)
+        return [] if said.returncode else [it["leader_node"] for it in json.loads(said.stdout)["groups"]]
 
     def stop(self, how: signal.Signals) -> None:
         for process in self.processes:
@@ -78,10 +89,13 @@ class Nodes:
         self.start()
 
     def tool(self, *command: str, lines: str | None = None, at: str | None = None) -> str:
-        words = [self.hutong, *command, "--bootstrap", at or self.at]
-        done = subprocess.run(words, input=lines, capture_output=True, text=True, timeout=120)
+        words = [HUTONG, *command, "--bootstrap", at or self.at]
+        done = subprocess.run(words, input=lines, capture_output=True, text=True, timeout=SECONDS)
         assert done.returncode == 0, (command, done.stderr)
         return done.stdout
+
+    def ask(self, *command: str) -> list[dict[str, Any]]:
+        return json.loads(self.tool(*command, "--json"))
 
     def metric(self, name: str, topic: str) -> float:
         """The sum of a topic's metric over all nodes."""

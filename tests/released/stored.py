@@ -1,6 +1,8 @@
 """Reads all that a cluster has stored, as clients see it. Needs confluent-kafka."""
 
+import hashlib
 import json
+from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
@@ -14,10 +16,11 @@ from confluent_kafka.admin import (
     ResourcePatternType,
     ResourceType,
 )
-from nodes import Nodes
+from nodes import SECONDS, Nodes, T, wait
 
-PASSWORDS = {name: f"test-password-of-{name}" for name in ("alice", "bob")}
+PASSWORDS = {name: f"test-password-of-{name}" for name in ("alice", "bob", "keeper")}
 GROUPS = ("classic-group", "new-group", "in-transactions")
+QUEUES = ("workers-1", "workers-3", "no-letters-1", "no-letters-3", "from-4")
 LOGINS = (("alice", "SCRAM-SHA-256"), ("alice", "SCRAM-SHA-512"), ("bob", "SCRAM-SHA-512"), ("bob", "SCRAM-SHA-256"))
 
 # Each part of what is stored, by the names of its items.
@@ -28,8 +31,31 @@ def client(nodes: Nodes, more: dict[str, Any] | None = None) -> dict[str, Any]:
     return {"bootstrap.servers": nodes.at, "log_level": 0} | (more or {})
 
 
+def tool_as(nodes: Nodes, user: str, *command: str) -> None:
+    password = nodes.work / "password"
+    password.write_text(PASSWORDS[user])
+    nodes.tool(*command, "--user", user, "--password-file", str(password), at=nodes.with_login)
+
+
+def from_leader(ask: Callable[..., T], *arguments: object) -> T:
+    """Follows a leader that moves, where librdkafka doesn't. A busy machine causes elections."""
+
+    def answer() -> list[T]:
+        try:
+            return [ask(*arguments, SECONDS)]
+        except KafkaException as error:
+            if error.args[0].code() in (KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.LEADER_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR):
+                return []
+            raise
+
+    return wait("a leader", answer)[0]
+
+
 def text(data: bytes | None) -> str | None:
-    return None if data is None else data.decode("latin1")
+    """Long values are known by their hash."""
+    if data is None:
+        return None
+    return data.decode("latin1") if len(data) < 1000 else f"{len(data)} bytes {hashlib.sha256(data).hexdigest()[:16]}"
 
 
 def records(nodes: Nodes, topic: str, partition: int, isolation: str) -> list[list[Any]]:
@@ -38,7 +64,7 @@ def records(nodes: Nodes, topic: str, partition: int, isolation: str) -> list[li
     reader = Consumer(client(nodes, settings | {"check.crcs": True, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20}))
     reader.assign([TopicPartition(topic, partition, -2)])
     found = []
-    while (it := reader.poll(60)) is not None and not it.error():
+    while (it := reader.poll(SECONDS)) is not None and not it.error():
         headers = [[name, text(value)] for name, value in it.headers() or []]
         found.append([it.offset(), text(it.key()), text(it.value()), *it.timestamp(), headers])
     if it is None or it.error().code() != KafkaError._PARTITION_EOF:
@@ -49,53 +75,60 @@ def records(nodes: Nodes, topic: str, partition: int, isolation: str) -> list[li
 
 def offsets(nodes: Nodes, group: str) -> list[list[Any]]:
     member = Consumer(client(nodes, {"group.id": group, "enable.auto.commit": False, "isolation.level": "read_uncommitted"}))
-    found = [[it.offset, it.metadata or ""] for it in member.committed([TopicPartition("orders", number) for number in range(4)], 30)]
+    found = from_leader(member.committed, [TopicPartition("orders", number) for number in range(4)])
     member.close()
-    return found
+    return [[it.offset, it.metadata or ""] for it in found]
+
+
+def queue(nodes: Nodes, group: str) -> list[list[Any]]:
+    """Topic, start, and how many records are unfinished and dying. With a filter, the first count depends on what the broker has seen."""
+    partitions = nodes.ask("group", "describe", group)[0]["partitions"]
+    return [[it["topic"], it["start"], it["lag"] if group.startswith("workers") else None, it["dying"]] for it in partitions]
 
 
 def topics_seen(nodes: Nodes, user: str, mechanism: str) -> list[str] | str:
     errors: list[KafkaError] = []
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": PASSWORDS[user]}
     admin = AdminClient(client(nodes, login | {"bootstrap.servers": nodes.with_login, "error_cb": errors.append}))
-    for _ in range(30):
+
+    def answer() -> list[list[str] | str]:
         try:
-            return sorted(admin.list_topics(timeout=3).topics)
+            return [sorted(admin.list_topics(timeout=3).topics)]
         except KafkaException:
             admin.poll(0)
-            if any(it.code() == KafkaError._AUTHENTICATION and "Disconnected" not in it.str() for it in errors):
-                return "refused"
-    return "no answer"
+            return ["refused" for it in errors if it.code() == KafkaError._AUTHENTICATION and "Disconnected" not in it.str()]
+
+    return wait(f"an answer to {user}", answer)[0]
 
 
 def settings_of(admin: AdminClient, kind: ResourceType, name: str, *sources: ConfigSource) -> dict[str, str]:
     (described,) = admin.describe_configs([ConfigResource(kind, name)]).values()
-    return {key: it.value for key, it in sorted(described.result(30).items()) if ConfigSource(it.source) in sources}
+    return {key: it.value for key, it in sorted(described.result(SECONDS).items()) if ConfigSource(it.source) in sources}
 
 
 def of_topics(nodes: Nodes, admin: AdminClient) -> Stored:
     found: Stored = {part: {} for part in ("records", "committed", "ends", "settings")}
     reader = Consumer(client(nodes, {"group.id": "check", "isolation.level": "read_uncommitted"}))
-    for topic, about in sorted(admin.list_topics(timeout=30).topics.items()):
+    for topic, about in sorted(admin.list_topics(timeout=SECONDS).topics.items()):
         found["settings"][topic] = settings_of(admin, ResourceType.TOPIC, topic, ConfigSource.DYNAMIC_TOPIC_CONFIG)
         for number in sorted(about.partitions):
             name = f"{topic}/{number}"
             found["records"][name] = records(nodes, topic, number, "read_uncommitted")
-            found["ends"][name] = list(reader.get_watermark_offsets(TopicPartition(topic, number), 30))
-            if topic in ("payments", "prices"):
+            found["ends"][name] = list(from_leader(reader.get_watermark_offsets, TopicPartition(topic, number)))
+            if topic in ("payments", "prices", "copied"):
                 found["committed"][name] = records(nodes, topic, number, "read_committed")
     reader.close()
     return found
 
 
 def of_access(nodes: Nodes, admin: AdminClient) -> Stored:
-    users = admin.describe_user_scram_credentials().result(30).items()
+    users = admin.describe_user_scram_credentials().result(SECONDS).items()
     every = AclBindingFilter(ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY)
     acls = [
         [it.restype.name, it.name, it.resource_pattern_type.name, it.principal, it.host, it.operation.name, it.permission_type.name]
-        for it in admin.describe_acls(every).result(30)
+        for it in admin.describe_acls(every).result(SECONDS)
     ]
-    quotas = json.loads(nodes.tool("quota", "list", "--json"))
+    quotas = nodes.ask("quota", "list")
     return {
         "users": {name: sorted([it.mechanism.name, it.iterations] for it in user.scram_credential_infos) for name, user in users},
         "acls": {"all": sorted(acls)},
@@ -104,14 +137,18 @@ def of_access(nodes: Nodes, admin: AdminClient) -> Stored:
     }
 
 
-def everything(nodes: Nodes) -> Stored:
+def everything(nodes: Nodes, with_queues: bool) -> Stored:
     admin = AdminClient(client(nodes))
     found = of_topics(nodes, admin) | of_access(nodes, admin)
     sources = (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, ConfigSource.DYNAMIC_BROKER_CONFIG)
     found["settings"]["(broker)"] = settings_of(admin, ResourceType.BROKER, str(nodes.ids[0] * 1000), *sources)
     found["offsets"] = {group: offsets(nodes, group) for group in GROUPS}
-    groups = admin.list_consumer_groups(request_timeout=30).result().valid
+    groups = admin.list_consumer_groups(request_timeout=SECONDS).result().valid
     found["groups"] = {it.group_id: it.type.name for it in groups if it.group_id in GROUPS}
-    ids = json.loads(nodes.tool("transaction", "list", "--json"))
+    ids = nodes.ask("transaction", "list")
     found["ids"] = {it["transactional_id"]: [it["state"], it["producer_id"]] for it in ids}
+    if with_queues:
+        names = (*GROUPS, *QUEUES, "not-yet")
+        found["group settings"] = {name: settings_of(admin, ResourceType.GROUP, name, ConfigSource.GROUP_CONFIG) for name in names}
+        found["queues"] = {group: queue(nodes, group) for group in QUEUES}
     return found

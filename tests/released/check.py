@@ -1,0 +1,153 @@
+"""Starts a broker on a release's data directories, and looks for all that was stored. `open` runs it:
+
+    check.py COMMIT lone|three|backup FIRST_PORT
+
+It compares, aborts the open transaction, raises the level, restarts and compares again. Then it uses the queues and the mirrored topic,
+if there are any. A restore aborts the transaction itself, so a backup is compared once.
+
+Timeouts of transactions and backoffs have 31 bits, so those here have 23 days. After them the transaction is found aborted, only the
+second comparison is made, and the jobs that were in their backoff must be delivered.
+"""
+
+import copy
+import gzip
+import json
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Producer, ShareConsumer
+from nodes import SECONDS, Nodes, now, wait
+from stored import Stored, client, everything, records, text, tool_as
+
+# What is due within this many milliseconds may happen during the check, or not.
+MARGIN = 3600_000
+
+
+def differences(wanted: Stored, found: Stored) -> Iterator[str]:
+    for part, items in wanted.items():
+        for name in sorted(items.keys() | found[part].keys()):
+            right, seen = items.get(name), found[part].get(name)
+            if right != seen and isinstance(right, list) and isinstance(seen, list):
+                first = next((pair for pair in zip(seen, right, strict=False) if pair[0] != pair[1]), None)
+                yield f"{part} of {name}: {len(seen)} for {len(right)}, first difference {first}"
+            elif right != seen:
+                yield f"{part} of {name}: {seen}, not {right}"
+
+
+def aborted(wanted: Stored) -> Stored:
+    """After the abort there is one more marker, and the records behind the open transaction can be read."""
+    after = copy.deepcopy(wanted)
+    del after["ids"]
+    for name in ("payments/0", "payments/1"):
+        after["ends"][name][1] += 1
+        after["committed"][name].append(wanted["records"][name][-1])
+    return after
+
+
+def raise_level(nodes: Nodes) -> None:
+    """With ACLs on, that takes a login. So a stored user gets the right for a moment."""
+    nodes.tool("acl", "allow", "alice", "alter", "--cluster")
+    tool_as(nodes, "alice", "cluster", "upgrade")
+    nodes.tool("acl", "remove", "alice", "--cluster")
+
+
+def wait_for_abort(nodes: Nodes) -> None:
+    def is_stable(number: int) -> bool:
+        return records(nodes, "payments", number, "read_committed")[-1][2] == "behind the open transaction"
+
+    wait("the records behind the aborted transaction", lambda: is_stable(0) and is_stable(1))
+
+
+def work_off(nodes: Nodes, group: str, topic: str, jobs: list[list[Any]]) -> Iterator[str]:
+    """The share group must get the jobs that are due, each with the right number of its delivery, and no others."""
+    began = now()
+    unsure = [job for job, _, due in jobs if abs(due - began) < MARGIN]
+    wanted = sorted([job, delivery] for job, delivery, due in jobs if due < began and job not in unsure)
+    nodes.tool("group", "alter", group, "--config", "hutong.paused=false")
+    worker = ShareConsumer(client(nodes, {"group.id": group}))
+    worker.subscribe([topic])
+    found, seen, until = [], set(), time.monotonic() + SECONDS
+    while time.monotonic() < until:
+        for it in worker.poll(0.5):
+            # A new leader may repeat deliveries.
+            if text(it.value()) not in unsure and (nodes.is_lone or it.offset() not in seen):
+                found.append([text(it.value()), it.delivery_count()])
+            seen.add(it.offset())
+        if len(found) >= len(wanted):
+            # A job too many gets a moment to show up.
+            until = min(until, time.monotonic() + 2)
+    worker.close()
+    if sorted(found) != wanted:
+        yield f"jobs of {group}: {sorted(found)}, not {wanted}"
+
+
+def letters(nodes: Nodes) -> list[list[Any]]:
+    # The topic gets more partitions by itself.
+    count = len(nodes.ask("topic", "describe", "dlq.late")[0]["partitions"])
+    headers = [dict(it[5]) for number in range(count) for it in records(nodes, "dlq.late", number, "read_committed")]
+    return sorted([it["__dlq.errors.group"], int(it["__dlq.errors.offset"])] for it in headers)
+
+
+def write_to_copy(nodes: Nodes) -> str | int:
+    """The error, or the record's offset."""
+    producer, outcomes = Producer(client(nodes, {"enable.idempotence": True})), []
+    producer.produce("copied", "own", partition=0, on_delivery=lambda error, it: outcomes.append(error.name() if error else it.offset()))
+    producer.flush(SECONDS)
+    return outcomes[0] if outcomes else "no answer"
+
+
+def use(nodes: Nodes, later: dict[str, Any], end_of_copy: int) -> Iterator[str]:
+    """Using the queues and the copy shows what no description has."""
+    nodes.tool("topic", "create", "dlq.late", "--config", "errors.deadletterqueue.group.enable=true", "--partitions", "2")
+    for group, (topic, jobs) in later["jobs"].items():
+        yield from work_off(nodes, group, topic, jobs)
+    wait("the letters of the dying jobs", lambda: len(letters(nodes)) >= len(later["letters"]))
+    found = {"letters": letters(nodes), "the copy": write_to_copy(nodes)}
+    nodes.tool("mirror", "promote", "--all", "--force")
+    found["the promoted copy"] = write_to_copy(nodes)
+    wanted = {"letters": later["letters"], "the copy": "POLICY_VIOLATION", "the promoted copy": end_of_copy}
+    yield from differences({"use": wanted}, {"use": found})
+
+
+def main(release: str, shape: str, port: str) -> None:
+    folder, is_backup = Path(__file__).parent / release, shape == "backup"
+    wanted = json.loads(gzip.decompress((folder / f"{'lone' if is_backup else shape}.json.gz").read_bytes()))
+    unfinished, later, wrong = wanted.pop("open"), wanted.pop("later", None), []
+    is_open = not is_backup and now() < unfinished["ends"] - MARGIN
+    with tempfile.TemporaryDirectory() as work:
+        subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", folder / f"{shape}.tar.zst", "-C", work], check=True)
+        nodes = Nodes(Path(work), int(port), shape)
+        try:
+            if is_backup:
+                nodes.tool("cluster", "restore", f"{work}/backup", f"{work}/d")
+            nodes.start()
+            if is_open:
+                wrong += differences(wanted, everything(nodes, bool(later)))
+            if not is_backup:
+                # A new producer of its id aborts the open transaction, unless its timeout has done that.
+                Producer(client(nodes, {"transactional.id": unfinished["id"]})).init_transactions(SECONDS)
+            wait_for_abort(nodes)
+            if not is_backup:
+                raise_level(nodes)
+                nodes.restart()
+            wrong += [f"after the abort, {it}" for it in differences(aborted(wanted), everything(nodes, bool(later)))]
+            if later:
+                wrong += use(nodes, later, wanted["ends"]["copied/0"][1])
+        finally:
+            nodes.stop(signal.SIGKILL)
+            for line in wrong:
+                print(f"FAIL {release} {shape}: {line}")
+    if wrong:
+        sys.exit(1)
+    count, more = sum(map(len, wanted["records"].values())), "queues, the copy, " if later else ""
+    state = "open" if is_open else "over"
+    print(f"PASS {release} {shape}: {count} records, {more}groups, users, ACLs, quotas and settings; the last transaction was {state}")
+
+
+main(*sys.argv[1:])
