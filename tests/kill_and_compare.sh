@@ -151,9 +151,9 @@ done
 # Merged by line number, the partitions must give the file again: no line missing, changed or there twice.
 sort --merge --numeric-sort --key=3,3 --field-separator=$'\t' "$scratch"/read.? | cut -f 4- >"$scratch/merged"
 if ! cmp "$scratch/lines" "$scratch/merged" >>"$scratch/wrong" 2>&1; then
-    missing=$(comm -23 <(seq "$lines" | sort) <(cut -f 3 "$scratch"/read.? | sort -u) | sort -n)
-    if [[ -n $missing ]]; then
-        echo "$(wc -l <<<"$missing") lines are missing, from line ${missing%%$'\n'*} to ${missing##*$'\n'}" >>"$scratch/wrong"
+    lost=$(comm -23 <(seq "$lines" | sort) <(cut -f 3 "$scratch"/read.? | sort -u) | sort -n)
+    if [[ -n $lost ]]; then
+        echo "$(wc -l <<<"$lost") lines are missing, from line ${lost%%$'\n'*} to ${lost##*$'\n'}" >>"$scratch/wrong"
     fi
 fi
 if [[ -s $scratch/wrong ]]; then
