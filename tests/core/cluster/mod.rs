@@ -22,6 +22,7 @@ mod membership;
 mod mirror;
 mod older_copies;
 mod producers;
+mod races;
 mod racks;
 mod readiness;
 mod releases;

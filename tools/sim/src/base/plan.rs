@@ -32,8 +32,7 @@ pub struct Options {
     pub nodes: usize,
     /// The planted bug.
     pub lie: Lie,
-    /// Whether the seed may choose small journals and compacted topics. Without them, a seed that
-    /// once found a bug elsewhere keeps its run.
+    /// Whether the seed may choose small journals and compacted topics.
     pub settles: bool,
     /// Whether the load consists of transactions, and little else.
     pub transactions: bool,

@@ -96,6 +96,8 @@ counts! {
         filling_votes: "votes during a snapshot",
         /// How many snapshots were offered so that a member could free its full disk.
         reliefs: "offers to full disks",
+        /// How often damage was found not to be over, because of a block of dead letters.
+        damaged_letters: "checks that met damaged dead letters",
         segments_removed: "segments removed",
         /// Acknowledged assignments and commits of members of consumer groups.
         assignments: "group assignments",

@@ -42,7 +42,11 @@ impl Checker<'_> {
         let mut is_whole = !was_damaged || self.has_directories(node, group);
         for partition in group.log.partitions.iter() {
             match self.find_loss(node, group, partition, was_damaged) {
-                Some(_) if was_damaged => is_whole = false,
+                Some(_) if was_damaged => {
+                    is_whole = false;
+                    let has_letters = self.history(partition.key).is_none();
+                    self.report.counts.damaged_letters += u64::from(has_letters);
+                }
                 Some(loss) => {
                     return Err(wrong(format!("partition key {}: {loss}", partition.key)));
                 }

@@ -30,11 +30,9 @@ struct Positions {
 impl ProgressCheck {
     /// Checks a shard after a turn.
     pub fn turned(&mut self, node: usize, shard: &Shard<MemoryPage>) -> Result<(), String> {
-        // A replica that is being filled isn't checked. When it is complete, it is at least as far
-        // as before. But its journal then begins where its leader's did, which may keep more.
         for group in shard.groups().iter() {
             if group.is_filling() {
-                self.last.entry((node, group.log.id)).and_modify(|it| it.start = Position(0));
+                self.fills(node, group.log.id);
                 continue;
             }
             let progress = group.log.progress();
@@ -54,20 +52,35 @@ impl ProgressCheck {
             if !ordered {
                 return Err(format!("progress: group {} is out of order: {now:?}", group.log.id));
             }
-            // In a cluster, another leader may remove uncommitted entries.
-            let alone = group.log.replica.is_alone();
-            let went_back = self.last.insert((node, group.log.id), now).filter(|before| {
-                now.start < before.start
-                    || now.apply < before.apply
-                    || now.commit < before.commit
-                    || alone && now.received < before.received
-                    || alone && now.flush < before.flush
-                    || alone && now.append < before.append
-            });
-            if let Some(before) = went_back {
-                let id = group.log.id;
-                return Err(format!("progress: group {id} went back from {before:?} to {now:?}"));
-            }
+            self.moved(node, group.log.id, now, group.log.replica.is_alone())?;
+        }
+        Ok(())
+    }
+
+    /// A replica that is being filled isn't checked. When it is complete, it is at least as far
+    /// as before. But its journal then begins where its leader's did, which may keep more.
+    fn fills(&mut self, node: usize, id: RaftGroupId) {
+        self.last.entry((node, id)).and_modify(|it| it.start = Position(0));
+    }
+
+    fn moved(
+        &mut self,
+        node: usize,
+        id: RaftGroupId,
+        now: Positions,
+        alone: bool,
+    ) -> Result<(), String> {
+        // In a cluster, another leader may remove uncommitted entries.
+        let went_back = self.last.insert((node, id), now).filter(|before| {
+            now.start < before.start
+                || now.apply < before.apply
+                || now.commit < before.commit
+                || alone && now.received < before.received
+                || alone && now.flush < before.flush
+                || alone && now.append < before.append
+        });
+        if let Some(before) = went_back {
+            return Err(format!("progress: group {id} went back from {before:?} to {now:?}"));
         }
         Ok(())
     }
@@ -80,5 +93,28 @@ impl ProgressCheck {
     /// A process has ended.
     pub fn restarted(&mut self, node: usize) {
         self.last.retain(|(of, _), _| *of != node);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_may_move_only_the_start_of_a_journal_back() {
+        let passes = |is_filled, start, end| {
+            let between = |start, end| {
+                let [apply, commit, received, flush, append] = [Position(end); 5];
+                Positions { start: Position(start), apply, commit, received, flush, append }
+            };
+            let (mut check, id) = (ProgressCheck::default(), RaftGroupId(0));
+            check.moved(0, id, between(20, 50), false).expect("nothing came before");
+            if is_filled {
+                check.fills(0, id);
+            }
+            check.moved(0, id, between(start, end), false).is_ok()
+        };
+        assert!(passes(true, 10, 50));
+        assert!(!passes(true, 10, 40) && !passes(false, 10, 50));
     }
 }

@@ -70,6 +70,21 @@ struct Confirmed {
     at: u64,
 }
 
+impl Fate {
+    fn deliver(&mut self, lock: Lock, now: u64) {
+        self.lock = Some(lock);
+        self.deliveries.push((lock.term, lock.count));
+        self.holders.insert(lock.connection, lock.term);
+        self.delivered_at = now;
+    }
+
+    /// Whether a connection's last lock is of an earlier term. A lock ends with its term, even if
+    /// the same node leads again.
+    fn was_held_before(&self, connection: u64, term: u64) -> bool {
+        self.holders.get(&connection).is_some_and(|since| *since < term)
+    }
+}
+
 impl Shares {
     fn fate(&mut self, group: usize, partition: PartitionId, offset: i64) -> &mut Fate {
         self.fates.entry((group, partition)).or_default().entry(offset).or_default()
@@ -109,8 +124,7 @@ impl Checker<'_> {
         for &(Delivery { offset, count, .. }, verdict) in timely {
             let is_kept = self.is_kept(ask.partition, offset);
             let fate = self.checks.shares.fate(ask.group.number, ask.partition, offset);
-            // A lock also ends with its term, even if the same node leads again.
-            if fate.holders.get(&ask.connection).is_some_and(|since| *since < term) {
+            if fate.was_held_before(ask.connection, term) {
                 continue;
             }
             let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
@@ -187,10 +201,7 @@ impl Checker<'_> {
         if let Some(lock) = fate.lock.filter(|it| is_held(it) && is_open(it.connection)) {
             return wrong(&format!("it has two locks: {lock:?}"));
         }
-        fate.lock = Some(Lock { connection: ask.connection, term, count, until });
-        fate.deliveries.push((term, count));
-        fate.holders.insert(ask.connection, term);
-        fate.delivered_at = now;
+        fate.deliver(Lock { connection: ask.connection, term, count, until }, now);
         self.report.queues.delivered += 1;
         self.report.queues.repeated += u64::from(count > 1);
         self.report.queues.delayed += u64::from(due.is_some());
@@ -296,4 +307,18 @@ fn wants(group: &ShareGroup, record: &Record) -> bool {
     // Only the writers of keys set headers, and they use no transactions.
     let is_even = record.role == Role::Plain && record.key.is_some_and(|key| key.is_multiple_of(2));
     !matches!(record.role, Role::Marker { .. } | Role::Gap) && (is_even || !group.filters)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_with_its_term_whoever_gets_the_record_next() {
+        let mut fate = Fate::default();
+        fate.deliver(Lock { connection: 7, term: 2, count: 1, until: SECOND }, 0);
+        assert!(!fate.was_held_before(7, 2));
+        fate.deliver(Lock { connection: 8, term: 4, count: 1, until: SECOND }, MS);
+        assert!(fate.was_held_before(7, 4) && !fate.was_held_before(8, 4));
+    }
 }

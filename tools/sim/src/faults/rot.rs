@@ -80,3 +80,18 @@ fn needs_others(host: &Host) -> bool {
         || host.disk.groups_here().any(|group| host.disk.is_given_up(group))
         || rotten.any(|(group, position)| is_read_at_start(host, *group, *position))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::{Options, RARE};
+
+    #[test]
+    fn damage_in_different_groups_never_lets_a_majority_wait_at_its_start() {
+        let mut world = World::new(&Options::new(1, 3));
+        (world.plan.spares, world.plan.change_every) = (0, RARE);
+        assert!(world.may_rot(0, RaftGroupId(0), Position(4096)));
+        world.hosts[1].rotten.push((RaftGroupId(1), Position(8192)));
+        assert!(!world.may_rot(0, RaftGroupId(0), Position(4096)));
+    }
+}

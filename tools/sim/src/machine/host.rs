@@ -174,3 +174,16 @@ impl Work {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::model::ids::DenseId;
+
+    #[test]
+    fn a_read_under_way_may_still_report_damage_of_its_group() {
+        let read = Work::Read { name: (RaftGroupId(1), DenseId(7)), read: 0, at: 0, bytes: 4096 };
+        assert!(read.may_report_damage(RaftGroupId(1)));
+        assert!(!read.may_report_damage(RaftGroupId(0)));
+    }
+}

@@ -122,7 +122,6 @@ impl World {
             .collect();
         let mut world = World {
             lie: options.lie,
-            // Lower seeds keep their runs, as some of them once found a bug.
             has_fetch_sessions: seed >= access::SECURED_FROM && seed % 4 < 2,
             random,
             now: 0,

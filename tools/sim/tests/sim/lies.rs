@@ -1,0 +1,315 @@
+//! Tests that the checkers find planted bugs. Each one must be found within 200 seeds.
+//!
+//! The core isn't changed for that. A disk that breaks its promises has the same effect as a broker
+//! that acknowledges records before they are flushed, forgets its vote or doesn't truncate its log.
+//! Votes that count twice and responses that are sent too early are created by changing a byte on
+//! its way. See `lie`.
+
+use std::io::{Write, stderr};
+use std::iter::once;
+use std::panic::Location;
+
+use crate::{nodes, queues, transactions};
+use hutong_sim::lie::Lie;
+use hutong_sim::{Options, run};
+
+/// The rule that a member keeps the entries that it has acknowledged.
+const LOST: &str = "has less than it acknowledged";
+/// The rule that an applied entry never changes.
+const REPLACED: &str = "was applied before";
+
+fn large_journals(count: usize) -> Options {
+    Options { settles: false, ..nodes(count) }
+}
+
+/// Checks that a run with this bug fails with the words of `rule`. If another check finds the bug
+/// first, the search goes on.
+///
+/// The seed `known` is tried first. A change of the core may change its run. Then the test prints
+/// the seed to write in its place.
+#[track_caller]
+fn breaks(options: Options, lie: Lie, known: u64, rule: &str) {
+    for seed in once(known).chain((1..=200).filter(|seed| *seed != known)) {
+        let Err(why) = run(&Options { seed, lie, ..options }) else { continue };
+        println!("{lie:?}, seed {seed}: {why:.300}");
+        if why.contains(rule) {
+            if seed != known {
+                // The harness would hide `eprintln!` in a test that passes.
+                let place = Location::caller();
+                writeln!(stderr(), "{place}: seed {seed} finds {lie:?} now, not {known}").ok();
+            }
+            return;
+        }
+    }
+    panic!("{lie:?} breaks '{rule}' in none of 200 seeds");
+}
+
+/// The five typical bugs of a replicated log.
+mod cluster {
+    use super::*;
+
+    #[test]
+    fn acknowledging_before_the_flush() {
+        breaks(large_journals(3), Lie::AcknowledgesEarly, 2, LOST);
+    }
+
+    #[test]
+    fn counting_a_vote_twice() {
+        breaks(large_journals(3), Lie::CountsVoteTwice, 1, "both lead group");
+    }
+
+    #[test]
+    fn skipping_the_truncation() {
+        breaks(large_journals(3), Lie::SkipsTruncation, 3, "doesn't hold Written");
+    }
+
+    #[test]
+    fn forgetting_the_vote() {
+        breaks(large_journals(3), Lie::ForgetsVote, 1, "both lead group");
+    }
+
+    #[test]
+    fn releasing_at_the_wrong_position() {
+        breaks(large_journals(3), Lie::ReleasesEarly, 1, "at level durable");
+    }
+}
+
+/// A node that doesn't know that it has lost its data.
+mod membership {
+    use super::*;
+
+    #[test]
+    fn coming_back_without_a_disk_under_the_old_name() {
+        breaks(large_journals(3), Lie::KeepsPlace, 1, LOST);
+    }
+
+    #[test]
+    fn taking_a_lost_folder_for_a_new_one() {
+        breaks(large_journals(1), Lie::ForgetsGroups, 4, "starts after");
+        breaks(large_journals(3), Lie::ForgetsGroups, 1, LOST);
+    }
+}
+
+/// Bugs of a coordinator of consumer groups.
+mod groups {
+    use super::*;
+
+    #[test]
+    fn forgetting_an_acknowledged_commit() {
+        breaks(large_journals(3), Lie::ForgetsCommit, 1, "has read partition");
+    }
+
+    #[test]
+    fn a_partition_with_two_owners() {
+        breaks(large_journals(3), Lie::GivesTwice, 1, "belongs to");
+    }
+
+    #[test]
+    fn never_telling_a_member_to_join_again() {
+        breaks(large_journals(3), Lie::SaysAllIsWell, 1, "belongs to");
+    }
+}
+
+/// Bugs in who may do what.
+mod access {
+    use super::*;
+
+    #[test]
+    fn a_revoked_password_that_still_works() {
+        breaks(large_journals(3), Lie::KeepsOldPassword, 1, ": Password(");
+    }
+
+    #[test]
+    fn a_right_that_was_never_given() {
+        breaks(large_journals(3), Lie::GrantsToAll, 1, ": Right(");
+    }
+}
+
+/// Bugs of settling, compaction and pulls.
+mod dense {
+    use super::*;
+
+    #[test]
+    fn a_run_that_is_left_out() {
+        breaks(nodes(1), Lie::LeavesRunOut, 1, "is left out");
+    }
+
+    #[test]
+    fn trimming_the_journal_before_the_file_is_on_disk() {
+        breaks(nodes(3), Lie::ForgetsDenseFile, 1, "neither in a block");
+    }
+
+    #[test]
+    fn a_kept_block_with_the_run_of_another_partition() {
+        breaks(nodes(1), Lie::KeepsWrongRun, 3, "writes file");
+    }
+
+    #[test]
+    fn using_a_kept_segment_again() {
+        breaks(nodes(1), Lie::ReusesKeptSegment, 3, "KAFKA_STORAGE_ERROR in answer");
+    }
+
+    #[test]
+    fn a_checksum_without_the_head_of_a_batch() {
+        breaks(nodes(1), Lie::SealsWithoutHead, 1, "was committed as");
+    }
+
+    #[test]
+    fn compacting_the_last_record_away() {
+        breaks(nodes(1), Lie::DropsLastRecord, 2, "it is the last record");
+    }
+
+    #[test]
+    fn dropping_tombstones_alone() {
+        breaks(nodes(3), Lie::DropsTombstonesAlone, 1, "goes too early");
+    }
+
+    #[test]
+    fn dropping_tombstones_while_a_member_is_down() {
+        breaks(nodes(3), Lie::ForgetsMembersThatAreDown, 2, "goes too early");
+    }
+
+    #[test]
+    fn a_pull_that_loses_a_batch() {
+        breaks(nodes(3), Lie::PullsTooLittle, 1, "is left out");
+    }
+
+    #[test]
+    fn blocks_that_expire_too_early() {
+        breaks(nodes(1), Lie::BackdatesBlocks, 3, "retention:");
+    }
+
+    #[test]
+    fn files_that_are_never_removed() {
+        breaks(nodes(1), Lie::KeepsDeadFiles, 1, "a dead file");
+    }
+
+    #[test]
+    fn a_full_disk_without_a_reserve() {
+        breaks(nodes(1), Lie::KeepsNoReserve, 3, "the full disk keeps segment");
+    }
+
+    #[test]
+    fn an_empty_batch() {
+        breaks(nodes(1), Lie::KeepsEmptyBatch, 1, "is empty");
+    }
+
+    #[test]
+    fn a_fetch_in_a_gap_that_brings_no_record() {
+        breaks(nodes(1), Lie::StopsAtGap, 1, "no record below the end");
+    }
+
+    #[test]
+    fn a_journal_that_never_shrinks() {
+        breaks(nodes(1), Lie::NeverSettles, 2, "the journal keeps");
+    }
+}
+
+/// Bugs of transactions.
+mod transactions {
+    use super::*;
+
+    #[test]
+    fn an_outcome_that_is_confirmed_and_not_written() {
+        breaks(transactions(1), Lie::ConfirmsUnwritten, 1, "aborts by a marker");
+    }
+
+    #[test]
+    fn a_decision_that_is_answered_before_it_is_durable() {
+        breaks(transactions(1), Lie::DecidesEarly, 12, "commits by an answer, aborts by a marker");
+    }
+
+    #[test]
+    fn a_stable_offset_that_is_one_too_high() {
+        breaks(transactions(1), Lie::StableTooHigh, 1, "the stable offset is");
+    }
+
+    #[test]
+    fn a_marker_in_front_of_the_last_batch() {
+        breaks(transactions(1), Lie::MarksTooEarly, 2, "marker in front of a batch");
+    }
+
+    #[test]
+    fn a_forgotten_previous_epoch() {
+        breaks(transactions(1), Lie::ForgetsPreviousEpoch, 1, "refused without a cause");
+    }
+}
+
+/// Bugs of queues.
+mod queues {
+    use super::*;
+
+    #[test]
+    fn an_accept_that_is_confirmed_and_not_written() {
+        breaks(queues(1), Lie::ForgetsAccept, 1, "comes again after");
+    }
+
+    #[test]
+    fn a_letter_without_its_cause_and_a_cause_without_its_letter() {
+        breaks(queues(1), Lie::WritesLetterAlone, 1, "is one too many");
+        // Beside transactions a fetch may wait, so only the check at the end finds it.
+        let options = Options { transactions: true, ..queues(1) };
+        breaks(options, Lie::WritesNoLetter, 1, "is forgotten by");
+    }
+
+    #[test]
+    fn a_delayed_record_that_is_passed_over_or_comes_early() {
+        breaks(queues(1), Lie::SkipsDelayed, 1, "waits in vain");
+        breaks(queues(1), Lie::DeliversEarly, 1, "it is early");
+    }
+
+    #[test]
+    fn a_lost_wake_up() {
+        breaks(queues(1), Lie::LosesWakeUp, 1, "waits in vain");
+    }
+}
+
+/// Bugs of a journal.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn acknowledging_before_the_flush() {
+        breaks(large_journals(1), Lie::AcknowledgesEarly, 2, REPLACED);
+    }
+
+    #[test]
+    fn a_written_entry_that_is_gone() {
+        breaks(large_journals(1), Lie::DropsWritten, 1, REPLACED);
+    }
+
+    #[test]
+    fn a_written_entry_that_is_torn() {
+        breaks(large_journals(1), Lie::TearsWritten, 1, REPLACED);
+    }
+
+    #[test]
+    fn a_segment_that_is_gone() {
+        breaks(large_journals(1), Lie::LosesSegment, 1, REPLACED);
+    }
+
+    #[test]
+    fn a_checkpoint_that_was_not_replaced() {
+        breaks(
+            large_journals(1),
+            Lie::KeepsOldCheckpoint,
+            1,
+            "the checkpoint is missing or damaged",
+        );
+    }
+
+    #[test]
+    fn a_bit_that_flips_on_the_way_from_the_disk() {
+        breaks(large_journals(1), Lie::ReadsWrong, 1, "KAFKA_STORAGE_ERROR in answer");
+    }
+
+    /// A single node can lose its vote without harm. The term is in its entries, and there is no
+    /// other candidate. So this must not be a failure.
+    #[test]
+    fn a_forgotten_vote_harms_no_lone_node() {
+        for seed in 1..=3 {
+            let options = Options { seed, lie: Lie::ForgetsVote, ..large_journals(1) };
+            run(&options).expect("a lone node doesn't need its vote");
+        }
+    }
+}

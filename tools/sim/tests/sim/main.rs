@@ -1,0 +1,19 @@
+//! Tests by whole runs of the simulator: `seeds` must pass, and `lies` must be found.
+
+mod lies;
+mod seeds;
+
+use hutong_sim::Options;
+
+/// The ordinary load on so many nodes. The seed is chosen later.
+fn nodes(count: usize) -> Options {
+    Options::new(0, count)
+}
+
+fn transactions(count: usize) -> Options {
+    Options { transactions: true, ..nodes(count) }
+}
+
+fn queues(count: usize) -> Options {
+    Options { queues: true, ..nodes(count) }
+}

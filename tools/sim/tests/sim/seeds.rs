@@ -1,0 +1,177 @@
+//! Runs fixed seeds, new seeds, and the same seed twice, for single nodes and for clusters.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hasher};
+use std::path::Path;
+
+use crate::{nodes, queues, transactions};
+use hutong_sim::access::SECURED_FROM;
+use hutong_sim::{Options, Report, run};
+
+fn passes(options: Options, seed: u64) -> Report {
+    let options = Options { seed, ..options };
+    run(&options).unwrap_or_else(|why| panic!("{}", options.failure(&why)))
+}
+
+fn all_pass(options: Options, seeds: impl IntoIterator<Item = u64>) -> Report {
+    let mut total = Report::default();
+    seeds.into_iter().for_each(|seed| total.add(&passes(options, seed)));
+    total
+}
+
+fn runs_the_same_twice(options: Options, seed: u64) -> Report {
+    let report = passes(options, seed);
+    assert_eq!(passes(options, seed), report, "seed {seed}");
+    report
+}
+
+/// Runs the `known` seeds, and then others up to `last` until each of these counts has risen. Any
+/// change of the core changes the runs, so a rare event may move to another seed.
+fn pass_and_count<Counts: Iterator<Item = (u64, &'static str)>>(
+    options: Options,
+    known: &[u64],
+    last: u64,
+    counts: impl Fn(Report) -> Counts,
+) {
+    let total = all_pass(options, known.iter().copied());
+    let mut missing: Vec<_> = counts(total).filter(|(count, _)| *count == 0).collect();
+    let mut more = (1..=last).filter(|seed| !known.contains(seed));
+    while !missing.is_empty() {
+        let seed = more.next().unwrap_or_else(|| panic!("no seed has counted {missing:?}"));
+        let counted: Vec<_> = counts(passes(options, seed)).collect();
+        for (_, name) in missing.extract_if(.., |zero| !counted.contains(zero)) {
+            println!("seed {seed} of {} nodes has counted '{name}'", options.nodes);
+        }
+    }
+}
+
+/// Seeds that have probably never been run before. They depend on the code that a run executes, so
+/// only a change of that leads to new ones. A few are enough, because `tests/full` runs thousands.
+fn fresh(count: u64) -> impl Iterator<Item = u64> {
+    let mut source = DefaultHasher::new();
+    let simulator = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for folder in ["src", "../../src/core", "../../src/protocol"] {
+        read(&simulator.join(folder), &mut source);
+    }
+    let first = source.finish() % 1_000_000_000;
+    println!("fresh seeds {first}..{}", first + count);
+    first..first + count
+}
+
+fn read(at: &Path, into: &mut DefaultHasher) {
+    if at.is_dir() {
+        let entries = fs::read_dir(at).expect("a folder of the source");
+        let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
+        paths.sort();
+        paths.iter().for_each(|path| read(path, into));
+    } else {
+        into.write(&fs::read(at).expect("a file of the source"));
+    }
+}
+
+#[test]
+fn fixed_seeds_of_one_node_pass_and_run_the_same_each_time() {
+    runs_the_same_twice(nodes(1), 1);
+    all_pass(nodes(1), 2..4);
+}
+
+#[test]
+fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
+    let mut total = runs_the_same_twice(nodes(3), 1);
+    total.add(&all_pass(nodes(3), 2..4));
+    assert!(total.dense.settled > 0 && total.dense.compacted > 0, "{}", total.dense);
+}
+
+#[test]
+#[ignore = "rare events take many seeds; tests/full runs it"]
+fn seeds_do_everything_to_dense_files() {
+    pass_and_count(nodes(3), &[2, 3, 9, 616], 60, |it| {
+        it.dense.named().chain([(it.counts.reliefs, "offers to full disks")])
+    });
+}
+
+#[test]
+#[ignore = "rare events take many seeds; tests/full runs it"]
+fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
+    pass_and_count(nodes(3), &[], 300, |it| {
+        [(it.counts.filling_votes, "votes during a snapshot")].into_iter()
+    });
+}
+
+#[test]
+fn fixed_seeds_of_five_nodes_pass() {
+    all_pass(nodes(5), 1..3);
+}
+
+#[test]
+fn a_fresh_seed_of_one_node_passes() {
+    all_pass(nodes(1), fresh(1));
+}
+
+#[test]
+fn fresh_seeds_of_three_nodes_pass() {
+    all_pass(nodes(3), fresh(2));
+}
+
+#[test]
+#[ignore = "takes long; tests/full runs it"]
+fn a_fresh_seed_of_five_nodes_passes() {
+    all_pass(nodes(5), fresh(1));
+}
+
+#[test]
+fn a_seed_with_security_changes_users_and_runs_the_same_each_time() {
+    let report = runs_the_same_twice(nodes(3), SECURED_FROM + 1);
+    assert!(report.counts.access_changes > 1 && report.counts.logins > 20, "{report:?}");
+    assert!(report.incremental_fetches > 20, "{report:?}");
+}
+
+#[test]
+fn seeds_with_transactions_pass_and_do_everything_to_them() {
+    pass_and_count(transactions(1), &[1, 2, 3, 8], 40, |it| it.transactions.named());
+    pass_and_count(transactions(3), &[2, 5, 6, 7], 40, |it| it.transactions.named());
+}
+
+#[test]
+fn a_fresh_seed_with_transactions_passes_and_runs_the_same_each_time() {
+    for seed in fresh(1) {
+        runs_the_same_twice(transactions(3), seed);
+    }
+}
+
+#[test]
+fn seeds_with_queues_pass_and_do_everything_to_their_records() {
+    for (count, transactions) in [(1, false), (3, false), (3, true)] {
+        let options = Options { transactions, ..queues(count) };
+        pass_and_count(options, &[1, 2], 40, |it| {
+            it.queues.named().filter(|(_, name)| !transactions || *name != "delayed")
+        });
+        all_pass(options, fresh(1));
+    }
+}
+
+/// If such damage counted as repaired, the simulator could damage the last copy as well.
+#[test]
+#[ignore = "rare events take many seeds; tests/full runs it"]
+fn damage_to_dead_letters_is_seen() {
+    pass_and_count(queues(3), &[5], 100, |it| {
+        [(it.counts.damaged_letters, "damaged dead letters")].into_iter()
+    });
+}
+
+#[test]
+fn seeds_with_racks_pass_and_read_from_followers() {
+    pass_and_count(Options { racks: true, ..nodes(6) }, &[1], 40, |it| it.racks.named());
+    // A run with transactions is brief, and has no audit without a rack.
+    pass_and_count(Options { racks: true, ..transactions(3) }, &[1, 4], 40, |it| {
+        it.racks.named().filter(|(_, name)| !name.starts_with("audits"))
+    });
+    all_pass(Options { racks: true, ..nodes(3) }, fresh(1));
+}
+
+#[test]
+fn seeds_with_a_mirror_pass_and_promote_its_topic() {
+    let options = Options { mirror: true, ..nodes(3) };
+    pass_and_count(options, &[5], 40, |it| it.mirror.named());
+    all_pass(options, fresh(1));
+}
