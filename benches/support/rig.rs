@@ -12,7 +12,9 @@ use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::limits::{
+    CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,
+};
 use hutong_protocol::model::ids::{
     ConnectionId, ListenerId, NodeId, RaftGroupId, SegmentId, ShardId,
 };
@@ -245,6 +247,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         memory: MemorySizes::DEFAULT,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+        retention_interval: RETENTION_INTERVAL,
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
         first_settings: Default::default(),

@@ -281,6 +281,9 @@ pub const DELETED_TOPICS_REMEMBERED: usize = 1000;
 /// restart reads little more of the journal than this.
 pub const CHECKPOINT_JOURNAL_BYTES: u64 = 256 << 20;
 
+/// How often partitions are checked for records that their topics no longer keep.
+pub const RETENTION_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// How many journal chunks each shard keeps for consumers that lag behind.
 pub const READ_CHUNKS_KEPT: usize = 16;
 

@@ -174,7 +174,7 @@ impl<P: Page> Shard<P> {
             consumer_groups: ConsumerGroups::default(),
             transactions: Transactions::default(),
             shares: Shares::new(),
-            upkeep: Upkeep::new(now.time),
+            upkeep: Upkeep::new(now.time, config.retention_interval),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
             inputs: VecDeque::new(),

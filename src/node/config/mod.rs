@@ -16,6 +16,7 @@
 //! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
 //! queues and jobs. `new_cluster` has the default groups and segments of a new data directory.
+//! `timings` has the timeouts that tests may shorten.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -55,6 +56,7 @@ mod reach;
 pub mod security;
 pub mod settling;
 pub mod text_file;
+mod timings;
 
 pub use byte_size::ByteSize;
 pub use cgroups::ContainerLimits;
@@ -63,6 +65,7 @@ pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
 pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
+pub use timings::Timings;
 
 /// The default for the most clients of a shard.
 const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
@@ -125,6 +128,7 @@ pub struct Config {
     pub metrics: Option<SocketAddr>,
     /// `None` turns the page off.
     pub page: Option<PageConfig>,
+    pub timings: Timings,
     pub log_format: LogFormat,
     pub log_level: LogLevel,
 }
@@ -144,7 +148,9 @@ impl Config {
         if std::env::var_os(presets::CONTAINER_VARIABLE).is_some_and(|value| value == "1") {
             raw = raw.for_container();
         }
-        Ok(Config { limits: ContainerLimits::of_process(), ..Config::new(raw, &allowed_cpus()?)? })
+        let timings = Timings::parse(&std::env::var(timings::VARIABLE).unwrap_or_default())?;
+        let limits = ContainerLimits::of_process();
+        Ok(Config { limits, timings, ..Config::new(raw, &allowed_cpus()?)? })
     }
 
     /// Validates settings. `allowed` are the CPUs that this process may use.
@@ -213,6 +219,7 @@ impl Config {
             connections_max_idle: max_idle(raw.connections_max_idle_ms)?,
             metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
             page,
+            timings: Timings::DEFAULT,
             log_format: raw.log_format.unwrap_or_default(),
             log_level: raw.log_level.unwrap_or_default(),
         })

@@ -15,6 +15,7 @@ use super::flush_task::SyncQueue;
 use super::inbox::Inbox;
 use super::read_task::ReadGate;
 use crate::access::AccessHelpers;
+use crate::config::Timings;
 use crate::counters::Counters;
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::journal_page::JournalPage;
@@ -56,6 +57,7 @@ pub enum Lack {
 pub struct ShardIo {
     pub shard: ShardId,
     pub clock: Clock,
+    pub timings: Cell<Timings>,
     pub inbox: Inbox,
     pub counters: Counters,
     pub complaints: Complaints,
@@ -106,6 +108,7 @@ impl ShardIo {
         Rc::new(ShardIo {
             shard,
             clock,
+            timings: Cell::new(Timings::DEFAULT),
             inbox: Inbox::default(),
             counters: Counters::default(),
             complaints: Complaints::new(clock),

@@ -3,7 +3,7 @@
 //!
 //! A frame whose payload begins with `!` is a command:
 //! - `!close` closes the connection.
-//! - `!pause` stops reading for 50 ms.
+//! - `!pause` stops reading for 50 ms, and answers `paused`.
 //! - `!hold`, with any bytes behind it, stops reading for good.
 //! - `!read` answers with the first block of the journal.
 //! - `!vote` writes a vote.
@@ -76,6 +76,7 @@ impl EchoCore {
             b"!pause" => {
                 self.outputs.push_back(Output::PauseReading { connection });
                 self.paused = Some((connection, now.time + Duration::from_millis(50)));
+                self.say(connection, "paused");
             }
             [b'!', b'h', b'o', b'l', b'd', ..] => {
                 self.outputs.push_back(Output::PauseReading { connection });

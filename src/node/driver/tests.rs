@@ -12,7 +12,7 @@ use super::mesh::receive_mail;
 use super::shard_io::ShardIo;
 use super::test_core::EchoCore;
 use super::{Milestone, drive};
-use crate::config::{Config, ContainerLimits, JournalSync, RawConfig};
+use crate::config::{Config, ContainerLimits, JournalSync, RawConfig, Timings};
 use crate::data_dir::{DataDir, group_dirs, known_nodes};
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::segment_files::FileHelper;
@@ -30,6 +30,8 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{TempDir, with_length};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
+/// Only a shard that hangs takes this long, however busy the machine is.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One shard with an [`EchoCore`] and its own directory.
 pub struct EchoShard {
@@ -52,6 +54,11 @@ fn config(dir: &Path) -> Config {
 
 impl EchoShard {
     pub fn start(durability: Durability, connections_max: usize) -> EchoShard {
+        EchoShard::with_timings(durability, connections_max, "")
+    }
+
+    fn with_timings(durability: Durability, connections_max: usize, timings: &str) -> EchoShard {
+        let timings = Timings::parse(timings).unwrap();
         let dir = TempDir::default();
         let (mail, receiver) = channel::unbounded();
         let (news, milestones) = flume::unbounded();
@@ -70,6 +77,7 @@ impl EchoShard {
                 FileHelper::start(dir.path(), SEGMENT_BYTES, 0).unwrap(),
                 vec![mailbox],
             );
+            io.timings.set(timings);
             spawn_local(receive_mail(io.clone(), receiver)).detach();
             let (listener_io, mut sockets) = (io.clone(), bound_sockets.sockets.pop());
             drive(io.clone(), EchoCore::new(SEGMENT_BYTES), |milestone| {
@@ -82,7 +90,7 @@ impl EchoShard {
         })
         .unwrap();
         let shard = EchoShard { address: address.recv().unwrap(), dir, mail, milestones };
-        let ready = shard.milestones.recv_timeout(Duration::from_secs(20)).unwrap();
+        let ready = shard.milestones.recv_timeout(PATIENCE).unwrap();
         assert!(matches!(ready, Milestone::Ready), "{ready:?}");
         shard
     }
@@ -90,7 +98,7 @@ impl EchoShard {
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     }
 
@@ -109,7 +117,7 @@ impl EchoShard {
 
     pub fn stop(self) {
         self.mail.unbounded_send(ShardMail::Shutdown).unwrap();
-        let stopped = self.milestones.recv_timeout(Duration::from_secs(10)).unwrap();
+        let stopped = self.milestones.recv_timeout(PATIENCE).unwrap();
         assert!(matches!(stopped, Milestone::Stopped), "{stopped:?}");
     }
 }
@@ -121,7 +129,7 @@ fn order(stream: &mut TcpStream, order: &str, answer: &[u8]) {
     assert_eq!(got, answer);
 }
 
-/// Whether the other side closes the connection within ten seconds without sending anything.
+/// Whether the other side closes the connection without sending anything.
 fn is_closed(stream: &mut TcpStream) -> bool {
     match stream.read(&mut [0; 8]) {
         Ok(read) => read == 0,
@@ -169,14 +177,13 @@ fn the_core_can_pause_close_read_vote_and_change_segments() {
     let vote = std::fs::read(shard.dir.join("group-0/vote")).unwrap();
     assert!(vote.len() == 8192 && vote[..4096] == [0; 4096] && vote[4096..] == [7; 4096]);
     let checkpoint = shard.dir.join("group-0/checkpoint");
-    let written = (0..500).any(|_| {
+    let written = (0..6000).any(|_| {
         std::thread::sleep(Duration::from_millis(10));
         std::fs::read(&checkpoint).is_ok_and(|bytes| bytes == b"checkpoint")
     });
     assert!(written);
     let began = Instant::now();
-    stream.write_all(&with_length(b"!pause")).unwrap();
-    std::thread::sleep(Duration::from_millis(10));
+    order(&mut stream, "!pause", b"paused");
     echo(stream.try_clone().unwrap(), vec![5]);
     assert!(began.elapsed() >= Duration::from_millis(50), "reading went on: {:?}", began.elapsed());
     stream.write_all(&with_length(b"!close")).unwrap();
@@ -249,31 +256,33 @@ fn bad_lengths_and_too_many_clients_are_turned_away() {
 }
 
 #[test]
-fn silence_in_the_middle_of_a_frame_and_unread_answers_end_a_connection() {
-    let shard = EchoShard::start(Durability::Dsync, 10);
-    let whole = shard.connect();
-    let mut half = shard.connect();
+fn silence_in_the_middle_of_a_frame_ends_a_connection() {
+    let shard = EchoShard::with_timings(Durability::Dsync, 10, "half-frame=500");
+    let (whole, mut half) = (shard.connect(), shard.connect());
     half.write_all(&with_length(b"half of this")[..7]).unwrap();
-    let mut deaf = shard.connect();
-    let lots = with_length(&vec![b'x'; 1 << 20]);
-    // This is more than the two kernels buffer for a client that doesn't read.
-    for _ in 0..32 {
-        deaf.write_all(&lots).unwrap();
-    }
     assert!(is_closed(&mut half), "closed for its silence");
-    std::thread::sleep(Duration::from_secs(5));
-    let mut got = 0;
-    while let Ok(more @ 1..) = deaf.read(&mut [0; 1 << 16]) {
-        got += more;
+    echo(whole, vec![10]);
+    shard.stop();
+}
+
+#[test]
+fn unread_answers_end_a_connection() {
+    let shard = EchoShard::with_timings(Durability::Dsync, 10, "unread=2000");
+    let (whole, mut deaf, began) = (shard.connect(), shard.connect(), Instant::now());
+    // This is more than the two kernels buffer for a client that doesn't read.
+    let _ = deaf.write_all(&with_length(&vec![b'x'; 1 << 20]).repeat(24));
+    while deaf.write_all(&with_length(b"more")).is_ok() {
+        assert!(began.elapsed() < PATIENCE, "it isn't closed for not reading");
+        std::thread::sleep(Duration::from_millis(100));
     }
-    assert!(got < 32 << 20, "closed for not reading");
-    echo(whole.try_clone().unwrap(), vec![10]);
+    assert!(began.elapsed() >= Duration::from_secs(2), "it is closed for another reason");
+    echo(whole, vec![10]);
     shard.stop();
 }
 
 #[test]
 fn large_frames_that_the_core_can_not_look_at_are_held_within_a_bound() {
-    let shard = EchoShard::start(Durability::Dsync, 20);
+    let shard = EchoShard::with_timings(Durability::Dsync, 20, "held-contended=1000");
     let mut large = with_length(&vec![b'x'; FRAME_BYTES_MAX]);
     large[4..9].copy_from_slice(b"!hold");
     let mut held: Vec<TcpStream> = (0..6).map(|_| shard.connect()).collect();

@@ -19,7 +19,7 @@ use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
-use crate::config::{ByteSize, Config, CpuPlacement};
+use crate::config::{ByteSize, Config, CpuPlacement, Timings};
 use crate::data_dir::{DataDir, known_nodes, random, read_facts};
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::journal_page::JournalPage;
@@ -67,6 +67,7 @@ struct ShardStart {
     data_dir: std::path::PathBuf,
     durability: Durability,
     connections_max: usize,
+    timings: Timings,
     clock: Clock,
     /// The sockets of each listener.
     sockets: Vec<Vec<OwnedFd>>,
@@ -284,6 +285,7 @@ fn start_shards(
             data_dir: dir.path().to_path_buf(),
             durability,
             connections_max: config.connections_max as usize,
+            timings: config.timings,
             clock,
             sockets: sockets.iter_mut().filter_map(Iterator::next).collect(),
             ports: ports.iter_mut().map(Iterator::next).collect(),
@@ -332,6 +334,7 @@ async fn run_shard(mut start: ShardStart) {
         start.helper,
         start.mailboxes,
     );
+    io.timings.set(start.timings);
     io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
     // Connections are accepted before the shard can serve. It may need other nodes to become able
@@ -404,6 +407,7 @@ fn shard_config(
         compaction_keys: config.settling.compaction_keys,
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+        retention_interval: config.timings.retention,
         auto_create_topics: config.auto_create_topics,
         default_partitions: config.default_partitions,
         initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,

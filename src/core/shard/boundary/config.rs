@@ -60,6 +60,8 @@ pub struct ShardConfig {
     pub scrub_bytes_per_second: u64,
     /// The number of journal bytes between two checkpoints of a group.
     pub checkpoint_bytes: u64,
+    /// How often retention is applied, and work on dense files is planned.
+    pub retention_interval: Duration,
     /// Whether a topic is created when a client asks for one that doesn't exist.
     pub auto_create_topics: bool,
     /// The number of partitions of a topic that is created without one.
@@ -103,7 +105,7 @@ impl ShardConfig {
 pub(crate) mod tests {
     use super::*;
     use hutong_protocol::limits::{
-        CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX, SEGMENT_BYTES_MIN,
+        CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL, SEGMENT_BYTES_MIN,
     };
 
     /// A single node 0 with one shard, for tests of the shard's parts.
@@ -129,6 +131,7 @@ pub(crate) mod tests {
             compaction_keys: 1000,
             scrub_bytes_per_second: 0,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+            retention_interval: RETENTION_INTERVAL,
             auto_create_topics: false,
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,

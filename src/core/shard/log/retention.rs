@@ -22,9 +22,6 @@ use crate::shard::log::settled::Settled;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::{Now, Time};
 
-/// How often partitions are checked.
-pub(crate) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
-
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -34,6 +31,7 @@ const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 /// When the next check is due, and what has to be logged.
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
+    interval: Duration,
     next: Time,
     pub clocks: Clocks,
     /// Whether this node's clock was far from the others' at the last check.
@@ -53,15 +51,15 @@ pub struct Removed {
 
 impl Upkeep {
     /// The first check comes one interval after the start.
-    pub fn new(now: Time) -> Upkeep {
-        Upkeep { next: now + RETENTION_INTERVAL, next_report: now, ..Upkeep::default() }
+    pub fn new(now: Time, interval: Duration) -> Upkeep {
+        Upkeep { interval, next: now + interval, next_report: now, ..Upkeep::default() }
     }
 
     /// Whether a check is due. If so, the next one is due an interval later.
     pub fn is_due(&mut self, now: Time) -> bool {
         let due = self.next <= now;
         if due {
-            self.next = now + RETENTION_INTERVAL;
+            self.next = now + self.interval;
         }
         due
     }

@@ -29,15 +29,6 @@ use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
 use hutong_protocol::model::time::Time;
 use hutong_tls::mistakes::is_mistake;
 
-/// A client that has sent part of a frame and makes no progress for this long is considered dead.
-const HALF_FRAME_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 30 });
-/// The same, while other connections wait for memory for their frames.
-const HALF_FRAME_TIMEOUT_CONTENDED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
-/// How long the core may hold a large frame without handling it, while other connections wait for
-/// its memory.
-const HELD_TIMEOUT_CONTENDED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });
-/// A client that reads none of its responses for this long is considered dead.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 300 });
 /// How long the queued responses may take to leave before a connection is closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many bytes count as progress while other connections wait for memory.
@@ -199,8 +190,9 @@ impl Connection {
     pub(crate) fn sweep(&self, now: Time, io: &ShardIo) {
         let over =
             |since: &Cell<Option<Time>>, limit| since.get().is_some_and(|t| now.since(t) >= limit);
+        let timings = io.timings.get();
         let half_frame_timeout =
-            if self.is_pressed(io) { HALF_FRAME_TIMEOUT_CONTENDED } else { HALF_FRAME_TIMEOUT };
+            if self.is_pressed(io) { timings.half_frame_contended } else { timings.half_frame };
         let by = |by: &Cell<Option<Time>>| by.get().is_some_and(|by| now >= by);
         if !self.dead.get()
             && let Some((until, lack)) = self.on_trial.get()
@@ -213,8 +205,8 @@ impl Connection {
             && (by(&self.close_by)
                 || by(&self.handshake_by)
                 || over(&self.half_frame_since, half_frame_timeout)
-                || (self.is_pressed(io) && over(&self.held_since, HELD_TIMEOUT_CONTENDED))
-                || over(&self.unread_since, UNREAD_TIMEOUT))
+                || (self.is_pressed(io) && over(&self.held_since, timings.held_contended))
+                || over(&self.unread_since, timings.unread))
         {
             io.counters.connections_timed_out.up();
             self.kill();

@@ -14,7 +14,7 @@ use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX, QueueBounds};
+use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX, QueueBounds, RETENTION_INTERVAL};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Now;
@@ -117,6 +117,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         compaction_keys: plan.settling.compaction_keys,
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         checkpoint_bytes: plan.checkpoint_bytes,
+        retention_interval: RETENTION_INTERVAL,
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::limits::{
+    CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,
+};
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 
@@ -63,6 +65,7 @@ impl Cluster {
             memory: MemorySizes::DEFAULT,
             scrub_bytes_per_second: 0,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+            retention_interval: RETENTION_INTERVAL,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
             first_settings: Default::default(),

@@ -27,12 +27,12 @@ use crate::shard::clients::random::Random;
 use crate::shard::clients::shares::is_share_group;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
-use crate::shard::log::retention::RETENTION_INTERVAL;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
+use hutong_protocol::limits::RETENTION_INTERVAL;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
