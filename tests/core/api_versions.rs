@@ -95,7 +95,7 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
     }
 }
 
-/// Requests about a transaction that doesn't exist. `tests/access` sends each version about one
+/// Requests about a transaction that doesn't exist. `access` sends each version about one
 /// that does.
 fn transaction_body(key: i16, version: i16) -> Vec<u8> {
     use add_partitions_to_txn_request::AddPartitionsToTxnTopic;

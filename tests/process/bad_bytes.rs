@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Decodable;
 
+use crate::broker::Broker;
 use crate::bystander::Arena;
-use crate::dice::Dice;
 use crate::raw::{Answer, PRODUCE, RawClient, frame_around, frame_of, one_record, produce};
 use hutong::kafka::api::{API_VERSIONS_KEY, APIS};
 use hutong::limits::FRAME_BYTES_MAX;
+use hutong_testkit::Dice;
 
 /// From one to `len_max` random bytes.
 fn noise(dice: &mut Dice, len_max: usize) -> Vec<u8> {
@@ -93,7 +94,7 @@ fn frames_cut_off_or_begun_or_in_single_bytes_cost_the_others_nothing() {
 
 #[test]
 fn what_is_half_sent_is_not_waited_for_forever() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::around(Broker::small(1, &[]).with_timings("half-frame=1000"));
     let mut client = arena.client();
     client.stream.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
     client.send(&[0, 0, 1, 0, 1, 2, 3]);

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 
 use crate::broker::Broker;
 use crate::raw::{PRODUCE, RawClient, one_record, produce};
-use crate::waiting::Background;
+use crate::waiting::{Background, assert_quick, is_quiet};
 
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The pause between two measurements of what the machine does to other processes.
@@ -27,7 +27,7 @@ fn pin(cpu: usize) {
 }
 
 #[test]
-fn for_one_minute_no_answer_takes_a_second_beside_a_busy_loop() {
+fn no_answer_takes_a_second_beside_a_busy_loop() {
     let cpus = hutong::config::allowed_cpus().unwrap();
     let (shared, free) = (cpus[0], *cpus.last().unwrap());
     let flags = ["--cpus", &shared.to_string(), "--segment-bytes", "32MiB"];
@@ -47,7 +47,7 @@ fn for_one_minute_no_answer_takes_a_second_beside_a_busy_loop() {
     });
     let asked = std::thread::spawn(move || {
         pin(free);
-        ask_for_a_minute(&mut client)
+        keep_asking(&mut client)
     });
     let (durable, received) = asked.join().unwrap();
     let (wakeups, writes) = (wakeups.stop(), writes.stop());
@@ -58,17 +58,17 @@ fn for_one_minute_no_answer_takes_a_second_beside_a_busy_loop() {
     // Delays that the machine causes are measured on their own, and aren't the broker's fault. They
     // can hit the broker as well as the client.
     let machine = worst(&wakeups) - PROBE_PAUSE;
-    assert!(worst(&received) < ANSWER_MAX + machine, "{:?}", worst(&received));
+    assert_quick(worst(&received), ANSWER_MAX + machine);
     let machine = machine + worst(&writes);
-    assert!(worst(&durable) < ANSWER_MAX + machine, "{:?}", worst(&durable));
+    assert_quick(worst(&durable), ANSWER_MAX + machine);
 }
 
 /// Sends one request at a time. Every other one is acknowledged before the record is on disk.
-fn ask_for_a_minute(client: &mut RawClient) -> (Histogram<u64>, Histogram<u64>) {
+fn keep_asking(client: &mut RawClient) -> (Histogram<u64>, Histogram<u64>) {
     const RECEIVED: i16 = 2;
     let mut answers = [histogram(), histogram()];
     let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(60) {
+    while began.elapsed() < Duration::from_secs(if is_quiet() { 60 } else { 3 }) {
         for (acks, answers) in [-1, RECEIVED].into_iter().zip(&mut answers) {
             let asked = Instant::now();
             let response = client.call(PRODUCE, &produce("hog", 0, acks, one_record(100)));

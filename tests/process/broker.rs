@@ -2,14 +2,14 @@
 //! output if the test fails.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -18,9 +18,10 @@ use nix::unistd::Pid;
 use crate::network::Namespace;
 use crate::program::HUTONG;
 use crate::raw::RawClient;
-use crate::waiting::{PATIENCE, wait_until};
+use crate::waiting::{is_quiet, wait_until};
+use hutong_testkit::server::{self, Log, Server};
 
-/// Another test may take a free port first. Then other ports are tried.
+/// Another program may take a free port first. Then other ports are tried.
 pub const PORT_TRIES: usize = 20;
 
 /// A broker's data directory, ports and flags, which outlive a process that is killed.
@@ -36,13 +37,10 @@ pub struct Broker {
     /// `{port}` stands for the port, so that `--listeners` can name it.
     flags: Vec<String>,
     dir: Scratch,
-    child: Option<Running>,
-    lines: Arc<Mutex<Vec<String>>>,
-}
-
-struct Running {
-    child: Child,
-    reader: JoinHandle<()>,
+    /// The timeouts and intervals that are shortened, as `src/node/config/timings.rs` reads them.
+    timings: &'static str,
+    child: Option<Server>,
+    log: Log,
 }
 
 impl Broker {
@@ -123,10 +121,18 @@ impl Broker {
         self.restart()
     }
 
+    /// Restarts it with other timeouts and intervals.
+    pub fn with_timings(mut self, timings: &'static str) -> Broker {
+        self.timings = timings;
+        self.stop_and_restart();
+        self
+    }
+
     fn new(listen: SocketAddr, dir: Scratch, flags: Vec<String>) -> Broker {
         let (host, port) = (listen.ip(), listen.port());
-        let (namespace, child, lines) = (None, None, Arc::default());
-        Broker { host, port, namespace, cgroup: None, shards: 1, flags, dir, child, lines }
+        let (namespace, cgroup, child, log) = (None, None, None, Log::default());
+        let timings = "retention=1000";
+        Broker { host, port, namespace, cgroup, shards: 1, flags, dir, timings, child, log }
     }
 
     /// A node of a cluster, not started yet. The node at index `number` listens on the port at that
@@ -196,21 +202,17 @@ impl Broker {
     /// Like `restart`, but returns its last words if it refuses to start.
     pub fn try_start(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
-        let wait_ready = self.begin();
-        let is_ready = wait_ready.recv_timeout(PATIENCE);
-        let took = began.elapsed();
-        if is_ready.is_err() {
-            self.kill();
-            return Err(self.last_words());
-        }
-        Ok(took)
+        self.begin().ready().inspect_err(|_| self.kill())?;
+        Ok(began.elapsed())
     }
 
-    /// Starts the process. The receiver gets a message when the broker is ready.
-    fn begin(&mut self) -> mpsc::Receiver<()> {
+    fn begin(&mut self) -> &Server {
         let listen = SocketAddr::new(self.host, self.port);
         let listen = (!self.flags.iter().any(|flag| flag == "--listeners")).then_some(listen);
         let mut command = serve_at(&self.data_dir(), listen, self.shards);
+        if !is_quiet() {
+            command.env("HUTONG_TEST_TIMINGS", self.timings);
+        }
         // Brokers of different tests would compete for the page's default port.
         let decides_page =
             |it: &String| matches!(it.split('=').next(), Some("--page" | "--no-page"));
@@ -231,29 +233,12 @@ impl Broker {
             }
         }
         let flags = self.flags.iter().map(|flag| flag.replace("{port}", &self.port.to_string()));
-        let mut child = command.args(flags).spawn().unwrap();
-        let stderr = child.stderr.take().unwrap();
-        let lines = self.lines.clone();
-        let (ready, wait_ready) = mpsc::channel();
-        let reader = std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                if line.starts_with("hutong ready:") {
-                    let _ = ready.send(());
-                }
-                lines.lock().unwrap().push(line);
-            }
-        });
-        self.child = Some(Running { child, reader });
-        wait_ready
+        self.child.insert(Server::spawn(command.args(flags), &self.log))
     }
 
     /// Kills it as `kill -9` does.
     pub fn kill(&mut self) {
-        if let Some(mut running) = self.child.take() {
-            let _ = running.child.kill();
-            let _ = running.child.wait();
-            let _ = running.reader.join();
-        }
+        self.child = None;
     }
 
     /// Sends it a signal, for example to pause it and to let it go on.
@@ -268,13 +253,9 @@ impl Broker {
 
     /// Asks it to stop. Returns its exit status and how long the stop took.
     pub fn stop(&mut self) -> (ExitStatus, Duration) {
-        let mut running = self.child.take().expect("it runs");
         let began = Instant::now();
-        kill(Pid::from_raw(running.child.id() as i32), Signal::SIGTERM).unwrap();
-        let status = running.child.wait().unwrap();
-        let took = began.elapsed();
-        running.reader.join().unwrap();
-        (status, took)
+        self.signal(Signal::SIGTERM);
+        (self.child.take().expect("it runs").wait(), began.elapsed())
     }
 
     /// Stops it. It must end with success.
@@ -320,12 +301,7 @@ impl Broker {
 
     /// Everything that it has printed so far, over all starts.
     pub fn said(&self) -> String {
-        self.lines.lock().unwrap().join("\n")
-    }
-
-    fn last_words(&self) -> String {
-        let lines = self.lines.lock().unwrap();
-        lines[lines.len().saturating_sub(20)..].join("\n")
+        self.log.all()
     }
 
     /// Its resident memory in bytes.
@@ -373,14 +349,13 @@ impl Broker {
 impl Drop for Broker {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("--- the broker's last words:\n{}", self.last_words());
+            eprintln!("--- the broker's last words:\n{}", self.log.last_words());
         }
         self.kill();
     }
 }
 
-/// The command `hutong serve`, ready to be spawned. The process dies with the thread that spawns
-/// it, so that none is left behind when the tests are interrupted.
+/// The command `hutong serve`, for a test that changes the process or expects a refusal.
 pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
     let listen = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
     let mut command = serve_at(data_dir, Some(listen), shards);
@@ -389,27 +364,10 @@ pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
 }
 
 fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command {
-    let other = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty());
-    let mut command = Command::new(other.unwrap_or(HUTONG.into()));
+    let mut command = server::serve(HUTONG, data_dir);
+    command.args(listen.map(|listen| format!("--listen={listen}")));
+    command.args((shards > 0).then(|| format!("--shards={shards}")));
     command
-        .arg("serve")
-        .arg("--data-dir")
-        .arg(data_dir)
-        .args(listen.map(|listen| format!("--listen={listen}")))
-        .args((shards > 0).then(|| format!("--shards={shards}")))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped());
-    kill_with_test(&mut command);
-    command
-}
-
-/// Makes the kernel kill the process when the thread that started it ends.
-pub fn kill_with_test(command: &mut Command) {
-    // SAFETY: between fork and exec only one system call is made.
-    unsafe {
-        command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?));
-    }
 }
 
 /// A directory that is removed when this is dropped.
@@ -443,24 +401,34 @@ impl Drop for Scratch {
     }
 }
 
-/// Finds neighbouring free ports and returns the first. They lie outside the range from which the
-/// kernel takes ports for outgoing connections. Otherwise a client that keeps trying to reach a
-/// stopped broker would sooner or later be connected to itself.
+/// Finds neighbouring free ports and returns the first. No other test gets them, also while their
+/// broker is down. They lie below those of the scripts, and below those that the kernel takes for
+/// outgoing connections. Otherwise a client that keeps trying to reach a stopped broker would
+/// sooner or later be connected to itself.
 pub fn free_ports(count: u16) -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap();
-    let lowest: u32 = range.split_whitespace().next().unwrap().parse().unwrap();
-    let highest = if lowest > 12_000 { lowest } else { 32_768 };
-    let span = highest - 10_000 - u32::from(count);
-    // Each process begins at another place, and never offers the same ports twice.
-    let begin = std::process::id().wrapping_mul(2_654_435_761) % span;
-    for _ in 0..1000 {
-        let step = NEXT.fetch_add(u32::from(count), Ordering::Relaxed);
-        let first = (10_000 + (begin + step) % span) as u16;
-        let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if (first..first + count).all(is_free) {
-            return first;
+    const BLOCK: u16 = 500;
+    /// The blocks of this process, each with its unused ports. A UDP socket on the first port of a
+    /// block keeps other processes away.
+    static BLOCKS: Mutex<Vec<(UdpSocket, Range<u16>)>> = Mutex::new(Vec::new());
+    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let mut blocks = BLOCKS.lock().unwrap();
+    loop {
+        match blocks.last_mut() {
+            Some((_, unused)) if unused.len() >= count.into() => {
+                let first = unused.start;
+                unused.start += count;
+                if (first..unused.start).all(is_free) {
+                    return first;
+                }
+            }
+            last => {
+                let from = last.map_or(10_000, |(_, unused)| unused.end);
+                let block = (from..21_000).step_by(BLOCK.into()).find_map(|first| {
+                    let claim = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?;
+                    Some((claim, first..first + BLOCK))
+                });
+                blocks.push(block.expect("all blocks of ports are taken"));
+            }
         }
     }
-    panic!("found no {count} free ports in a row");
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
 use crate::raw::{RawClient, one_record};
-use crate::waiting::{Background, wait_until};
+use crate::waiting::{Background, PATIENCE, assert_quick, wait_until};
 
 /// The longest that one of its requests may take.
 const LATENCY_MAX: Duration = Duration::from_secs(2);
@@ -25,7 +25,10 @@ pub struct Arena {
 
 impl Arena {
     pub fn new(flags: &[&str]) -> Arena {
-        let broker = Broker::small(1, flags);
+        Arena::around(Broker::small(1, flags))
+    }
+
+    pub fn around(broker: Broker) -> Arena {
         let mut client = broker.with_topic("bystander", 1, &[]);
         // The first write and the first read may open files that stay open, so both come before the
         // count.
@@ -48,11 +51,11 @@ impl Arena {
         let rss = self.check_memory();
         // Segments are opened when they are first used, so a few more files are no leak.
         let open_files_max = self.open_files + 8;
-        wait_until("the clients' descriptors are closed", Duration::from_secs(20), || {
+        wait_until("the clients' descriptors are closed", PATIENCE, || {
             self.broker.open_files() <= open_files_max
         });
         let before = self.rounds.load(Ordering::Relaxed);
-        wait_until("the bystander goes on", Duration::from_secs(20), || {
+        wait_until("the bystander goes on", PATIENCE, || {
             self.rounds.load(Ordering::Relaxed) > before + 10
         });
         let worst = self.bystander.stop();
@@ -64,7 +67,7 @@ impl Arena {
             rss >> 20,
             self.broker.open_files()
         );
-        assert!(worst < LATENCY_MAX, "{worst:?}");
+        assert_quick(worst, LATENCY_MAX);
     }
 
     /// Checks that memory is bounded now. Returns how much the broker uses.

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, free_ports};
-use crate::dice::Dice;
 use crate::disk::{journal_entries, segment_path};
 use crate::network::Network;
 use crate::nodes::bootstrap_of;
 use crate::progress::{PERSISTENT, finish, finish_whole, start_load, wait_for_records};
 use crate::waiting::{LONG_PATIENCE, wait_until};
+use hutong_testkit::Dice;
 
 const NODES: usize = 3;
 /// How long the nodes are disturbed, unless HUTONG_CHAOS_SECONDS says otherwise.
@@ -23,12 +23,12 @@ const LOAD: &str = "--partitions 6 --rate 3000";
 
 /// Starts the nodes. If the system permits it, they get a network that the test can cut.
 fn start_nodes() -> (Vec<Broker>, Option<Network>) {
+    let ports = (free_ports(NODES as u16)..).take(NODES);
     let network = Network::new(NODES);
     let host = |node| match network {
         Some(_) => Network::address(node),
         None => Ipv4Addr::LOCALHOST,
     };
-    let ports = (free_ports(NODES as u16)..).take(NODES);
     let addresses: Vec<SocketAddr> = (0..)
         .zip(ports)
         .map(|(node, port)| SocketAddr::new(IpAddr::V4(host(node)), port))
@@ -123,7 +123,7 @@ fn whatever_happens_to_one_node_at_a_time_each_record_is_there_once_and_in_order
 
 fn chaos() {
     let until = end_of_chaos();
-    let mut dice = Dice::new();
+    let mut dice = Dice::of_this_run();
     let (mut nodes, mut network) = start_nodes();
     let running = start_load(&bootstrap_of(&nodes), &format!("{LOAD} {PERSISTENT}"));
     wait_for_records(&running, 1000);
@@ -160,7 +160,7 @@ fn whatever_happens_to_the_nodes_each_job_is_accepted_or_has_one_letter() {
 }
 
 fn in_long_chaos(flags: &str) {
-    let mut dice = Dice::new();
+    let mut dice = Dice::of_this_run();
     let (mut nodes, mut network) = start_nodes();
     assert!(network.is_some(), "the network can't be cut: run this as root, with ip installed");
     let running = start_load(&bootstrap_of(&nodes), &format!("{LOAD} {flags}"));

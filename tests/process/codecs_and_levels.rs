@@ -6,7 +6,7 @@ use rdkafka::producer::Producer;
 
 use crate::broker::Broker;
 use crate::records::{Ledger, create_topic, producer, read_partition, send, watermarks};
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, wait_until};
 
 const PARTITIONS: i32 = 4;
 const RECORDS: usize = 40;
@@ -68,7 +68,7 @@ fn every_codec_at_every_level_comes_back_as_it_was_sent() {
         }
         // Records may be acknowledged before they are on disk, or not at all. So the test waits
         // until they can be read.
-        wait_until(&label, Duration::from_secs(20), || {
+        wait_until(&label, PATIENCE, || {
             (0..PARTITIONS).all(|partition| watermarks(&bootstrap, "all", partition) == (0, end))
         });
     }

@@ -14,10 +14,11 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::broker::{Scratch, kill_with_test};
+use crate::broker::Scratch;
 use crate::group_members::PATIENCE;
 use crate::program::{HUTONG, Process};
 use crate::waiting::wait_until;
+use hutong_testkit::server::kill_with_test;
 
 /// A command that runs, with its output in files.
 pub struct Tool {

@@ -1,7 +1,7 @@
 //! Tests crowds of clients, and clients that ask for more than they read.
 
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -14,7 +14,7 @@ use crate::raw::{
     FETCH, PRODUCE, RawClient, fetch, frame_of, join, one_record, produce, topic_name,
 };
 use crate::scrape::Scrape;
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, wait_until};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::runtime::host::raise_open_files;
 
@@ -47,9 +47,7 @@ fn ten_thousand_connections_that_say_nothing_are_noticed_by_nobody() {
         // arrival.
         let wave = WAVE.min(count - crowd.len());
         crowd.extend((0..wave).map(|_| TcpStream::connect(arena.broker.address()).unwrap()));
-        wait_until("all are taken", Duration::from_secs(30), || {
-            arena.broker.open_files() >= before + crowd.len()
-        });
+        wait_until("all are taken", PATIENCE, || arena.broker.open_files() >= before + crowd.len());
     }
     println!(
         "{count} connections in {:?}, {} bytes resident for each",
@@ -95,7 +93,7 @@ fn clients_beyond_the_bound_are_turned_away_and_those_within_it_stay() {
     // The limit is 20, and the bystander has one connection.
     assert_eq!(taken, 19);
     drop(crowd);
-    wait_until("there is room again", Duration::from_secs(10), || {
+    wait_until("there is room again", PATIENCE, || {
         arena.client().try_call(FETCH, &fetch("bystander", 0, 0, 1000, 0)).is_ok()
     });
     arena.finish("more clients than allowed");
@@ -115,7 +113,7 @@ fn nodes_reach_each_other_however_many_clients_there_are() {
     let _silent: Vec<RawClient> = silent.collect();
     // The restarted node connects to both others, and neither of them connects to it.
     nodes.all[0].kill_and_restart();
-    wait_until("all nodes are connected", Duration::from_secs(60), || {
+    wait_until("all nodes are connected", PATIENCE, || {
         let connected = |node| Scrape::of(node).sum("hutong_peers_connected", &[]);
         nodes.all.iter().all(|node| connected(node) == 2.0)
     });
@@ -213,7 +211,8 @@ fn beat_all(clients: &mut [RawClient], members: &[String], epoch: i32) -> Vec<i1
 
 #[test]
 fn ten_thousand_members_that_come_and_go_harm_no_other_group() {
-    let arena = Arena::new(&[]);
+    // No session may end during the test, however slow the machine is.
+    let arena = Arena::new(&["--set", "group.consumer.session.timeout.ms=1800000"]);
     let mut neighbour = arena.client();
     neighbour.create_topic("shared", 100, &[]);
     assert_eq!(neighbour.call(HEARTBEAT, &heartbeat("quiet", "one", 0)).error_code, 0);
@@ -245,7 +244,7 @@ fn ten_thousand_classic_members_that_join_and_vanish_hold_nobody_up_for_long() {
     }
     // The members that vanished are removed when the broker notices that they are gone.
     let mut patient = arena.client();
-    wait_until("a member is alone in the group", Duration::from_secs(60), || {
+    wait_until("a member is alone in the group", PATIENCE, || {
         let joined = patient.call(JOIN, &join);
         joined.error_code == 0 && joined.members.len() == 1
     });

@@ -11,7 +11,7 @@ use hutong::kafka::record_batch::{Producer, batches, build_batch};
 
 const RECORDS: i64 = 40;
 /// How long the broker's message about the damage may take on a busy machine.
-const TOLD_TIMEOUT: Duration = Duration::from_secs(20);
+const TOLD_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn value(topic: &str, number: i64) -> String {
     format!("{topic}/{number:03}/{}", "filling".repeat(100))

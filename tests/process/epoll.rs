@@ -1,7 +1,6 @@
 //! Tests the broker under seccomp filters that refuse io_uring, as those of containers do.
 
 use std::fs;
-use std::time::Duration;
 
 use nix::libc::{self, SYS_io_uring_enter, SYS_io_uring_setup, SYS_sched_setaffinity};
 use nix::sched::sched_getaffinity;
@@ -12,7 +11,7 @@ use crate::program::hutong;
 use crate::raw::batch_of;
 use crate::records::read_partition;
 use crate::stops_and_refusals::refusal;
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, wait_until};
 use hutong::config::allowed_cpus;
 
 const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
@@ -63,7 +62,7 @@ fn asked_for_epoll_a_node_tries_no_ring_and_leaves_its_disk_threads_unpinned() {
     under_filter(SYS_io_uring_setup, libc::SECCOMP_RET_KILL_PROCESS, || {
         let broker = serve_pinned("epoll");
         let all = sched_getaffinity(Pid::from_raw(0));
-        wait_until("disk threads on all CPUs", Duration::from_secs(30), || {
+        wait_until("disk threads on all CPUs", PATIENCE, || {
             let threads = disk_threads(&broker);
             threads.len() >= 2 && threads.iter().all(|thread| sched_getaffinity(*thread) == all)
         });

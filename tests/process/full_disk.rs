@@ -4,13 +4,12 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Duration;
 
 use crate::broker::{Broker, Scratch};
 use crate::program::system;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, batch_of};
 use crate::scrape::{self, Scrape};
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, wait_until};
 use hutong_testkit::or_skip;
 
 const DISK_BYTES: u64 = 300 << 20;
@@ -160,7 +159,7 @@ fn produce_again(client: &mut RawClient, end: i64) -> i64 {
 }
 
 fn append_when_taken(client: &mut RawClient, topic: &str, end: i64, value: &[u8]) -> i64 {
-    wait_until("records are taken again", Duration::from_secs(60), || {
+    wait_until("records are taken again", PATIENCE, || {
         let (error, offset) = client.produce(topic, 0, batch_of(value));
         assert!(error == 0 && offset == end || error == KAFKA_STORAGE_ERROR, "{error}");
         error == 0

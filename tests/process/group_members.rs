@@ -11,10 +11,10 @@ use std::time::Duration;
 use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 
-use crate::broker::kill_with_test;
 use crate::program::Process;
 use crate::records::config;
 use crate::waiting::Background;
+use hutong_testkit::server::kill_with_test;
 
 /// The topic that all members read.
 pub const TOPIC: &str = "shared";

@@ -3,49 +3,30 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
-use kafka_protocol::protocol::Request;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+use crate::broker::{Broker, Scratch, serve};
+use crate::program::HUTONG;
+use crate::raw::now_ms;
 use hutong::config::{Config, RawConfig};
 use hutong::kafka::record_batch::{Producer, build_batch};
 use hutong::runtime::data_dir::DataDir;
-use hutong_testkit::requests::{delete_before, produce_batch};
-use hutong_testkit::transactions::produced;
-use hutong_testkit::{CORRELATION_ID, TempDir, decode, frame};
+use hutong_testkit::requests::delete_before;
 
 const SEGMENT_BYTES: u64 = 32 << 20;
 
-/// A data directory that is deleted at the end of the test.
+/// A data directory.
 struct TestDir {
     path: PathBuf,
-    _above: TempDir,
 }
 
 impl TestDir {
-    fn new() -> TestDir {
-        let above = TempDir::default();
-        TestDir { path: above.join("data"), _above: above }
-    }
-
-    fn serve_command(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        command.args(["serve", "--listen", "127.0.0.1:0", "--shards", "1", "--no-pin"]);
-        command.args(["--segment-bytes", &SEGMENT_BYTES.to_string()]);
-        command.arg("--data-dir").arg(&self.path);
-        command.stdout(Stdio::null()).stderr(Stdio::piped());
-        command
-    }
-
     fn journal(&self, command: &str, more: &[&str]) -> Output {
-        let mut journal = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        let mut journal = Command::new(HUTONG);
         journal.args(["journal", command]).arg(&self.path).args(more).output().unwrap()
     }
 
@@ -81,70 +62,13 @@ impl TestDir {
     }
 }
 
-/// A broker that is killed at the end of the test.
-struct Broker {
-    process: Child,
-    address: String,
-}
-
-impl Broker {
-    fn start(dir: &TestDir) -> Broker {
-        let mut process = dir.serve_command().spawn().unwrap();
-        let mut lines = BufReader::new(process.stderr.take().unwrap()).lines();
-        let mut said = Vec::new();
-        let address = loop {
-            let line = lines.next().unwrap_or_else(|| panic!("never ready: {said:?}")).unwrap();
-            if let Some((_, rest)) = line.split_once("1 shard at ") {
-                break rest.split(',').next().unwrap().to_owned();
-            }
-            said.push(line);
-        };
-        // The broker must not block when it logs more lines.
-        std::thread::spawn(move || lines.for_each(drop));
-        Broker { process, address }
-    }
-
-    fn create_topic(&self, name: &str) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        command.args(["topic", "create", name, "--bootstrap", &self.address]);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.write_all(&frame(version, request)).unwrap();
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).unwrap();
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        stream.read_exact(&mut answer).unwrap();
-        assert_eq!(answer[..4], CORRELATION_ID.to_be_bytes());
-        decode(version, answer.into())
-    }
-
-    /// Produces a batch of two records to partition 0 with `acks=-1`. Returns its offset.
-    fn produce(&mut self, topic: &str) -> i64 {
-        let records = [(Some(&b"key"[..]), &b"value"[..]), (None, b"another value")];
-        let batch = build_batch(&records, 1_700_000_000_000, Producer::NONE);
-        produced(&self.ask(3, &produce_batch(topic, 0, batch))).expect("no error")
-    }
-
-    fn delete_records(&mut self, topic: &str, before: i64) {
-        let answer = self.ask(0, &delete_before(topic, 0, before).with_timeout_ms(10_000));
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
-    }
-
-    fn stop(mut self, signal: Signal) {
-        kill(Pid::from_raw(self.process.id() as i32), signal).unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Produces a batch of two records to partition 0 with `acks=-1`. Returns its offset.
+fn produce(broker: &Broker, topic: &str) -> i64 {
+    let records = [(Some(&b"key"[..]), &b"value"[..]), (None, b"another value")];
+    let batch = build_batch(&records, now_ms(), Producer::NONE);
+    let (error, offset) = broker.client().produce(topic, 0, batch);
+    assert_eq!(error, 0);
+    offset
 }
 
 /// The positions of the entries with records of a topic.
@@ -169,19 +93,20 @@ fn assert_refused(output: &Output, parts: &[&str]) {
 
 #[test]
 fn a_journal_is_inspected_verified_and_its_damage_named() {
-    let dir = TestDir::new();
-    let mut broker = Broker::start(&dir);
-    broker.create_topic("orders");
-    broker.create_topic("audit");
-    broker.produce("audit");
+    let mut broker = Broker::small(1, &[]);
+    let dir = TestDir { path: broker.data_dir() };
+    broker.with_topic("orders", 1, &[]);
+    broker.with_topic("audit", 1, &[]);
+    produce(&broker, "audit");
     for n in 0..10 {
-        assert_eq!(broker.produce("orders"), n * 2);
+        assert_eq!(produce(&broker, "orders"), n * 2);
     }
-    broker.delete_records("orders", 16);
+    let deleted = broker.client().call(0, &delete_before("orders", 0, 16).with_timeout_ms(60_000));
+    assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
     for command in ["inspect", "verify"] {
         assert_refused(&dir.journal(command, &[]), &["in use", "stop that node first"]);
     }
-    broker.stop(Signal::SIGTERM);
+    broker.stop_cleanly();
     let before = dir.files();
 
     let (inspected, code) = dir.journal_json("inspect", &["--entries"]);
@@ -243,14 +168,14 @@ fn assert_inspected(inspected: &Value) {
 
 #[test]
 fn a_node_with_damage_in_the_middle_does_not_start_and_changes_nothing() {
-    let dir = TestDir::new();
-    let mut broker = Broker::start(&dir);
-    broker.create_topic("orders");
+    let mut broker = Broker::small(1, &[]);
+    let dir = TestDir { path: broker.data_dir() };
+    broker.with_topic("orders", 1, &[]);
     for _ in 0..8 {
-        broker.produce("orders");
+        produce(&broker, "orders");
     }
     // The broker is killed, so that no checkpoint covers the entries.
-    broker.stop(Signal::SIGKILL);
+    broker.kill();
     let (inspected, code) = dir.journal_json("inspect", &["--entries"]);
     assert_eq!(code, 0, "{inspected:#}");
     assert_eq!(inspected["groups"][0]["checkpoint"], Value::Null);
@@ -259,19 +184,20 @@ fn a_node_with_damage_in_the_middle_does_not_start_and_changes_nothing() {
     dir.flip(orders[2] + 150);
     let before = dir.files();
     let position = format!("position {}", orders[2]);
-    let refused = dir.serve_command().output().unwrap();
+    let refused = serve(&dir.path, 0, 1).arg("--no-pin").output().unwrap();
     assert_refused(&refused, &["group 0", "segment 0", &position, "as it is: they give it"]);
     assert!(dir.files() == before, "nothing was changed");
     // Once the damage is undone, the node works again.
     dir.flip(orders[2] + 150);
-    let mut broker = Broker::start(&dir);
-    assert_eq!(broker.produce("orders"), 16);
-    broker.stop(Signal::SIGTERM);
+    broker.restart();
+    assert_eq!(produce(&broker, "orders"), 16);
+    broker.stop_cleanly();
 }
 
 #[test]
 fn what_is_no_data_directory_is_refused_and_left_alone() {
-    let dir = TestDir::new();
+    let scratch = Scratch::new();
+    let dir = TestDir { path: scratch.path.join("data") };
     assert_refused(&dir.journal("verify", &[]), &["can't open"]);
     fs::create_dir(&dir.path).unwrap();
     for command in ["inspect", "verify"] {
@@ -282,7 +208,8 @@ fn what_is_no_data_directory_is_refused_and_left_alone() {
 
 #[test]
 fn of_a_cluster_there_are_the_groups_of_the_node() {
-    let dir = TestDir::new();
+    let scratch = Scratch::new();
+    let dir = TestDir { path: scratch.path.join("data") };
     let settings = RawConfig {
         data_dir: Some(dir.path.clone()),
         cluster_id: Some("c1".into()),

@@ -45,7 +45,7 @@ fn load(bootstrap: &str, name: usize, ledger: &Ledger) -> Background<u64> {
 fn short_load(bootstrap: &str, name: usize) -> (Ledger, u64) {
     let ledger = Ledger::default();
     let loader = load(bootstrap, name, &ledger);
-    wait_until("records are acknowledged", Duration::from_secs(30), || ledger.count() >= 200);
+    wait_until("records are acknowledged", PATIENCE, || ledger.count() >= 200);
     let each = loader.stop();
     assert_each_once(&ledger);
     (ledger, each)
@@ -123,7 +123,7 @@ fn partitions_are_served_by_two_shards_and_one_and_two_again() {
             let read = read_partition(&bootstrap, TOPIC, partition);
             assert!(read.iter().map(|(_, value)| value).eq(&expected), "partition {partition}");
         }
-        assert!(began.elapsed() < Duration::from_secs(30));
+        assert!(began.elapsed() < PATIENCE);
     }
 }
 

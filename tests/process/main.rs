@@ -2,11 +2,11 @@
 //! garbage and filled up.
 //!
 //! Each test starts a broker of its own, with free ports on the loopback interface and a directory
-//! of its own, and leaves nothing behind. A test that takes a minute says so in its name.
+//! of its own, and leaves nothing behind. Several run at once, so a bound on time goes through
+//! `waiting::assert_quick`.
 
 mod broker;
 mod bystander;
-mod dice;
 mod disk;
 mod group_members;
 mod mirror;

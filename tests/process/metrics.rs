@@ -177,7 +177,7 @@ fn errors_are_counted_by_api_and_name() {
     let mut unknown = broker.client();
     unknown.send(&frame_around(999, 0, false, b""));
     unknown.answer();
-    wait_until("all is counted", Duration::from_secs(30), || {
+    wait_until("all is counted", PATIENCE, || {
         let told = Scrape::of(&broker);
         told.sum("hutong_bad_frames_total", &[]) == 1.0
             && told.sum("hutong_bad_requests_total", &[]) == 1.0

@@ -11,6 +11,7 @@ use crate::console::{Tool, consume, produce, run};
 use crate::disk::copy;
 use crate::full_disk::SmallDisk;
 use crate::program::{Ran, ask, hutong};
+use crate::raw::RawClient;
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
 struct Sites {
@@ -205,6 +206,10 @@ fn a_topics_delay_holds_the_consumers_of_a_copy_and_not_its_mirror() {
     write(&sites.source, "late", 10..20);
     sites.ask("promote --all").expect(0, "promoted 2 topics");
     assert!(run(&west, "topic describe late").contains("86400000"));
+    let fetches = [0, 1]
+        .map(|shard| RawClient::connect(&sites.target.shard_address(shard)).fetch("late", 0, 0));
+    let (.., records) = fetches.iter().find(|it| it.0 == 0).expect("one shard leads it");
+    assert!(records.is_empty(), "a consumer gets nothing while the delay lasts");
     run(&west, "topic alter late --delete-config hutong.delay.ms");
     assert_eq!(consume(&west, "late --from beginning"), lines(0..20));
 }

@@ -32,7 +32,7 @@ pub const PRODUCE: i16 = 9;
 pub const FETCH: i16 = 12;
 pub const KAFKA_STORAGE_ERROR: i16 = 56;
 /// How long an answer may take before the test fails.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One connection.
 pub struct RawClient<S = TcpStream> {

@@ -1,33 +1,29 @@
 //! Tests at which addresses a broker is reached, and what happens when too many clients connect.
 
-use std::io::{BufRead, BufReader};
 use std::net::{Ipv6Addr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 use kafka_protocol::messages::MetadataRequest;
 use nix::sys::resource::{Resource, setrlimit};
 
-use crate::broker::{PORT_TRIES, Scratch, free_ports, kill_with_test, serve};
-use crate::program::{HUTONG, Process};
+use crate::broker::{PORT_TRIES, Scratch, free_ports, serve};
+use crate::program::HUTONG;
 use crate::raw::{RawClient, one_record};
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, wait_until};
 use hutong_testkit::or_skip;
+use hutong_testkit::server::{self, Log, Server};
 
 const METADATA: i16 = 12;
 
 /// Starts a broker on free ports. `command` is given the first of them.
-fn start(shards: u16, command: impl Fn(u16) -> Command) -> (Process, u16) {
+fn start(shards: u16, command: impl Fn(u16) -> Command) -> (Server, u16) {
     for _ in 0..PORT_TRIES {
         let port = free_ports(shards);
-        let mut child = command(port).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-        let served = Process(child);
-        if lines.any(|line| line.starts_with("hutong ready:")) {
-            // A full pipe would block the broker, so a thread reads the rest of its output.
-            std::thread::spawn(move || lines.count());
-            return (served, port);
+        let served = Server::spawn(&mut command(port), &Log::default());
+        match served.ready() {
+            Ok(_) => return (served, port),
+            Err(said) => assert!(said.contains("the port is in use"), "{said}"),
         }
     }
     panic!("it doesn't start");
@@ -35,10 +31,9 @@ fn start(shards: u16, command: impl Fn(u16) -> Command) -> (Process, u16) {
 
 /// The command for a broker with two shards, whose addresses are in these flags.
 fn two_shards(scratch: &Scratch, flags: &str) -> Command {
-    let mut command = Command::new(HUTONG);
-    command.args(["serve", "--shards", "2", "--no-pin", "--segment-bytes", "32MiB"]);
-    command.args(flags.split(' ')).arg("--data-dir").arg(scratch.path.join("data"));
-    kill_with_test(command.stderr(Stdio::piped()));
+    let mut command = server::serve(HUTONG, &scratch.path.join("data"));
+    command.args(["--shards", "2", "--no-pin", "--no-page", "--segment-bytes", "32MiB"]);
+    command.args(flags.split(' '));
     command
 }
 
@@ -106,9 +101,9 @@ fn clients_leave_it_the_files_that_it_needs() {
     // The records fill several segments. The broker must open a file for each, although the crowd
     // wants all descriptors.
     client.append("t", 0..200, 512 << 10);
-    assert!(served.0.try_wait().unwrap().is_none(), "it runs");
+    assert!(served.child.try_wait().unwrap().is_none(), "it runs");
     drop(crowd);
-    wait_until("there is room again", Duration::from_secs(20), || {
+    wait_until("there is room again", PATIENCE, || {
         RawClient::connect(&address).try_call(METADATA, &MetadataRequest::default()).is_ok()
     });
 }

@@ -1,6 +1,6 @@
 //! Tests how soon a broker is ready, and what it uses while it is idle.
 //!
-//! The tests print what they measure. Their limits leave room for other load on the machine.
+//! The tests print what they measure.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use kafka_protocol::messages::ProduceRequest;
 
 use crate::broker::Broker;
 use crate::raw::{PRODUCE, RawClient, frame_of, one_record, produce};
+use crate::waiting::assert_quick;
 
 const READY_MAX: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(5);
@@ -19,6 +20,7 @@ const BATCHES: i32 = 1100;
 const WINDOW: i32 = 8;
 
 #[test]
+#[ignore = "it keeps the disk from other tests: tests/full runs it"]
 fn a_gibibyte_of_journal_is_ready_again_soon_after_a_kill_and_after_a_stop() {
     let mut broker = Broker::start(1, &[]);
     let mut client = broker.with_topic("much", 1, &[]);
@@ -37,8 +39,8 @@ fn a_gibibyte_of_journal_is_ready_again_soon_after_a_kill_and_after_a_stop() {
         "ready with {BATCHES} MB of journal: {after_kill:?} after a kill, \
          {after_stop:?} after a stop"
     );
-    assert!(after_kill < READY_MAX, "{after_kill:?}");
-    assert!(after_stop < READY_MAX, "{after_stop:?}");
+    assert_quick(after_kill, READY_MAX);
+    assert_quick(after_stop, READY_MAX);
 }
 
 /// What must be ready again within `TEN_READY_MAX`: 10 GiB in batches of 64 KiB, on two shards.
@@ -135,8 +137,8 @@ fn a_fresh_broker_is_ready_soon_and_takes_little_while_nothing_happens() {
          {percent:.1}% of a CPU",
         rss >> 20
     );
-    assert!(ready < READY_MAX, "{ready:?}");
-    assert!(percent < IDLE_CPU_PERCENT_MAX, "{percent}%");
+    assert_quick(ready, READY_MAX);
+    assert_quick(used, IDLE.mul_f64(IDLE_CPU_PERCENT_MAX / 100.0));
     assert!(rss < RSS_MAX, "{} MB", rss >> 20);
 }
 
@@ -160,6 +162,6 @@ fn a_hundred_thousand_partitions_are_there_again_after_a_kill() {
         last + 1,
         broker.rss() >> 20
     );
-    assert!(after_kill < READY_MAX, "{after_kill:?}");
-    assert!(after_stop < READY_MAX, "{after_stop:?}");
+    assert_quick(after_kill, READY_MAX);
+    assert_quick(after_stop, READY_MAX);
 }

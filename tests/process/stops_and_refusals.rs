@@ -9,12 +9,12 @@ use crate::broker::{Broker, Scratch, free_ports, serve};
 use crate::program::HUTONG;
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
-use crate::waiting::wait_until;
+use crate::waiting::{PATIENCE, assert_quick, wait_until};
 
-/// More time than the broker allows itself, as other tests use the same machine.
+/// The time that the broker allows itself.
 const STOP_MAX: Duration = Duration::from_secs(5);
 /// A refusal comes at once, unless it concerns a port or a lock that may soon be free.
-const REFUSAL_MAX: Duration = Duration::from_secs(20);
+const REFUSAL_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn sigterm_in_the_middle_of_a_load_ends_well_and_keeps_what_was_acknowledged() {
@@ -27,14 +27,14 @@ fn sigterm_in_the_middle_of_a_load_ends_well_and_keeps_what_was_acknowledged() {
             let (address, acknowledged) = (broker.shard_address(shard), &acknowledged);
             scope.spawn(move || load(&address, acknowledged));
         }
-        wait_until("a load on both shards", Duration::from_secs(30), || {
+        wait_until("a load on both shards", PATIENCE, || {
             acknowledged.lock().unwrap().iter().all(|values| values.len() > 200)
         });
         broker.stop()
     });
     println!("SIGTERM under load: {status}, after {took:?}");
     assert_eq!(status.code(), Some(0), "{}", broker.said());
-    assert!(took < STOP_MAX, "{took:?}");
+    assert_quick(took, STOP_MAX);
     broker.restart();
     for (partition, values) in (0..).zip(acknowledged.into_inner().unwrap()) {
         let read = read_partition(&bootstrap, "load", partition);
@@ -68,7 +68,7 @@ fn an_idle_broker_stops_at_once() {
     let mut broker = Broker::small(1, &[]);
     let (status, took) = broker.stop();
     assert_eq!(status.code(), Some(0), "{}", broker.said());
-    assert!(took < STOP_MAX, "{took:?}");
+    assert_quick(took, STOP_MAX);
 }
 
 #[test]

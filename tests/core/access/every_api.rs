@@ -184,7 +184,7 @@ fn share_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
         "ShareGroupHeartbeat" => case(v, &[read, describe_topic], beat(SHARED, "second", 0, &[T])),
         "ShareGroupDescribe" => case(v, &[describe, describe_topic], describe_share_group(SHARED)),
         "ShareFetch" => case(v, &[read, read_topic], share_fetch(SHARED, "second", (id, 0))),
-        // The topic's right needs a session, which `tests/queues` has.
+        // The topic's right needs a session, which `tests/core/queues` has.
         "ShareAcknowledge" => case(v, &[read], share_acknowledge(SHARED, "second", (id, 0), &[]))
             .tolerating(ErrorCode::SHARE_SESSION_NOT_FOUND.0),
         "DescribeShareGroupOffsets" => {

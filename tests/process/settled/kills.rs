@@ -6,8 +6,8 @@ use super::files::{dense, first_segment, numbers, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream, under_load};
 use super::{PATIENCE, SMALL_JOURNAL, assert_whole, lone_node};
 use crate::broker::Broker;
-use crate::dice::Dice;
 use crate::nodes::{Nodes, bootstrap_of};
+use hutong_testkit::Dice;
 
 /// How often a lone node is killed, unless HUTONG_SETTLE_KILLS says otherwise.
 const KILLS: usize = 4;
@@ -34,7 +34,7 @@ fn kill_at_random(nodes: &mut [Broker], kills: usize) {
     let client = &mut Client::new(&addresses);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
-    let (mut dice, mut half_written) = (Dice::new(), 0);
+    let (mut dice, mut half_written) = (Dice::of_this_run(), 0);
     plain.send(client, 2 * SEGMENT);
     // The pause keeps a long run on a fast machine from filling the disk.
     under_load(&addresses, &[&keyed, &plain], Duration::from_millis(25), || {

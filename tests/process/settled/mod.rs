@@ -23,7 +23,7 @@ use serde_json::Value;
 use crate::broker::Broker;
 use crate::program::{Ran, hutong};
 
-/// Work is planned only every ten seconds, and the machine may be busy.
+/// Work may take several rounds, and the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(180);
 const SMALL_JOURNAL: [&str; 4] = ["--journal-bytes", "32MiB", "--groups", "1"];
 

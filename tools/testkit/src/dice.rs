@@ -4,6 +4,13 @@
 pub struct Dice(pub u64);
 
 impl Dice {
+    /// Begins with a seed of this run, and prints it.
+    pub fn of_this_run() -> Dice {
+        let seed = u64::from(std::process::id());
+        println!("seed {seed}");
+        Dice(seed)
+    }
+
     /// A number below `sides`.
     pub fn roll(&mut self, sides: usize) -> usize {
         self.0 =

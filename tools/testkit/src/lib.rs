@@ -3,7 +3,7 @@
 //! A [`Cluster`] gives its shards a [`Disk`] and a network, and a [`Node`] is a cluster of one.
 //! `requests` and `admin` build requests, [`frame`] encodes them, and [`errors()`] looks through a
 //! response. `sasl`, `fetch_session`, `shares` and `transactions` are the client's side of those
-//! protocols.
+//! protocols. `server` is for the tests that need a real process.
 
 pub mod admin;
 mod cluster;
@@ -14,6 +14,7 @@ pub mod fetch_session;
 pub mod node;
 pub mod requests;
 pub mod sasl;
+pub mod server;
 pub mod shares;
 mod skip;
 mod temp_dir;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::Write;
 
-/// With this variable, a skip is a failure. `tests/prepare.sh` sets it.
+/// With this variable, a skip is a failure. `tests/steps/prepare.sh` sets it.
 const SWITCH: &str = "HUTONG_NO_SKIPS";
 
 /// Returns something that a test needs, or tells the user what is left out for lack of it.

@@ -1,8 +1,9 @@
 //! Processes that tests start and stop.
 
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
+
+use hutong_testkit::server::{self, Log};
 
 pub const LOAD: &str = env!("CARGO_BIN_EXE_hutong-load");
 
@@ -18,60 +19,31 @@ impl Scratch {
 
 /// A process that listens on an address. It is killed when this value is dropped.
 pub struct Server {
-    pub child: Child,
+    pub process: server::Server,
     pub address: String,
 }
 
 impl Server {
     /// Starts a sink.
     pub fn sink(flags: &[&str]) -> Server {
-        let mut command = Command::new(LOAD);
-        command.args(["sink", "--listen", "127.0.0.1:0"]).args(flags);
-        Server::start(command, |line| {
-            line.strip_prefix("hutong-load sink ready: ").map(str::to_owned)
-        })
+        Server::start(Command::new(LOAD).args(["sink", "--listen", "127.0.0.1:0"]).args(flags))
     }
 
     /// Starts a broker, if its binary exists.
-    pub fn broker(data: &Path) -> Option<Server> {
-        let mut command = Command::new(broker_binary()?);
-        command.args(["serve", "--listen", "127.0.0.1:0", "--shards", "1", "--no-pin"]);
-        command.args(["--segment-bytes", "32MiB", "--data-dir"]).arg(data);
-        Some(Server::serve(command))
+    pub fn broker(dir: &Scratch, shards: u16) -> Option<Server> {
+        Server::broker_with(dir, &format!("--listen 127.0.0.1:0 --shards {shards}"))
     }
 
-    /// Runs a command line of `hutong serve`.
-    pub fn serve(command: Command) -> Server {
-        Server::start(command, |line| {
-            let at = line.strip_prefix("hutong ready:")?.split(" at ").nth(1)?;
-            Some(at.split([',', ' ', '-']).next()?.to_owned())
-        })
+    /// The same with flags that say where it listens. They may name files in `dir`.
+    pub fn broker_with(dir: &Scratch, flags: &str) -> Option<Server> {
+        let mut command = server::serve(broker_binary()?, &dir.0.join("data"));
+        command.args(["--no-pin", "--no-page", "--segment-bytes", "32MiB"]);
+        Some(Server::start(command.args(flags.split_whitespace()).current_dir(&*dir.0)))
     }
 
-    fn start(mut command: Command, address: impl Fn(&str) -> Option<String>) -> Server {
-        let mut child =
-            command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it can be run");
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let found = lines.by_ref().map_while(Result::ok).find_map(|line| address(&line));
-        let Some(address) = found else {
-            let _ = child.kill();
-            let _ = child.wait();
-            panic!("it did not start");
-        };
-        // The output must be read, because a full pipe would stop the process.
-        std::thread::spawn(move || lines.count());
-        Server { child, address }
-    }
-
-    pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
+    fn start(command: &mut Command) -> Server {
+        let process = server::Server::spawn(command, &Log::default());
+        Server { address: process.ready().unwrap(), process }
     }
 }
 

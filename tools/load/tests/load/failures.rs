@@ -1,17 +1,37 @@
 //! Every error is reported in one line with an exit code, and what was measured before is kept.
 
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::common::{LOAD, Scratch, Server, complaints, json, load};
+use hutong_hlog::log::LogReader;
+use hutong_testkit::server::kill_with_test;
 
 /// An address where nobody listens.
 fn nobody() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
+}
+
+/// Starts a long run, and waits until its log has a request.
+fn measuring(sink: &Server, pace: [&str; 2]) -> Child {
+    let (scratch, began) = (Scratch::default(), Instant::now());
+    let hlog = scratch.0.join("a.hlog");
+    let mut command = Command::new(LOAD);
+    command.args(["produce", "--brokers", &sink.address, "--warmup", "0s", "--duration", "1h"]);
+    command.args(pace).args(["--json", "--interval", "200ms", "--hlog"]).arg(&hlog);
+    kill_with_test(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let run = command.spawn().unwrap();
+    let intervals = || LogReader::open(&hlog).into_iter().flatten().map_while(Result::ok);
+    while intervals().all(|(_, histogram)| histogram.is_empty()) {
+        assert!(began.elapsed() < Duration::from_secs(60), "nothing is measured");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    run
 }
 
 #[test]
@@ -68,15 +88,8 @@ fn a_disk_that_fills_up_ends_the_run_and_keeps_what_was_measured() {
 #[test]
 fn a_broker_that_dies_is_waited_for_and_then_given_up() {
     let mut sink = Server::sink(&[]);
-    let run = Command::new(LOAD)
-        .args(["produce", "--brokers", &sink.address, "--warmup", "0s", "--duration", "1h"])
-        .args(["--rate", "1000", "--json"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    sink.kill();
+    let run = measuring(&sink, ["--rate", "1000"]);
+    sink.process.child.kill().unwrap();
     let output = run.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let said = complaints(&output);
@@ -111,14 +124,7 @@ fn a_rate_that_cant_be_held() {
 #[test]
 fn a_signal_ends_a_run_and_keeps_what_was_measured() {
     let sink = Server::sink(&[]);
-    let run = Command::new(LOAD)
-        .args(["produce", "--brokers", &sink.address, "--warmup", "0s", "--duration", "1h"])
-        .args(["--in-flight", "1", "--json"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    let run = measuring(&sink, ["--in-flight", "1"]);
     kill(Pid::from_raw(run.id() as i32), Signal::SIGINT).unwrap();
     let output = run.wait_with_output().unwrap();
     assert!(output.status.success(), "{:?}", complaints(&output));

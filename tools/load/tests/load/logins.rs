@@ -26,11 +26,11 @@ impl Secured {
         std::fs::write(files.file("password"), "open sesame\n").unwrap();
         succeeded(hutong("cert create-ca .").output().unwrap());
         succeeded(hutong("cert create-node . --host 127.0.0.1").output().unwrap());
-        let broker = Server::serve(hutong(&format!(
-            "serve --data-dir data --listeners SASL_SSL://127.0.0.1:0 --shards 1 --no-pin \
-             --segment-bytes 32MiB --ssl-certificate node.crt --ssl-key node.key \
-             --bootstrap-user admin --bootstrap-password-file password {flags}"
-        )));
+        let flags = format!(
+            "--listeners SASL_SSL://127.0.0.1:0 --shards 1 --ssl-certificate node.crt \
+             --ssl-key node.key --bootstrap-user admin --bootstrap-password-file password {flags}"
+        );
+        let broker = Server::broker_with(&files, &flags)?;
         Some(Secured { broker, files })
     }
 
@@ -92,7 +92,7 @@ fn large_batches_come_back_whole_and_idle_connections_are_held() {
         assert_eq!([&sent["errors"], &read["errors"]], [&serde_json::json!({}); 2]);
     }
 
-    let pid = secured.broker.child.id();
+    let pid = secured.broker.process.child.id();
     let idle = secured.result(&format!("handshakes --hold 20 --duration 1ms --pid {pid}"), login);
     assert_eq!([&idle["connections"], &idle["held"]], [20, 20]);
     assert!(idle["broker_bytes_each"].is_u64(), "{idle}");

@@ -1,17 +1,10 @@
 //! Runs `transactions` and `verify --transactions` against a broker with two shards.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
-use crate::common::{Scratch, Server, broker_binary, complaints, json, load};
+use crate::common::{Scratch, Server, complaints, json, load};
 use hutong_load::verify::Running;
-
-fn broker(scratch: &Scratch) -> Option<Server> {
-    let mut command = Command::new(broker_binary()?);
-    command.args(["serve", "--listen", "127.0.0.1:0", "--shards", "2", "--no-pin", "--no-page"]);
-    command.args(["--segment-bytes", "32MiB", "--data-dir", &scratch.file("data")]);
-    Some(Server::serve(command))
-}
 
 fn run(broker: &Server, line: &str) -> Output {
     load(&line.split(' ').chain(["--bootstrap", &broker.address, "--json"]).collect::<Vec<_>>())
@@ -20,7 +13,7 @@ fn run(broker: &Server, line: &str) -> Output {
 #[test]
 fn the_transactions_that_are_counted_are_in_the_topic() {
     let scratch = Scratch::default();
-    let Some(broker) = broker(&scratch) else { return };
+    let Some(broker) = Server::broker(&scratch, 2) else { return };
     for (version, aborts) in [(1, 0), (2, 0), (2, 100)] {
         let topic = format!("--topic t{version}-{aborts}");
         let line = format!(
@@ -47,7 +40,7 @@ fn the_transactions_that_are_counted_are_in_the_topic() {
 #[test]
 fn verify_finds_nothing_until_the_outcomes_are_swapped() {
     let scratch = Scratch::default();
-    let Some(broker) = broker(&scratch) else { return };
+    let Some(broker) = Server::broker(&scratch, 2) else { return };
     let state = scratch.file("state");
     let line = "--transactions --partitions 4 --producers 4 --batch-records 1 --duration 1h";
     let line = line.split(' ').chain(["--bootstrap", &broker.address, "--state", &state]);

@@ -60,7 +60,7 @@ fn consume_reads_each_record_once_and_ends_at_the_end() {
 #[test]
 fn records_go_through_a_broker_and_back() {
     let scratch = Scratch::default();
-    let Some(broker) = Server::broker(&scratch.0.join("data")) else { return };
+    let Some(broker) = Server::broker(&scratch, 1) else { return };
     let mut args = vec!["e2e", "--brokers", &broker.address, "--partitions", "4", "--json"];
     args.extend(SHORT);
     args.extend(["--rate", "200", "--batch-records", "3", "--threads", "2", "--keys", "20"]);
@@ -78,7 +78,7 @@ fn records_go_through_a_broker_and_back() {
 #[test]
 fn a_backlog_is_built_and_drained() {
     let scratch = Scratch::default();
-    let Some(broker) = Server::broker(&scratch.0.join("data")) else { return };
+    let Some(broker) = Server::broker(&scratch, 1) else { return };
     let file = scratch.file("w.toml");
     let workload = "topics = 2\npartitionsPerTopic = 2\nsubscriptionsPerTopic = 2\n\
                     messageSize = 1000\nproducerRate = 100\nconsumerBacklogSizeGB = 0.002\n\
@@ -97,7 +97,7 @@ fn a_backlog_is_built_and_drained() {
 #[test]
 fn a_queue_is_worked_through_and_its_deliveries_are_timed() {
     let scratch = Scratch::default();
-    let Some(broker) = Server::broker(Path::new(&scratch.file("data"))) else { return };
+    let Some(broker) = Server::broker(&scratch, 1) else { return };
     let run = |line: &str| {
         let words = line.split(' ').chain(["--bootstrap", &broker.address]);
         json(&load(&words.collect::<Vec<_>>()))

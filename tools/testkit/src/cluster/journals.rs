@@ -14,11 +14,15 @@ impl Cluster {
         let mut entries = Vec::new();
         let disk = &mut self.nodes[node].disk;
         loop {
-            let mut bytes = vec![0; 1 << 20];
-            disk.read(RaftGroupId(0), SegmentId(0), position.0, &mut bytes).expect("it reads");
-            let Some(entry) = Entry::read(&bytes, position) else { return entries };
-            let end = entry.end();
-            bytes.truncate((end.0 - position.0) as usize);
+            // Most entries are small, and a test looks at thousands.
+            let found = [BLOCK, 16 * BLOCK, 1 << 20].into_iter().find_map(|size| {
+                let mut bytes = vec![0; size];
+                disk.read(RaftGroupId(0), SegmentId(0), position.0, &mut bytes).expect("it reads");
+                let end = Entry::read(&bytes, position)?.end();
+                bytes.truncate((end.0 - position.0) as usize);
+                Some((bytes, end))
+            });
+            let Some((bytes, end)) = found else { return entries };
             entries.push(bytes);
             position = end;
         }
