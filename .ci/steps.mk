@@ -1,0 +1,27 @@
+# The steps of .ci/run: one main path of each feature. tests/steps/full.mk has the rest.
+include $(ROOT)/tests/steps/rules.mk
+
+# The scripts test the program that the tests have built. It has overflow checks.
+export HUTONG_BIN := $(ROOT)/target/debug/hutong
+
+$(call step,format,,cargo fmt --all --check && .ci/features)
+$(call step,lint,,.ci/lint)
+# These three take Cargo's lock on the same folder, one after the other.
+$(call step,clippy,format,cargo clippy --workspace --all-targets --test kernel_notes --features hutong-fuzz/libfuzzer \
+    -- -D warnings)
+$(call step,rustdoc,clippy,RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps)
+$(call step,build,rustdoc lint,cargo test --workspace --no-run)
+$(call step,tests,build,cargo test --workspace)
+$(call step,instructions,format,cargo build --profile dist --workspace --bin hutong-instructions && \
+    target/dist/hutong-instructions)
+
+$(call step,mirror,build,tests/interop/mirror --only kafka-4.4)
+$(call step,packages,build,tests/packages)
+$(call step,ecosystem,build,tests/interop/ecosystem --only connect --only streams --only mirror-maker)
+$(call step,transactions,build,tests/interop/transactions --only confluent-kafka --only franz-go)
+$(call step,clients,build,tests/interop/run --only kcat --only confluent-kafka --only java --only franz-go)
+$(call step,released,build,tests/released/open)
+$(call step,queues,build,tests/interop/queues --only java)
+$(call step,security,build,tests/interop/security --only confluent-kafka --mechanism SCRAM-SHA-512)
+$(call step,browser,build,tests/browser/run)
+$(call step,kill-and-compare,build,tests/kill_and_compare.sh)

@@ -1,0 +1,92 @@
+# The steps of tests/full. Split a step that takes more than 15 minutes on 2 CPUs.
+include $(ROOT)/tests/steps/rules.mk
+
+# The programs lie beside the results, where no build of other sources replaces them.
+export HUTONG_BIN := $(CURDIR)/hutong
+sim := "$(CURDIR)/hutong-sim"
+test := cargo test --workspace
+process := $(test) --test process --
+both := build-program build-tests
+
+# --- Builds. The broker of all steps is the static program of the packages.
+$(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions)
+$(call step,build-program,build-core,HUTONG_BIN= packaging/build tar && cp target/dist/hutong "$(HUTONG_BIN)")
+$(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load "$(CURDIR)")
+$(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp target/sim/hutong-sim $(sim))
+$(call step,build-$(BEFORE),,tests/upgrade --build $(BEFORE))
+$(call step,first-command,,tests/first_command)
+$(call step,oldest-rust,,tests/oldest_rust)
+$(call step,audit,,.ci/audit)
+$(call step,benches,build-tests,$(test) --bench "*")
+# Its features make Cargo build the core and the node again, which needn't be fast for that.
+glommio := -p hutong-meet --features glommio $(foreach it,core node,--config profile.dev.package.hutong-$(it).opt-level=0)
+$(call step,glommio,,cargo clippy $(glommio) --all-targets -- -D warnings && cargo test $(glommio))
+
+# --- Packages, releases and real clients.
+script = $(call step,$1,build-program,$2)
+# $(call each,NAME,COMMAND,CLIENTS) adds a step for each client.
+each = $(foreach client,$3,$(call script,$1-$(client),$2 --only $(client)))
+
+$(call script,packages,tests/packages deb rpm tar image static)
+$(call script,packages-examples,tests/packages settings mirror compose kubernetes)
+$(call script,browser,tests/browser/run)
+$(call script,released,tests/released/open)
+$(call step,upgrade-$(BEFORE),$(both) build-$(BEFORE),tests/upgrade $(BEFORE))
+$(call script,clients,tests/interop/run)
+clients := kcat confluent-kafka kafka-python aiokafka java franz-go platformatic kafkajs
+$(call each,security,tests/interop/security,$(clients))
+$(call each,one-port,tests/interop/security --one-port,$(clients))
+$(call script,kafka-tools,tests/interop/kafka-tools)
+$(call script,console,tests/interop/console)
+$(call script,compacted,tests/interop/compacted)
+$(call script,compacted-mirrored,tests/interop/compacted --mirrored)
+$(call each,mirror,tests/interop/mirror --nodes 3,kafka-4.4 kafka-3.9)
+$(call each,mirror,tests/interop/mirror,flink)
+$(call each,ecosystem,tests/interop/ecosystem --nodes 3,connect streams mirror-maker flink spring debezium)
+$(call each,transactions,tests/interop/transactions --nodes 3,java java-3 confluent-kafka confluent-kafka-1.8 franz-go \
+    kafkajs aiokafka platformatic kafka-transactions streams connect)
+$(call script,queues-1,tests/interop/queues)
+$(call script,queues-3,tests/interop/queues --nodes 3)
+$(call script,kills,tests/interop/kills)
+$(call script,kill-and-compare,tests/kill_and_compare.sh)
+
+# --- Rust's tests that take long. Each ignored test belongs to one of these steps, unless it is a measurement.
+$(call step,long-core,build-tests,$(test) --lib --test core -- --ignored --skip measure_)
+$(call step,long-simulator,build-tests,$(test) --test sim -- --ignored)
+$(call step,long-process,$(both),$(process) --ignored --skip measure_ --skip group_members::process \
+    --skip whatever_happens --skip settled:: --skip restart_time::)
+$(call step,settled,$(both),$(process) --include-ignored settled:: --skip settled::kills)
+$(foreach half,a b,$(call step,settled-kills-1$(half),$(both),HUTONG_SETTLE_KILLS=50 $(process) settled::kills))
+$(call step,settled-kills-3,$(both),HUTONG_SETTLE_KILLS=100 $(process) --ignored settled::kills)
+$(call step,chaos-records,$(both),HUTONG_CHAOS_SECONDS=300 $(process) whatever_happens)
+$(call step,chaos-transactions,$(both),tests/transactions_under_faults)
+$(call step,chaos-queue,$(both),tests/transactions_under_faults --queue)
+$(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
+
+# --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.
+hundred = $(shell first=$$(($(FIRST_SEED) + $(or $2,0) + 100 * ($1 - 1))); echo $$first..$$((first + 100)))
+seeds = $(foreach n,$(shell seq $2),\
+    $(call step,seeds-$1-$n,build-simulator,$(sim) --keep-going $3 --seeds $(call hundred,$n,$4)))
+
+$(call seeds,1-node,3,--nodes 1)
+$(call seeds,3-nodes,10,--nodes 3)
+$(call seeds,5-nodes,2,--nodes 5)
+# Odd seeds above a million have users, ACLs and quotas.
+$(call seeds,secured-1-node,1,--nodes 1,1000000)
+$(call seeds,secured-3-nodes,4,--nodes 3,1000000)
+$(call seeds,transactions,5,--transactions)
+$(call seeds,queues,5,--queues)
+$(call seeds,queues-transactions,2,--queues --transactions)
+$(call seeds,racks,3,--racks)
+$(call seeds,racks-6-nodes,1,--racks --nodes 6)
+$(call seeds,racks-transactions,1,--racks --transactions)
+$(call seeds,mirror,3,--mirror)
+$(call seeds,mirror-queues,1,--mirror --queues)
+
+# --- Bounds on time, and the broker's real timeouts. A step named quiet-… has the machine to itself.
+$(call step,quiet-bystanders,$(both),$(process) amplifiers:: bad_batches:: bad_bytes:: crowds:: beside_a_hog::)
+$(call step,quiet-restarts,$(both),$(process) --include-ignored restart_time:: stops_and_refusals:: membership:: \
+    retention:: measure_one_port)
+$(call script,quiet-zones,tests/interop/zones)
+$(call script,quiet-pauses,tests/interop/pauses)
+$(call script,quiet-mirror-costs,tests/interop/mirror --only mirror-costs)

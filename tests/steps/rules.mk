@@ -1,0 +1,12 @@
+# The rules behind .ci/steps.mk and full.mk. Make runs in the folder of the results, where a step that has passed is a
+# file of its name. $(call step,NAME,STEPS BEFORE IT,COMMAND) adds a step. Steps begin in the order of these lines.
+.PHONY: all list
+all:
+list: ; @printf '%s\n' $(steps)
+
+step = $(eval $(rule))
+define rule
+steps += $1
+all: $1
+$1: | $2 ; @'$(ROOT)/tests/steps/timed' $1 '$(strip $3)'
+endef
