@@ -116,13 +116,14 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    /// Copies them from a request.
-    pub fn of(request: &FetchRequest, partition: &fetch_request::FetchPartition) -> Wanted {
-        Wanted {
+    /// Returns a function that copies them from the partitions of a request.
+    pub fn of(request: &FetchRequest) -> impl Fn(&fetch_request::FetchPartition) -> Wanted {
+        let is_delayed = !request.unknown_tagged_fields.contains_key(&UNDELAYED_TAG);
+        move |partition| Wanted {
             offset: Offset(partition.fetch_offset),
             bytes_max: partition.partition_max_bytes,
             leader_epoch: partition.current_leader_epoch,
-            is_delayed: !request.unknown_tagged_fields.contains_key(&UNDELAYED_TAG),
+            is_delayed,
         }
     }
 
@@ -182,10 +183,10 @@ impl<P: Page> Job<P> {
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_, P>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
+        let wanted = Wanted::of(request);
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
-            let partitions =
-                topic.partitions.iter().map(|it| (it.partition, Wanted::of(request, it)));
+            let partitions = topic.partitions.iter().map(|it| (it.partition, wanted(it)));
             self.add_topic(named, partitions, request, context);
         }
     }

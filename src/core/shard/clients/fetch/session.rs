@@ -96,11 +96,11 @@ impl FetchSession {
 
     /// Adds or changes the partitions that a request names, and removes those that it forgets.
     pub fn update(&mut self, request: &FetchRequest, sleepers: &mut Sleepers) {
+        let wanted_of = Wanted::of(request);
         for topic in &request.topics {
             let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
             for partition in &topic.partitions {
-                let (name, wanted) =
-                    ((named.clone(), partition.partition), Wanted::of(request, partition));
+                let (name, wanted) = ((named.clone(), partition.partition), wanted_of(partition));
                 if let Some(cached) = self.wake(&name, sleepers) {
                     cached.wanted = wanted;
                     continue;
