@@ -10,6 +10,9 @@ use crate::raw::{Answer, PRODUCE, create_topic, frame_of, one_record, produce, t
 use hutong::kafka::record_batch::{Producer, build_batch};
 use hutong::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
 
+/// The records here are from 1970.
+const NO_RETENTION: [&str; 2] = ["--set", "log.retention.ms=-1"];
+
 const CORRUPT_MESSAGE: i16 = 2;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -38,7 +41,7 @@ fn three_records() -> Vec<u8> {
 
 #[test]
 fn each_wrong_batch_gets_the_error_that_kafka_gives() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.broker.with_topic("batches", 1, &[]);
     client.create_topic("small", 1, &[("max.message.bytes", "1000")]);
     let good = three_records();
@@ -88,7 +91,7 @@ fn each_wrong_batch_gets_the_error_that_kafka_gives() {
 
 #[test]
 fn a_wrong_batch_that_wants_no_answer_gets_a_closed_connection() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.client();
     let wrong = altered(17, &[1, 2, 3, 4]);
     client.send(&frame_of(PRODUCE, 1, &produce("bystander", 0, 0, wrong)));
@@ -154,7 +157,7 @@ const CODECS: [(u8, Compress); 5] =
 
 #[test]
 fn a_record_count_that_lies_is_refused_with_every_codec() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.broker.with_topic("counts", 1, &[]);
     let mut end = 0;
     for (codec, compress) in CODECS {
@@ -183,7 +186,7 @@ fn a_record_count_that_lies_is_refused_with_every_codec() {
 
 #[test]
 fn the_widest_zstd_windows_are_taken_and_searched() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.broker.with_topic("windows", 1, &[]);
     let batch = compressed(&three_records(), 4, zstd_22);
     assert_eq!(batch[61 + 5], 17 << 3, "a window of 2^(10 + 17) bytes");
@@ -198,7 +201,7 @@ fn the_widest_zstd_windows_are_taken_and_searched() {
 
 #[test]
 fn a_bomb_is_refused_and_keeps_nobody_waiting() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.broker.with_topic("bombs", 1, &[]);
     // One value of zeros, a little larger than the broker decompresses for a request.
     let zeros = vec![0; PRODUCE_DECOMPRESSED_BYTES_MAX as usize];
@@ -220,7 +223,7 @@ fn a_bomb_is_refused_and_keeps_nobody_waiting() {
 
 #[test]
 fn a_topic_that_believes_its_producers_harms_only_their_readers() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.broker.with_topic("liars", 1, &[("hutong.check.compressed", "false")]);
     // In this topic only compressed records go unchecked. The broker still checks each byte of
     // structure in the others.
@@ -250,7 +253,7 @@ fn a_topic_that_believes_its_producers_harms_only_their_readers() {
 
 #[test]
 fn names_and_partitions_that_cannot_be_are_refused() {
-    let arena = Arena::new(&[]);
+    let arena = Arena::new(&NO_RETENTION);
     let mut client = arena.client();
     let long = "x".repeat(300);
     for name in [long.as_str(), "", ".", "..", "a b", "a/b", "ä", "a\0b"] {

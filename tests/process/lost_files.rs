@@ -8,6 +8,7 @@ use crate::broker::{Broker, Scratch};
 use crate::disk::{copy, paths_below, remove};
 use crate::nodes::Nodes;
 use crate::program::{Ran, hutong};
+use crate::raw::now_ms;
 use crate::records::{create_topic, read_partition};
 use crate::released::unpack;
 use crate::waiting::{LONG_PATIENCE, wait_until};
@@ -28,7 +29,7 @@ fn on(dir: &Path, args: &[&str]) -> Ran {
 fn produce(broker: &Broker) -> [i64; 2] {
     let mut client = broker.client();
     [0, 1].map(|partition| {
-        let batch = build_batch(&[(None, b"value")], 1, Producer::NONE);
+        let batch = build_batch(&[(None, b"value")], now_ms(), Producer::NONE);
         let (error, offset) = client.produce("t", partition, batch);
         assert_eq!(error, 0);
         offset

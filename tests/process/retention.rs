@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::broker::Broker;
 use crate::disk::{paths_below, segments};
+use crate::program::ask;
 use crate::raw::{batch_at, now_ms, one_record};
 use crate::waiting::wait_until;
 
@@ -27,9 +28,12 @@ fn bytes(broker: &Broker) -> i64 {
 fn retention_by_size_moves_the_log_start_and_frees_segments() {
     let mut broker = Broker::small(1, &["--journal-bytes", "64MiB"]);
     let mut client = broker.client();
-    let (keep, keep_bytes) = (40, (40 * MEGABYTE).to_string());
-    client.create_topic("short", 1, &[("retention.bytes", &keep_bytes)]);
+    let keep = 40;
+    client.create_topic("short", 1, &[]);
     client.append("short", 0..JOURNAL_MEGABYTES, MEGABYTE as usize - 1000);
+    // The limit comes after the records, so that the log start moves only once.
+    ask(&broker.address(), &format!("topic alter short -c retention.bytes={}", keep * MEGABYTE))
+        .ok();
     wait_until("the log start moves", RETENTION_TIMEOUT, || {
         client.offset("short", 0, -2) >= JOURNAL_MEGABYTES - keep - 2
     });
@@ -66,7 +70,7 @@ fn retention_by_age_lets_go_of_what_is_old_and_keeps_what_is_new() {
     for offset in 20..30 {
         assert_eq!(client.produce("aging", 0, batch_at(b"new", now_ms())), (0, offset));
     }
-    wait_until("the log start moves", RETENTION_TIMEOUT, || client.offset("aging", 0, -2) > 0);
+    wait_until("the log start moves", RETENTION_TIMEOUT, || client.offset("aging", 0, -2) >= 20);
     assert_eq!(client.offset("aging", 0, -2), 20);
     assert_eq!(client.fetch("aging", 0, 19).0, OFFSET_OUT_OF_RANGE);
     assert_eq!(client.fetch("aging", 0, 20).0, 0);
