@@ -12,15 +12,13 @@ $(call step,clippy,format,cargo clippy --workspace --all-targets --test kernel_n
 $(call step,rustdoc,clippy,RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps)
 $(call step,build,rustdoc lint,cargo test --workspace --no-run)
 $(call step,tests,build,cargo test --workspace)
-$(call step,instructions,format,cargo build --profile dist --workspace --bin hutong-instructions && \
-    target/dist/hutong-instructions)
 
 $(call step,mirror,build,tests/interop/mirror --only kafka-4.4)
+$(call step,released,build,tests/released/open)
 $(call step,packages,build,tests/packages)
 $(call step,ecosystem,build,tests/interop/ecosystem --only connect --only streams --only mirror-maker)
 $(call step,transactions,build,tests/interop/transactions --only confluent-kafka --only franz-go)
 $(call step,clients,build,tests/interop/run --only kcat --only confluent-kafka --only java --only franz-go)
-$(call step,released,build,tests/released/open)
 $(call step,queues,build,tests/interop/queues --only java)
 $(call step,security,build,tests/interop/security --only confluent-kafka --mechanism SCRAM-SHA-512)
 $(call step,browser,build,tests/browser/run)

@@ -9,13 +9,15 @@ process := $(test) --test process --
 both := build-program build-tests
 
 # --- Builds. The broker of all steps is the static program of the packages.
-$(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions)
+$(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions && \
+    cp target/dist/hutong-instructions "$(CURDIR)")
 $(call step,build-program,build-core,HUTONG_BIN= packaging/build tar && cp target/dist/hutong "$(HUTONG_BIN)")
 $(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load "$(CURDIR)")
 $(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp target/sim/hutong-sim $(sim))
 $(call step,build-$(BEFORE),,tests/upgrade --build $(BEFORE))
 $(call step,first-command,,tests/first_command)
 $(call step,oldest-rust,,tests/oldest_rust)
+$(call step,instructions,build-core,"$(CURDIR)/hutong-instructions")
 $(call step,audit,,.ci/audit)
 $(call step,benches,build-tests,$(test) --bench "*")
 # Its features make Cargo build the core and the node again, which needn't be fast for that.
