@@ -81,7 +81,7 @@ fn aims(results: &Results) -> String {
             Some(it) => (with_range(it.value, it.range, number), it.verdict),
             None => (String::new(), "not measured"),
         };
-        text += &line(&[&format!("`{}`", aim.load), aim.what, &bound, &value, verdict]);
+        text += &line(&[format!("`{}`", aim.load).as_str(), aim.what, &bound, &value, verdict]);
     }
     text
 }
