@@ -13,7 +13,7 @@ const MEGABYTE: i64 = 1 << 20;
 /// How much is written. Segments are freed only when a checkpoint covers them, and one is taken
 /// every 256 MiB of journal.
 const JOURNAL_MEGABYTES: i64 = 700;
-/// The broker applies retention every 10 seconds.
+/// The broker applies retention every 10 seconds at least.
 const RETENTION_TIMEOUT: Duration = Duration::from_secs(60);
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 

@@ -8,21 +8,22 @@ test := cargo test --workspace
 process := $(test) --test process --
 both := build-program build-tests
 
-# --- Builds. The broker of all steps is the static program of the packages.
+# --- A step named build-… has the machine to itself. The broker of all steps is the static program of the packages.
 $(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions && \
     cp target/dist/hutong-instructions "$(CURDIR)")
 $(call step,build-program,build-core,HUTONG_BIN= packaging/build tar && cp target/dist/hutong "$(HUTONG_BIN)")
 $(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load "$(CURDIR)")
 $(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp target/sim/hutong-sim $(sim))
 $(call step,build-$(BEFORE),,tests/upgrade --build $(BEFORE))
-$(call step,first-command,,tests/first_command)
-$(call step,oldest-rust,,tests/oldest_rust)
-$(call step,instructions,build-core,"$(CURDIR)/hutong-instructions")
-$(call step,audit,,.ci/audit)
-$(call step,benches,build-tests,$(test) --bench "*")
+$(call step,build-first-command,,tests/first_command)
+$(call step,build-oldest-rust,,tests/oldest_rust)
+$(call step,build-benches,build-tests,$(test) --bench "*")
 # Its features make Cargo build the core and the node again, which needn't be fast for that.
 glommio := -p hutong-meet --features glommio $(foreach it,core node,--config profile.dev.package.hutong-$(it).opt-level=0)
-$(call step,glommio,,cargo clippy $(glommio) --all-targets -- -D warnings && cargo test $(glommio))
+$(call step,build-glommio,,cargo clippy $(glommio) --all-targets -- -D warnings && cargo test $(glommio))
+
+$(call step,instructions,build-core,"$(CURDIR)/hutong-instructions")
+$(call step,audit,,.ci/audit)
 
 # --- Packages, releases and real clients.
 script = $(call step,$1,build-program,$2)

@@ -1,5 +1,5 @@
 # The rules behind .ci/steps.mk and full.mk. Make runs in the folder of the results, where a step that has passed is a
-# file of its name. $(call step,NAME,STEPS BEFORE IT,COMMAND) adds a step. Steps begin in the order of these lines.
+# file of its name. $(call step,NAME,STEPS BEFORE IT,COMMAND) adds a step. Put long steps first.
 .PHONY: all list
 all:
 list: ; @printf '%s\n' $(steps)
