@@ -42,7 +42,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     // The upgrade fails until the restarted node is connected to all others.
     wait_until("the level rises", LONG_PATIENCE, || {
         let ran = ask(&all, "cluster upgrade");
-        ran.is_ok() && ran.out.contains("the cluster is at level 3")
+        ran.is_ok() && ran.out.contains("the cluster is at level 4")
     });
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
@@ -54,7 +54,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         wait_for_records(&running, RECORDS);
     }
     let said = ask(&all, "cluster status").said();
-    assert!(said.contains("level 3\n") && !said.contains("hutong cluster upgrade"), "{said}");
+    assert!(said.contains("level 4\n") && !said.contains("hutong cluster upgrade"), "{said}");
     finish_whole(running);
 }
 

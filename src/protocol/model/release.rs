@@ -34,7 +34,7 @@ impl FeatureLevel {
     /// 0 that is kept free of records.
     pub const ZONES: FeatureLevel = FeatureLevel(3);
     /// The newest level that this program supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel(3);
+    pub const NEWEST: FeatureLevel = FeatureLevel(4);
 
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
@@ -42,6 +42,7 @@ impl FeatureLevel {
             0 | 1 => "0.1.0",
             2 => "0.2.0",
             3 => "0.3.0",
+            4 => "0.4.0",
             _ => "a later one than this",
         }
     }
