@@ -30,3 +30,28 @@ fn a_wrong_clock_deletes_nobodys_records() {
     assert_eq!(cluster.fetch(leader, "t", 0), gone);
     assert_eq!(cluster.said(leader, "deleted 1 old records"), 1);
 }
+
+/// The leader has read another node's clock from an entry, and no further entry comes from there.
+#[test]
+fn clocks_that_are_corrected_together_let_retention_go_on() {
+    let mut cluster = Cluster::with_topic(3);
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
+    let to = NodeId((cluster.leader() as u32 + 1) % 3);
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.run_ms(1000);
+    (0..3).for_each(|node| cluster.set_ahead(node, 8));
+    cluster.run_ms(21_000);
+    let gone = Outcome::Error(ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), gone);
+}
+
+#[test]
+fn a_leader_that_has_never_followed_notices_its_wrong_clock() {
+    let mut cluster = Cluster::with_topic(3);
+    let leader = cluster.leader();
+    assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
+    cluster.run_ms(11_000);
+    cluster.set_ahead(leader, 8);
+    cluster.run_ms(21_000);
+    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
+}

@@ -1,9 +1,9 @@
 //! Checks this node's wall clock against the clocks of other nodes.
 //!
-//! If the clock were days ahead, this node would delete everybody's records as too old. Each
-//! journal entry has the time when its leader created it. So if this node follows another one in
-//! some group, it knows that node's clock. It can use that later, too, because since then the same
-//! time has passed on both nodes.
+//! If the clock were days ahead, this node would delete everybody's records as too old. So nodes
+//! tell each other their time at each check of retention. Each journal entry also has the time when
+//! its leader created it, which is all that nodes below version 10 of the peer protocol tell. A
+//! reading stays useful, because since then the same time has passed on both nodes.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,8 @@ impl Clocks {
         }
     }
 
-    fn heard(&mut self, node: NodeId, says: Wallclock, at: Time) {
+    /// Notes what the clock of another node says.
+    pub fn heard(&mut self, node: NodeId, says: Wallclock, at: Time) {
         self.others.insert(node, at_the_start(says, at));
     }
 

@@ -19,7 +19,7 @@ use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 /// An event from another node, or about one.
 #[derive(Debug)]
@@ -39,6 +39,8 @@ pub enum PeerEvent {
     Unfit { node: NodeId, group: RaftGroupId, is_full: bool },
     /// Another node stops in order, and needn't linger.
     Leaves { node: NodeId },
+    /// A node tells its time of day.
+    Clock { node: NodeId, says: Wallclock },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
     Stands { from: NodeId, group: RaftGroupId, standing: Standing, unasked: bool },
     /// A leader offers this member a snapshot.
@@ -206,6 +208,7 @@ impl<P> Peers<P> {
             Request::Members { group } => PeerEvent::AsksMembers { group, reply },
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
             Request::Leaves => PeerEvent::Leaves { node: from },
+            Request::Clock(says) => PeerEvent::Clock { node: from, says },
             Request::Where { group } => PeerEvent::Where { group, reply },
             Request::Standing { group, standing } => {
                 PeerEvent::Stands { from, group, standing, unasked: true }

@@ -107,4 +107,5 @@ requests! {
     Transact = 24, since 8, from Nodes, answer Empty;
     Leaves   = 28, since 9, from Nodes, answer Empty;
     Queues   = 29, since 9, from Nodes, answer Empty;
+    Clock    = 30, since 10, from Nodes, answer Empty;
 }

@@ -12,6 +12,7 @@ use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 
 impl<P> Peers<P> {
     /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
@@ -66,8 +67,17 @@ impl<P> Peers<P> {
 
     /// Tells all connected nodes that this one stops, and needn't linger.
     pub(crate) fn tell_leaves(&mut self) {
+        self.tell_all(&Request::Leaves);
+    }
+
+    /// Tells all connected nodes this one's time of day.
+    pub(crate) fn tell_clock(&mut self, says: Wallclock) {
+        self.tell_all(&Request::Clock(says));
+    }
+
+    fn tell_all(&mut self, request: &Request<'_>) {
         for place in self.up.keys().copied().collect::<Vec<Place>>() {
-            self.ask(place, Asked::Nothing, &Request::Leaves);
+            self.ask(place, Asked::Nothing, request);
         }
     }
 

@@ -16,6 +16,7 @@ use crate::shard::peers::visit::{self, Visit};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 
 pub use crate::shard::peers::fields::{NotUnderstood, PROTOCOL_VERSION};
 pub use crate::shard::peers::snapshot_wire::Reach;
@@ -86,6 +87,8 @@ pub enum Request<'a> {
     },
     /// The sender stops in order, and clients needn't be told of it once it is gone.
     Leaves,
+    /// The sender's time of day.
+    Clock(Wallclock),
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
     Mark {
@@ -146,6 +149,7 @@ impl Request<'_> {
             Request::Standing { .. } => RequestKind::Standing,
             Request::Unfit { .. } => RequestKind::Unfit,
             Request::Leaves => RequestKind::Leaves,
+            Request::Clock(_) => RequestKind::Clock,
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
@@ -194,6 +198,7 @@ impl Request<'_> {
             }
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
             Request::Layout | Request::Leaves => {}
+            Request::Clock(says) => out.extend(says.0.to_le_bytes()),
             Request::Refuse(refusal) => refusal.encode(out),
             Request::Offer { group, offer } => {
                 out.extend(group.0.to_le_bytes());
@@ -265,6 +270,7 @@ impl Request<'_> {
                 Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
             }
             RequestKind::Leaves => Request::Leaves,
+            RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
             RequestKind::Mark => Request::Mark { level: FeatureLevel(reader.u16()?) },
             RequestKind::Entry => {
                 Request::Journal(JournalQuestion::Entry(last_place(&mut reader)?))

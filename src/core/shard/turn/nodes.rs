@@ -194,6 +194,7 @@ impl<P: Page> Shard<P> {
             }
             PeerEvent::Queues { group, message } => self.shares.on_message(group, message, false),
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
+            PeerEvent::Clock { node, says } => self.upkeep.clocks.heard(node, says, now.time),
             PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
             PeerEvent::Propose { command, reply } => {
                 self.control.on_proposal(&command, reply, &mut self.groups);

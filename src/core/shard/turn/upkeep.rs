@@ -63,6 +63,7 @@ impl<P: Page> Shard<P> {
         }
         let catalog = &self.control.catalog;
         self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
+        self.peers.tell_clock(now.wallclock);
         self.outputs.extend(self.upkeep.look_at_clock(now));
         for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
             self.upkeep.apply_retention(&mut group.log, catalog, now);

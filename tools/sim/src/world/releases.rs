@@ -40,7 +40,8 @@ impl Releases {
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let formed = match random.below(100) {
             0..30 if !needs_second => FeatureLevel::FIRST,
-            30..60 => second().level,
+            30..45 => FeatureLevel(2),
+            45..60 => FeatureLevel(3),
             _ => FeatureLevel::NEWEST,
         };
         let raise_at = (formed < FeatureLevel::NEWEST).then(|| random.below(within));
@@ -53,9 +54,13 @@ impl Releases {
     }
 }
 
-/// The release that brought level 2.
-fn second() -> Release {
-    Release { name: "second".into(), protocol: 8, level: FeatureLevel(2) }
+/// The release that brought a level.
+fn release_of(level: FeatureLevel) -> Release {
+    match level.0 {
+        2 => Release { name: "second".into(), protocol: 8, level },
+        3 => Release { name: "third".into(), protocol: 9, level },
+        _ => Release::without_levels(),
+    }
 }
 
 impl World {
@@ -72,8 +77,7 @@ impl World {
             && self.now >= self.releases.stays_until
             && !self.is_any_marked();
         match may_be_older && self.releases.random.chance(50) {
-            true if self.releases.formed == FeatureLevel::FIRST => Release::without_levels(),
-            true => second(),
+            true => release_of(self.releases.formed),
             false => newest_release(),
         }
     }

@@ -10,6 +10,7 @@ use crate::shard::peers::wire::{Reach, Request};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 
 const GROUP: RaftGroupId = RaftGroupId(6);
 const TERM: Term = Term(9);
@@ -46,6 +47,7 @@ fn about_groups() -> Vec<Example> {
         (Request::Transact { group: GROUP, messages: b"ab" }, "18 06000000 6162"),
         (Request::Queues { group: GROUP, message: b"ab" }, "1d 06000000 6162"),
         (Request::Leaves, "1c"),
+        (Request::Clock(Wallclock(7)), "1e 0700000000000000"),
         (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),
         (Request::Unfit { group: GROUP, is_full: true }, "0d 06000000 01"),
     ]
