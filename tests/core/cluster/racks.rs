@@ -11,8 +11,10 @@ use kafka_protocol::messages::{
     MetadataRequest, TopicName,
 };
 
+use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
+use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::fetch_from;
 
@@ -41,7 +43,8 @@ fn fetch(cluster: &mut Cluster, node: usize, request: &FetchRequest) -> (ErrorCo
 }
 
 const SERVED: (ErrorCode, i32, bool) = (ErrorCode::NONE, -1, true);
-const TO_LEADER: (ErrorCode, i32, bool) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, -1, false);
+const TO_LEADER: (ErrorCode, i32, bool) = (ErrorCode::NONE, 0, false);
+const REFUSED: (ErrorCode, i32, bool) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, -1, false);
 
 #[test]
 fn a_consumer_is_sent_to_its_rack_at_once_and_served_there() {
@@ -56,7 +59,7 @@ fn a_consumer_is_sent_to_its_rack_at_once_and_served_there() {
         (0, "a", SERVED),
         (0, "z", SERVED),
         (1, "c", TO_LEADER),
-        (1, "", TO_LEADER),
+        (1, "", REFUSED),
     ] {
         assert_eq!(fetch(&mut cluster, node, &from(rack, 0)), told, "node {node}, rack {rack}");
     }
@@ -111,6 +114,23 @@ fn a_follower_that_is_cut_off_gives_its_consumers_back_to_the_leader() {
     cluster.cut_off(1, false);
     cluster.run_ms(4000);
     assert_eq!(fetch(&mut cluster, 1, &from("b", 0)), SERVED);
+}
+
+#[test]
+fn a_follower_that_gives_its_group_away_sends_older_consumers_to_the_leader() {
+    let mut cluster = cluster();
+    let all = MetadataRequest::default().with_topics(None);
+    let mut request = from("b", 0);
+    request.topics[0].topic_id = cluster.call(0, 12, &all).topics[0].topic_id;
+    request.topics[0].topic = TopicName::default();
+    let ask = |cluster: &mut Cluster, version| {
+        seen(&cluster.call_within(1, version, &request, 5).responses[0].partitions[0])
+    };
+    assert_eq!(ask(&mut cluster, 13), SERVED);
+    cluster.change(0, Change::Remove { node: NodeId(1) }).expect("two are left");
+    cluster.run_ms(3000);
+    assert_eq!(cluster.groups_of(1), 0);
+    assert_eq!([13, 14].map(|version| ask(&mut cluster, version)), [TO_LEADER, REFUSED]);
 }
 
 #[test]

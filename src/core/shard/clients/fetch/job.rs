@@ -12,7 +12,7 @@ use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_queues::ReadFor;
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
-use crate::shard::clients::fetch::racks::check_rack;
+use crate::shard::clients::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED, UNDELAYED_TAG,
@@ -49,6 +49,8 @@ pub struct Fetch {
     pub session_id: i32,
     /// Whether it is the first request of that session.
     pub opens_session: bool,
+    /// Whether its consumer may be reading from a follower, and wouldn't leave that at an error.
+    pub stays_at_follower: bool,
     pub deadline: Time,
     /// How many more bytes must be committed before it is worth checking again.
     pub missing: i64,
@@ -162,11 +164,14 @@ impl<P: Page> Job<P> {
     ) -> Job<P> {
         let bytes_max = context.response_bytes(ticket.connection(), request.max_bytes);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
+        let stays_at_follower =
+            !request.rack_id.is_empty() && ticket.version() < LEAVES_FOLLOWER_FROM;
         let purpose = Purpose::Fetch(Fetch {
             ticket,
             topics: Vec::new(),
             session_id: NO_SESSION,
             opens_session: false,
+            stays_at_follower,
             deadline: now + Duration::from_millis(wait_ms),
             missing: 0,
         });

@@ -263,7 +263,15 @@ mod tests {
         let budget = Budget { bytes_max: 1, bytes_min: 1 };
         let progress = Progress::new((0..count).map(part).collect(), Some(budget));
         let ticket = Ticket { id: request_id, header };
-        let fetch = Fetch { ticket, topics, session_id, opens_session, deadline, missing };
+        let fetch = Fetch {
+            ticket,
+            topics,
+            session_id,
+            opens_session,
+            stays_at_follower: false,
+            deadline,
+            missing,
+        };
         let id = fetches.jobs.insert(Job::new(Purpose::Fetch(fetch), progress));
         fetches.park(id, Time(0));
     }

@@ -5,8 +5,31 @@ use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::shard::clients::fetch::context::{FetchContext, check_epoch};
 use crate::shard::clients::fetch::progress::FetchPartition;
+use crate::shard::cluster::Cluster;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::kafka::fetch::FetchPartitionHeader;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+
+/// Clients with this version of Fetch leave a follower at any error. Older ones, such as Java 3.2
+/// and librdkafka 2.0, keep asking it for minutes.
+pub(super) const LEAVES_FOLLOWER_FROM: i16 = 14;
+
+/// Sends an older consumer back by naming the leader as its preferred replica.
+#[cold]
+pub(super) fn send_to_leader(
+    header: &mut FetchPartitionHeader,
+    cluster: &Cluster,
+    listener: ListenerId,
+) {
+    if header.error == ErrorCode::NOT_LEADER_OR_FOLLOWER
+        && !cluster.rack_of(cluster.node()).is_empty()
+        && let Some((leader, _)) = header.current_leader
+        && cluster.has_listener(leader, listener)
+    {
+        (header.error, header.preferred_replica) = (ErrorCode::NONE, leader);
+        header.current_leader = None;
+    }
+}
 
 /// Checks a partition of a consumer in `rack` again, after the checks of a leader.
 #[cold]

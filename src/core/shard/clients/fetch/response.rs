@@ -8,6 +8,7 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::FetchContext;
 use crate::shard::clients::fetch::job::{Fetch, Job, Named};
 use crate::shard::clients::fetch::progress::FetchPartition;
+use crate::shard::clients::fetch::racks::send_to_leader;
 use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -52,7 +53,10 @@ pub fn fetch_response<P: Page>(
             Named::Id(id) => encoder.topic("", id.0, *count),
         }
         for part in rest.by_ref().take(*count) {
-            let header = partition_header(part, context);
+            let mut header = partition_header(part, context);
+            if fetch.stays_at_follower {
+                send_to_leader(&mut header, context.cluster, listener);
+            }
             hints.extend(context.cluster.hint(header.current_leader, listener));
             let reader = part.reader.as_ref().filter(|_| part.error.is_none());
             match reader.and_then(|reader| reader.sieve.as_ref()) {

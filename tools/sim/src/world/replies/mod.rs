@@ -310,7 +310,7 @@ impl World {
                 // The checks of these records allow no gaps.
                 records: if has_gaps { Vec::new() } else { wire::records(batches)? },
             };
-            let code = self.fetch_error(rack, part)?;
+            let code = self.fetch_error(asked.place, rack, part)?;
             quiet &= code.is_none() && batches.is_empty();
             let next_offset = match code {
                 ErrorCode::NONE => {
@@ -349,17 +349,23 @@ impl World {
         Ok(Reply::Fetch(next, fetched))
     }
 
-    /// The error of a partition. A consumer that is sent to a follower must leave, too.
-    fn fetch_error(&mut self, rack: &str, part: &PartitionData) -> Result<ErrorCode, String> {
+    /// The error of a partition. A consumer that is sent to another replica must leave, too.
+    fn fetch_error(
+        &mut self,
+        from: Place,
+        rack: &str,
+        part: &PartitionData,
+    ) -> Result<ErrorCode, String> {
         if part.preferred_read_replica.0 < 0 {
             return Ok(ErrorCode(part.error_code));
         }
-        let to = self.plan.rack_of(Place::of_broker(part.preferred_read_replica.0).node);
+        // It is a follower in the consumer's rack, or the leader as the node last knew it.
+        let to = Place::of_broker(part.preferred_read_replica.0).node;
         let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
-        if rack.is_empty() || to != rack || has_records || part.error_code != 0 {
+        if rack.is_empty() || to == from.node || has_records || part.error_code != 0 {
             return Err(format!("racks: a consumer in '{rack}' is told {part:?}"));
         }
-        self.report.racks.sent += 1;
+        self.report.racks.sent += u64::from(self.plan.rack_of(to) == rack);
         Ok(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 
