@@ -54,9 +54,11 @@ fn a_cluster_grows_to_six_under_load_and_goes_on_without_any_one_rack() {
         leaders.sort_unstable();
         leaders == [1, 2, 3, 4, 5, 6] && partitions.iter().all(|it| it.replica_nodes.len() == 3)
     });
-    for rack in 0..3 {
+    for (rack, down) in RACKS.into_iter().enumerate() {
         [rack, rack + 3].into_iter().for_each(|node| nodes.all[node].kill());
         wait_for_status(&nodes, "all 7 groups have a leader and a majority");
+        let others = Vec::from_iter(RACKS.into_iter().filter(|it| *it != down)).join(", ");
+        wait_for_status(&nodes, &format!("the cluster needs each of these racks: {others}\n"));
         wait_for_records(&running, RECORDS);
         [rack, rack + 3].into_iter().for_each(|node| nodes.all[node].spawn());
     }

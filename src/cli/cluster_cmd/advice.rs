@@ -7,7 +7,7 @@ use kafka_protocol::messages::DescribeTopicPartitionsRequest;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 
 use super::change::Cluster;
-use super::found::{Found, list};
+use super::found::{Found, Led, list};
 use hutong_client::connection::Connection;
 use hutong_core::metadata::layout::Layout;
 use hutong_protocol::kafka::partition_group::group_of;
@@ -78,8 +78,34 @@ fn of_racks(found: &Found, layout: &Layout) -> Vec<String> {
     let lacking = (!without.is_empty())
         .then(|| format!("these nodes have no rack: {}; start them with --rack", list(&without)));
     let is_known = without.is_empty() && layout.has_racks();
-    let safe = is_known.then(|| "the loss of any one rack would stop nothing".to_owned());
-    lacking.into_iter().chain(layout.rack_warning().or(safe)).collect()
+    let at_present = is_known.then(|| at_present(found));
+    lacking.into_iter().chain(layout.rack_warning().or(at_present)).collect()
+}
+
+/// What the loss of a rack would stop, given the replicas that acknowledge records at the moment.
+fn at_present(found: &Found) -> String {
+    let goes_on = |rack: &str, led: &Led| {
+        let voters = led.replicas.iter().filter(|it| it.votes);
+        let left =
+            voters.clone().filter(|it| it.heard && it.snapshot.is_none()).filter(|replica| {
+                let node = found.nodes.iter().find(|node| node.id == replica.node);
+                node.is_some_and(|it| {
+                    it.problem.is_none() && !it.disk_full && it.rack.as_deref() != Some(rack)
+                })
+            });
+        2 * left.count() > voters.count()
+    };
+    let mut needed = BTreeSet::from_iter(found.nodes.iter().filter_map(|it| it.rack.as_deref()));
+    needed.retain(|rack| {
+        !found.groups.iter().all(|it| it.led.as_ref().is_some_and(|led| goes_on(rack, led)))
+    });
+    if needed.is_empty() {
+        return "the loss of any one rack would stop nothing".to_owned();
+    }
+    format!(
+        "until all replicas are back, the cluster needs each of these racks: {}",
+        list(&Vec::from_iter(needed))
+    )
 }
 
 fn of_topics(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Vec<String> {
