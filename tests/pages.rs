@@ -331,7 +331,9 @@ fn the_readiness_probe_of_the_example_lets_a_cluster_start() {
     let pods = object("kind: StatefulSet");
     assert!(pods.contains("path: /ready") && pods.contains("podManagementPolicy: Parallel"));
     assert!(pods.contains("serviceName: nodes") && pods.contains("@hutong-0.nodes."));
-    assert!(object("name: nodes\n").contains("publishNotReadyAddresses: true"));
+    for service in ["name: nodes\n", "name: bootstrap\n"] {
+        assert!(object(service).contains("publishNotReadyAddresses: true"), "{service}");
+    }
 }
 
 #[test]

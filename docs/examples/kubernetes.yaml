@@ -20,6 +20,8 @@ metadata:
   name: bootstrap
   namespace: hutong
 spec:
+  # Full disks make all pods unready, and clients must still read and delete.
+  publishNotReadyAddresses: true
   selector: {app: hutong}
   ports:
     - {name: shard-0, port: 9092}
