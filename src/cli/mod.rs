@@ -198,9 +198,13 @@ fn completions(shell: Shell) -> anyhow::Result<()> {
 }
 
 fn exit_code(error: &anyhow::Error) -> ExitCode {
+    let is_lasting = |wrong: &ConfigError| !wrong.may_pass();
     if error.is::<StdoutClosed>() {
         ExitCode::SUCCESS
-    } else if error.chain().any(|cause| cause.is::<UsageError>() || cause.is::<ConfigError>()) {
+    } else if error
+        .chain()
+        .any(|cause| cause.is::<UsageError>() || cause.downcast_ref().is_some_and(is_lasting))
+    {
         ExitCode::from(2)
     } else {
         ExitCode::FAILURE

@@ -108,6 +108,19 @@ fn a_disk_too_small_for_the_first_segments_is_told_before_anything_is_written() 
 }
 
 #[test]
+fn a_failed_lookup_ends_with_code_1_so_that_systemd_tries_again() {
+    // No name server is asked for a name with so long a label.
+    let (scratch, at) = (Scratch::new(), format!("{}.invalid:9092", "a".repeat(64)));
+    for flag in ["--listen=", "--peers=0@", "--listeners=PLAINTEXT://", "--metrics=", "--page="] {
+        let mut command = Command::new(HUTONG);
+        command.args(["serve", &format!("{flag}{at}")]);
+        command.current_dir(&scratch.path).stderr(Stdio::piped()).stdout(Stdio::null());
+        let said = refusal(&mut command, 1);
+        assert!(said.contains(&format!("can't look up {at}")), "{said}");
+    }
+}
+
+#[test]
 fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
     let scratch = Scratch::new();
     let file = scratch.path.join("hutong.toml");

@@ -1,12 +1,42 @@
 //! The error of a wrong setting, and the checks that several settings share.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::{fmt, io};
 
-/// An invalid setting. The command line exits with code 2 for these.
+const LOOKUP_CURE: &str = "Check the name, or start again when the name server answers.";
+
+/// An invalid setting. The command line exits with code 2 for these, unless they may pass.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub String);
+
+impl ConfigError {
+    /// Whether the same settings may work later, so that a supervisor should restart the node.
+    pub fn may_pass(&self) -> bool {
+        self.0.ends_with(LOOKUP_CURE)
+    }
+}
+
+/// The addresses of `HOST:PORT`. While a machine boots, a resolver may call any name unknown. So no
+/// failed lookup counts as a wrong setting.
+pub(super) fn look_up(
+    flag: &str,
+    text: &str,
+    wrong: impl Fn(&str) -> ConfigError,
+) -> Result<Vec<SocketAddr>, ConfigError> {
+    let is_name = |it: char| it.is_alphanumeric() || "-._".contains(it);
+    let has_name = text
+        .rsplit_once(':')
+        .is_some_and(|(host, _)| host.chars().all(is_name) && host.contains(char::is_alphabetic));
+    match text.to_socket_addrs().map(Vec::from_iter) {
+        Ok(found) if found.is_empty() => Err(wrong("the name has no address")),
+        Ok(found) => Ok(found),
+        Err(error) if has_name && error.kind() != io::ErrorKind::InvalidInput => {
+            Err(ConfigError(format!("can't look up {text} for {flag}: {error}. {LOOKUP_CURE}")))
+        }
+        Err(error) => Err(wrong(&error.to_string())),
+    }
+}
 
 /// Returns `value` or the default, if it is within the limits.
 pub(super) fn within<T: PartialOrd + fmt::Display>(
@@ -27,14 +57,13 @@ pub(super) fn within<T: PartialOrd + fmt::Display>(
 
 /// Reads the address of an HTTP server. An error shows `port` in its examples.
 pub(super) fn http_address(flag: &str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
-    let wrong = |why: String| {
+    let wrong = |why: &str| {
         ConfigError(format!(
             "{flag} {text} is not an address to listen on: {why}. Write it as 127.0.0.1:{port}, \
              [::1]:{port} or name:{port}."
         ))
     };
-    let mut found = text.to_socket_addrs().map_err(|error| wrong(error.to_string()))?;
-    found.next().ok_or_else(|| wrong("the name has no address".to_string()))
+    Ok(look_up(flag, text, wrong)?[0])
 }
 
 /// The items of a list, without the spaces around them.

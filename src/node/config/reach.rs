@@ -1,8 +1,8 @@
 //! Where a node listens, and which address clients are told.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::checks::ConfigError;
+use super::checks::{ConfigError, look_up};
 use super::peers::{Peer, host_and_port};
 use hutong_core::shard::boundary::endpoints::SHARD_IN_HOST;
 
@@ -118,12 +118,11 @@ fn addresses(typed: Typed<'_>, text: &str) -> Result<Vec<SocketAddr>, ConfigErro
     if !text.contains(':') {
         return Err(wrong("it has no port"));
     }
-    let mut found: Vec<SocketAddr> =
-        text.to_socket_addrs().map_err(|error| wrong(&error.to_string()))?.collect();
+    let mut found = look_up(Typed::flag(typed.listen), text, wrong)?;
     // Other nodes also try IPv4 first.
     found.sort_by_key(|address| (address.is_ipv6(), address.ip()));
     found.dedup();
-    if found.is_empty() { Err(wrong("the name has no address")) } else { Ok(found) }
+    Ok(found)
 }
 
 fn check_last(typed_at: &str, port: u16, shards: u16) -> Result<(), ConfigError> {
