@@ -232,6 +232,7 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
         "disk.space",
         "disk.device",
         "disk.direct_io",
+        "disk.fallocate",
         "network.loopback",
         "network.loopback_stream",
     ] {

@@ -15,7 +15,7 @@ use hutong_testkit::or_skip;
 const DISK_BYTES: u64 = 300 << 20;
 const BALLAST_BYTES: usize = 120 << 20;
 
-/// A small ext4 file system in a file. It is unmounted when this is dropped.
+/// A small file system in a file. It is unmounted when this is dropped.
 pub struct SmallDisk {
     mounted: Scratch,
     image: Scratch,
@@ -25,15 +25,21 @@ impl SmallDisk {
     /// Makes and mounts it, or skips the test.
     #[track_caller]
     pub fn mount() -> Option<SmallDisk> {
-        or_skip("a full disk", SmallDisk::try_mount())
+        SmallDisk::made_by(&["mkfs.ext4", "-F", "-m", "0"], DISK_BYTES)
     }
 
-    fn try_mount() -> Result<SmallDisk, String> {
+    /// The same with another file system than ext4, or another size.
+    #[track_caller]
+    pub fn made_by(mkfs: &[&str], bytes: u64) -> Option<SmallDisk> {
+        or_skip("a full disk", SmallDisk::try_mount(mkfs, bytes))
+    }
+
+    fn try_mount(mkfs: &[&str], bytes: u64) -> Result<SmallDisk, String> {
         let (image, mounted) = (Scratch::new(), Scratch::new());
         let file = image.path.join("image");
-        File::create(&file).unwrap().set_len(DISK_BYTES).unwrap();
+        File::create(&file).unwrap().set_len(bytes).unwrap();
         let file = file.to_str().unwrap();
-        system("mkfs.ext4", &["-q", "-F", "-m", "0", file])?;
+        system(mkfs[0], &[&mkfs[1..], &["-q", file]].concat())?;
         system("mount", &["-o", "loop", file, mounted.path.to_str().unwrap()])?;
         Ok(SmallDisk { mounted, image })
     }
@@ -140,7 +146,7 @@ fn is_ready(broker: &Broker) -> String {
 }
 
 /// Appends records from offset `end` on until the disk is full. Returns the new end.
-fn fill(client: &mut RawClient, mut end: i64) -> i64 {
+pub fn fill(client: &mut RawClient, mut end: i64) -> i64 {
     loop {
         let (error, offset) = client.produce("full", 0, batch_of(&value(end)));
         if error != 0 {
@@ -154,7 +160,7 @@ fn fill(client: &mut RawClient, mut end: i64) -> i64 {
 }
 
 /// Waits until a record can be appended again. Returns the new end.
-fn produce_again(client: &mut RawClient, end: i64) -> i64 {
+pub fn produce_again(client: &mut RawClient, end: i64) -> i64 {
     append_when_taken(client, "full", end, &value(end))
 }
 
@@ -168,7 +174,7 @@ fn append_when_taken(client: &mut RawClient, topic: &str, end: i64, value: &[u8]
 }
 
 /// Checks that every record from `start` up to `end` is there.
-fn check(client: &mut RawClient, start: i64, end: i64) {
+pub fn check(client: &mut RawClient, start: i64, end: i64) {
     assert_eq!(client.offset("full", 0, -1), end);
     for offset in start..end {
         let (error, _, _, records) = client.fetch("full", 0, offset);

@@ -9,8 +9,8 @@ PATH=$PATH:/usr/sbin
 # The steps look for programs in target/.
 unset CARGO_TARGET_DIR HUTONG_BIN HUTONG_LOAD_BIN
 
-# The first three are for small disks that fill up, and networks that can be cut.
-need e2fsprogs iproute2 mount make rsync valgrind
+# The first five are for small disks that fill up, and networks that can be cut.
+need btrfs-progs e2fsprogs xfsprogs iproute2 mount make rsync valgrind
 command -v javac >/dev/null || need default-jdk-headless
 command -v mvn >/dev/null || need maven
 # Debian's Go is too old for the client.

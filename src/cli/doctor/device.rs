@@ -2,59 +2,16 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use nix::libc::{major, minor};
 use serde::Serialize;
 use serde_json::json;
 
 use super::report::Check;
+use hutong_node::os::file_system::Mount;
 
 const NAME: &str = "disk.device";
-
-/// A mounted file system.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mount {
-    /// `ext4`, `xfs` and so on.
-    pub kind: String,
-    /// What is mounted: mostly a device's path.
-    pub source: String,
-    /// Where it is mounted.
-    pub point: PathBuf,
-    /// The options it is mounted with.
-    pub options: String,
-}
-
-/// The mount that a directory is on.
-pub fn mount_of(directory: &Path) -> Option<Mount> {
-    find_mount(&fs::read_to_string("/proc/self/mountinfo").ok()?, directory)
-}
-
-/// The mount with the longest mount point above the directory. If several are at the same place,
-/// the last one counts.
-fn find_mount(mountinfo: &str, directory: &Path) -> Option<Mount> {
-    mountinfo
-        .lines()
-        .filter_map(parse_mount)
-        .filter(|mount| directory.starts_with(&mount.point))
-        .max_by_key(|mount| mount.point.components().count())
-}
-
-/// Parses a line such as `27 1 254:0 / /mnt rw,relatime shared:1 - ext4 /dev/vda rw`.
-fn parse_mount(line: &str) -> Option<Mount> {
-    let (left, right) = line.split_once(" - ")?;
-    let mut left = left.split(' ').skip(4);
-    let (point, options) = (left.next()?, left.next()?);
-    let mut right = right.split(' ');
-    let (kind, source) = (right.next()?.to_owned(), unescape(right.next()?));
-    let point = PathBuf::from(unescape(point));
-    Some(Mount { kind, source, point, options: options.to_owned() })
-}
-
-/// Replaces the kernel's escapes: it writes a blank in a path as `\040`.
-fn unescape(text: &str) -> String {
-    text.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
-}
 
 /// What /sys says about a block device.
 #[derive(Debug, Default, Serialize)]
@@ -138,21 +95,6 @@ fn chosen(text: &str) -> String {
 mod tests {
     use super::super::report::Level;
     use super::*;
-
-    const MOUNTINFO: &str = "\
-        22 27 0:21 / /proc rw,relatime - proc proc rw\n\
-        27 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard\n\
-        30 27 8:1 / /data\\040disk rw,noatime - xfs /dev/sda1 rw\n";
-
-    #[test]
-    fn the_longest_mount_point_wins() {
-        let found = |path| find_mount(MOUNTINFO, Path::new(path)).unwrap();
-        assert_eq!(found("/home/x").kind, "ext4");
-        assert_eq!(found("/data disk/y").source, "/dev/sda1");
-        assert_eq!(found("/data disk/y").options, "rw,noatime");
-        assert_eq!(find_mount("", Path::new("/")), None);
-        assert_eq!(find_mount("nonsense\n1 2 - 3\n", Path::new("/")), None);
-    }
 
     #[test]
     fn the_chosen_scheduler_is_in_brackets() {

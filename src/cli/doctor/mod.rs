@@ -24,7 +24,7 @@ use clap::Args;
 use super::FoundBad;
 use super::output::print_as;
 use hutong_client::command_line::UsageError;
-use hutong_node::config::{ByteSize, Io};
+use hutong_node::config::{ByteSize, Config, ContainerLimits, Io};
 use hutong_node::os::executor::choose_io;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
 use hutong_protocol::model::units::seconds;
@@ -83,7 +83,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
     let _ = choose_io(args.io);
     let checks = match args.pace()? {
         Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
-        None => examine(&there, args.io).into_iter().chain(security::checks(&directory)).collect(),
+        None => examine(&there, args.io)?.into_iter().chain(security::checks(&directory)).collect(),
     };
     let json = || report::to_json(&directory, &checks);
     print_as(args.json, json, || report::to_text(&directory, &checks))?;
@@ -140,22 +140,23 @@ fn place(named: Option<&Path>) -> anyhow::Result<Place> {
     }
 }
 
-fn examine(directory: &Path, io: Io) -> Vec<Check> {
+fn examine(directory: &Path, io: Io) -> anyhow::Result<Vec<Check>> {
     let cpus = cpu::allowed();
+    let (shards, segment_bytes) = Config::defaults_for(cpus.len(), ContainerLimits::of_process())?;
     let mut checks = vec![kernel::version()];
     checks.push(kernel::io_uring(io));
-    checks.push(kernel::memlock(cpus.len(), io));
+    checks.push(kernel::memlock(shards.into(), io));
     checks.push(kernel::memory());
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
-    checks.extend(storage::checks(directory, cpus.len()));
+    checks.extend(storage::checks(directory, shards, segment_bytes));
     // The measurement needs these, too. Without them it would fail for the same reason.
-    let needed = ["kernel.io_uring", "limit.memlock", "disk.direct_io"];
+    let needed = ["kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
     let missing = |check: &Check| check.level == Level::Bad && needed.contains(&&*check.name);
     if !checks.iter().any(missing) {
         checks.extend(disk::checks(directory, cpus.first().copied()));
     }
     checks.push(loopback::check());
     checks.push(loopback::check_stream());
-    checks
+    Ok(checks)
 }

@@ -13,18 +13,19 @@ use nix::libc;
 use nix::sys::statvfs::statvfs;
 use serde_json::json;
 
-use super::device::{Mount, check as device_check, mount_of};
+use super::device::check as device_check;
 use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::cli::output::human_bytes;
-use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_DEFAULT, SEGMENTS_AHEAD};
+use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD};
 
 /// A smaller block that many disks accept. The broker itself always uses `ENTRY_ALIGN_BYTES`.
 const SECTOR_BYTES: usize = 512;
 
 /// All checks of the directory that need no measurement.
-pub fn checks(directory: &Path, shards: usize) -> Vec<Check> {
+pub fn checks(directory: &Path, shards: u16, segment_bytes: u64) -> Vec<Check> {
     let mount = mount_of(directory);
     let filesystem = match &mount {
         Some(mount) => judge_filesystem(mount, kernel_version()),
@@ -32,10 +33,20 @@ pub fn checks(directory: &Path, shards: usize) -> Vec<Check> {
     };
     vec![
         filesystem,
-        space(directory, shards as u64),
+        space(directory, shards.into(), segment_bytes),
         device_check(directory, mount.as_ref()),
         direct(directory),
+        reserving(directory),
     ]
+}
+
+fn reserving(directory: &Path) -> Check {
+    let name = "disk.fallocate";
+    match ScratchFile::create(directory).and_then(|scratch| File::create(scratch.path())) {
+        Ok(file) if can_reserve(&file) => Check::ok(name, "works"),
+        Ok(_) => Check::bad(name, "this file system has none", NO_FALLOCATE),
+        Err(error) => Check::unknown(name, error),
+    }
 }
 
 fn judge_filesystem(mount: &Mount, kernel: Option<Version>) -> Check {
@@ -55,6 +66,10 @@ fn judge_filesystem(mount: &Mount, kernel: Option<Version>) -> Check {
 }
 
 fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static str) {
+    if let Some(weakness) = weakness(kind) {
+        let is_memory = matches!(kind, "tmpfs" | "ramfs");
+        return (if is_memory { Level::Bad } else { Level::Warn }, weakness);
+    }
     match kind {
         "xfs" if kernel.is_some_and(|Version(major, _)| major == 6) => (
             Level::Warn,
@@ -62,19 +77,9 @@ fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static st
              costs microseconds: ext4 doesn't, nor does Linux 7 with the mount option lazytime",
         ),
         "ext4" | "xfs" => (Level::Ok, ""),
-        "tmpfs" | "ramfs" => (
-            Level::Bad,
-            "this is memory: all records are gone when the host stops; put the data directory on a \
-             disk",
-        ),
         "overlay" => (
             Level::Warn,
             "this is a container's own layer and goes when the container goes: mount a volume",
-        ),
-        kind if kind.starts_with("nfs") || kind.starts_with("fuse") || kind == "cifs" => (
-            Level::Warn,
-            "what a network file system calls written may not be on a disk: use a local one, ext4 \
-             or XFS",
         ),
         _ => (
             Level::Warn,
@@ -84,7 +89,7 @@ fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static st
     }
 }
 
-fn space(directory: &Path, shards: u64) -> Check {
+fn space(directory: &Path, shards: u64, segment_bytes: u64) -> Check {
     let name = "disk.space";
     let found = match statvfs(directory) {
         Ok(found) => found,
@@ -95,14 +100,15 @@ fn space(directory: &Path, shards: u64) -> Check {
     let (unit, free, all) =
         (found.fragment_size() as u64, found.blocks_available() as u64, found.blocks() as u64);
     let (free, all) = (free.saturating_mul(unit), all.saturating_mul(unit));
-    judge_space(free, all, shards).with(json!({ "free_bytes": free, "total_bytes": all }))
+    judge_space(free, all, shards, segment_bytes)
+        .with(json!({ "free_bytes": free, "total_bytes": all }))
 }
 
-fn judge_space(free: u64, all: u64, shards: u64) -> Check {
+fn judge_space(free: u64, all: u64, shards: u64, segment_bytes: u64) -> Check {
     let name = "disk.space";
     let value = format!("{} free of {}", human_bytes(free), human_bytes(all));
-    let segment = human_bytes(SEGMENT_BYTES_DEFAULT);
-    let needed = (SEGMENTS_AHEAD + 1) * SEGMENT_BYTES_DEFAULT * shards;
+    let segment = human_bytes(segment_bytes);
+    let needed = (SEGMENTS_AHEAD + 1) * segment_bytes * shards;
     if free < needed {
         let advice = format!(
             "a broker with {shards} shards needs {} once its journals are busy: free some, or \
@@ -112,7 +118,7 @@ fn judge_space(free: u64, all: u64, shards: u64) -> Check {
         return Check::bad(name, value, advice);
     }
     let is_tight = free < needed.saturating_mul(2) || free < all / 10;
-    let advice = "a full disk stops the node: leave room, or set retention.bytes";
+    let advice = "a node with a full disk takes no records: leave room, or set retention.bytes";
     Check::ok(name, value).warn_if(is_tight, advice)
 }
 
@@ -227,9 +233,9 @@ mod tests {
     #[test]
     fn space_is_judged() {
         let gib = 1u64 << 30;
-        assert_eq!(judge_space(gib / 8, 100 * gib, 2).level, Level::Bad);
-        assert_eq!(judge_space(gib, 4 * gib, 2).level, Level::Warn);
-        assert_eq!(judge_space(5 * gib, 100 * gib, 2).level, Level::Warn);
-        assert_eq!(judge_space(50 * gib, 100 * gib, 2).level, Level::Ok);
+        assert_eq!(judge_space(gib / 8, 100 * gib, 2, gib / 8).level, Level::Bad);
+        assert_eq!(judge_space(gib, 4 * gib, 2, gib / 8).level, Level::Warn);
+        assert_eq!(judge_space(5 * gib, 100 * gib, 2, gib / 8).level, Level::Warn);
+        assert_eq!(judge_space(50 * gib, 100 * gib, 2, gib / 8).level, Level::Ok);
     }
 }

@@ -1,7 +1,7 @@
 //! The groups and the segments that a new cluster gets unless options say otherwise. All its nodes
 //! must come to the same numbers.
 
-use super::Config;
+use super::{Config, ConfigError, ContainerLimits, RawConfig};
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_protocol::limits::{
     GROUPS_MAX, JOURNAL_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MIN,
@@ -12,6 +12,17 @@ use hutong_protocol::model::release::FeatureLevel;
 const GROUPS_DEFAULT_MAX: u32 = 512;
 
 impl Config {
+    /// The number of shards and the segment size of a new node without options.
+    ///
+    /// # Errors
+    /// If such a node couldn't start.
+    pub fn defaults_for(cpus: usize, limits: ContainerLimits) -> Result<(u16, u64), ConfigError> {
+        let allowed = Vec::from_iter(0..cpus.max(1));
+        let asked = Config { limits, ..Config::new(RawConfig::default(), &allowed)? };
+        let config = asked.with_shards(asked.shards_of_new_dir(asked.level_of_new_dir()));
+        Ok((config.shards, config.segment_bytes_of_new_dir()))
+    }
+
     /// The number of groups of a new data directory.
     pub(crate) fn groups_of_new_dir(&self) -> u32 {
         let (nodes, shards) = (self.peers.len().max(1) as u32, u32::from(self.shards));
@@ -37,7 +48,6 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
-    use super::super::RawConfig;
     use super::*;
 
     /// The shards, the groups and the MiB of a segment.
@@ -54,6 +64,7 @@ mod tests {
 
     #[test]
     fn big_machines_get_few_shards_and_small_segments() {
+        assert_eq!(Config::defaults_for(64, ContainerLimits::default()).unwrap(), (16, 64 << 20));
         assert_eq!(formed(1, 8, ""), (8, 8, 128));
         assert_eq!(formed(3, 1, ""), (1, 7, 128));
         assert_eq!(formed(3, 4, ""), (4, 13, 64));

@@ -84,10 +84,13 @@ fn check_nodes(
         here || facts.nodes.contains(id) || *id == facts.node_id
     };
     let new: Vec<u32> = named.iter().copied().filter(|id| !is_known(id)).collect();
-    match known {
+    // A template that grows gives its first node the new --peers, too. The other nodes may not be
+    // alone, or each would stay a cluster of its own.
+    let grows = facts.is_alone(None) && named.first() == Some(&facts.node_id);
+    let ids = known.map(|known| Vec::from_iter(known.iter().map(|address| address.node.0)));
+    match ids.or(grows.then(|| facts.nodes.clone())) {
         _ if new.is_empty() => {}
         Some(known) => {
-            let known: Vec<u32> = known.iter().map(|address| address.node.0).collect();
             tracing::warn!(
                 "--peers names {}, and the cluster has {} as this node last knew it: nobody else \
                  is talked to. 'hutong cluster add' gives it more nodes",

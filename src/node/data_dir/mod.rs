@@ -33,8 +33,9 @@ use self::check::check;
 use self::facts::make_facts;
 use self::vote_copies::VoteCopies;
 use crate::config::Config;
-use crate::disk::disk_room;
+use crate::disk::{disk_room, in_place};
 use crate::os::aligned::{open_direct, sync_dir};
+use crate::os::file_system;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::replica::vote::VOTE_FILE_BYTES;
 use hutong_core::shard::NodeAddress;
@@ -43,7 +44,7 @@ use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, SEGMENT_BYTES_MIN,
     SEGMENTS_AHEAD,
 };
-use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 mod check;
 pub mod ephemeral;
@@ -52,6 +53,7 @@ pub(crate) mod files;
 mod folders;
 pub mod group_dirs;
 pub mod known_nodes;
+pub(crate) mod unused;
 pub mod vote_copies;
 
 pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
@@ -100,6 +102,7 @@ impl DataDir {
         let path = fs::canonicalize(&config.data_dir)
             .with_context(|| format!("can't resolve the data directory {shown}"))?;
         let lock = lock(&path, "stop that one, or choose another directory with --data-dir")?;
+        check_file_system(&path, &lock, config.ephemeral)?;
         let facts = match read_facts(&path)? {
             Some(facts) => {
                 disk_room::check_first(&path, &facts, false)?;
@@ -120,6 +123,13 @@ impl DataDir {
         let dir = DataDir { path, facts, known, _lock: lock };
         dir.check_folders()?;
         dir.prepare_groups(Missing::Make)?;
+        let reserved = dir.groups_here()?.into_iter().map(|it| reserve_group(&dir.path, it));
+        if let Some(error) = Vec::from_iter(reserved.filter_map(Result::err)).first() {
+            tracing::warn!(
+                "{error:#}. So a full disk can end this node: free some space, remove copies and \
+                 snapshots of the data directory from its disk, and restart the node"
+            );
+        }
         Ok(dir)
     }
 
@@ -231,6 +241,9 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
         made.with_context(|| format!("can't make {shown}"))?;
         sync_dir(data_dir).with_context(|| format!("can't sync {}", data_dir.display()))?;
     }
+    if let Err(error) = in_place::prepare_folder(&dir) {
+        tracing::warn!("can't set NOCOW on {shown}, so a full disk can end this node: {error}");
+    }
     let names = names_in(&dir)?;
     for name in &names {
         if name.ends_with(".tmp") && !is_removed(name) {
@@ -244,12 +257,6 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
         // The process may have ended right after it gave a dense file its name.
         sync_dir(&dir).with_context(|| format!("can't sync {shown}"))?;
     }
-    // An earlier release takes a young journal's segment for a whole one, and makes the next.
-    if segment_path(data_dir, group, SegmentId(1)).exists()
-        && let Err(error) = disk_room::fill_holes(&segment_path(data_dir, group, SegmentId(0)))
-    {
-        tracing::warn!("can't reserve the space of the first segment in {shown}: {error}");
-    }
     for name in unsynced(names) {
         let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
@@ -260,6 +267,37 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     if vote.len() < VOTE_FILE_BYTES {
         vote.resize(VOTE_FILE_BYTES, 0);
         replace_file(&dir, "vote", &vote).with_context(|| format!("can't make {shown}/vote"))?;
+    }
+    Ok(())
+}
+
+/// Reserves the disk space of the files that a group may still write to.
+fn reserve_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
+    let dir = group_dir(data_dir, group);
+    let reserve = |path: PathBuf, may_grow| {
+        in_place::reserve(&path, may_grow)
+            .with_context(|| format!("can't reserve disk space for {}", path.display()))
+    };
+    reserve(dir.join("vote"), false)?;
+    let segments = names_in(&dir)?.into_iter().filter_map(|it| segment_of_name(&it, "segment-"));
+    let segments = BTreeSet::from_iter(segments);
+    // A crash, or a leader with other entries, can take the journal's end back by a segment.
+    let writable = segments.iter().rev().take(SEGMENTS_AHEAD as usize + 2);
+    (0..)
+        .zip(writable)
+        .try_for_each(|(nth, it)| reserve(segment_path(data_dir, group, *it), nth == 0))
+}
+
+/// Refuses a file system on which no journal can work, and warns of one that breaks a promise.
+fn check_file_system(path: &Path, empty: &File, is_ephemeral: bool) -> Result<()> {
+    let shown = path.display();
+    if !file_system::can_reserve(empty) {
+        bail!("can't use the data directory {shown}: {}", file_system::NO_FALLOCATE);
+    }
+    if let Some(mount) = file_system::mount_of(path).filter(|_| !is_ephemeral)
+        && let Some(weakness) = file_system::weakness(&mount.kind)
+    {
+        tracing::warn!("the data directory {shown} is on {}: {weakness}", mount.kind);
     }
     Ok(())
 }

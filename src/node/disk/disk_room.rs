@@ -205,7 +205,8 @@ pub(crate) fn allocated(path: &Path) -> Option<u64> {
 pub(crate) fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
     require(free_bytes(path), missing)?;
-    Ok(fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?)
+    // The file has its length already, and NFS knows no FALLOC_FL_KEEP_SIZE.
+    Ok(fallocate(file, FallocateFlags::empty(), 0, bytes as i64)?)
 }
 
 /// Reserves disk space for all of a file that lacks some.

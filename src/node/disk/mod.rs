@@ -11,6 +11,7 @@
 //! - `zeros`: fills new segments with zeros while that pays
 //! - `spare_time`: the one rule by which background work gives way to the journals
 //! - `disk_room`: decides whether the disk has room for another segment
+//! - `in_place`: keeps copied files, and those on btrfs, writable on a full disk
 //! - `sync_probe`: measures which way to write is faster on this disk
 //! - `failure`: tells a full disk from other errors
 
@@ -18,6 +19,7 @@ pub mod dense_files;
 pub mod dense_worker;
 pub mod disk_room;
 pub mod failure;
+pub(crate) mod in_place;
 pub mod journal_files;
 pub mod journal_page;
 pub mod removed;

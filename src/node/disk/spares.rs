@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk_room::{self, Listed, count};
+use super::in_place::copies_on_write;
 use super::removed::remove_later;
 use crate::data_dir::{group_dir, names_in, segment_of_name, segment_path};
 use crate::os::aligned::{open_direct, sync_dir};
@@ -92,7 +93,7 @@ pub(crate) fn take_spare(
         if fs::metadata(half_made)?.len() == segment_bytes {
             let file = open_direct(half_made, false, 0)?;
             // A segment that was restored from a backup, or never became whole, has holes.
-            if disk_room::fill_holes(half_made).is_ok() {
+            if !copies_on_write(&file) && disk_room::fill_holes(half_made).is_ok() {
                 return Ok(Some(file));
             }
         }

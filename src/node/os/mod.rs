@@ -8,6 +8,7 @@
 //! - `clock`: the only code that reads clocks
 //! - `logging`: the log on standard error
 //! - `host`, `process`: check the machine at the start, and tell what this process uses
+//! - `file_system`: finds the file system of a directory, and says which promises it can't keep
 //! - `program`: the name of this program's release
 //! - `systemd`, `static_libc`: tell systemd of the start, and look up hosts in a static program
 
@@ -17,6 +18,7 @@ pub mod clock;
 pub mod direct_file;
 pub mod disk_memory;
 pub mod executor;
+pub mod file_system;
 pub mod host;
 pub mod logging;
 pub mod process;

@@ -1,6 +1,7 @@
 //! Starts a node, and stops it.
 //!
 //! - `node`: starts the shards, and stops them
+//! - `founding`: decides whether a new node founds a cluster, or joins one
 //! - `join`: lets a new node wait until an administrator has added it to the cluster
 //! - `successor`: lets a node that has lost its disk take the new id that it was given
 //! - `repair_at_start`: lets a shard wait until other nodes have sent the entries without which it
@@ -9,6 +10,7 @@
 //! - `last_node`: turns the data directory of a stopped node into a cluster of its own
 
 pub mod answer_at_start;
+mod founding;
 pub mod join;
 pub mod last_node;
 pub mod node;

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::repair_at_start::{AtStart, repair_at_start};
-use super::{join, successor};
+use super::{founding, join};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::config::listeners::Listener;
@@ -103,30 +103,22 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     host::raise_open_files();
     choose_io(asked.io)?;
     // If the file can't be read, `DataDir::open` says why.
-    let found = read_facts(&asked.data_dir);
-    let (mut asked, shards) = match &found {
+    let asked = match read_facts(&asked.data_dir) {
         Ok(Some(facts)) if facts.started_as == Some(asked.node_id.0) => {
-            (asked.as_successor(NodeId(facts.node_id)), facts.shards)
+            asked.as_successor(NodeId(facts.node_id))
         }
-        Ok(Some(facts)) => (asked.clone(), facts.shards),
-        _ => (asked.clone(), asked.shards_of_new_dir(asked.level_of_new_dir())),
+        _ => asked.clone(),
     };
-
     // A mistake in these files must not leave a new data directory behind.
-    let security = NodeSecurity::start(&asked.with_shards(shards))?;
+    let security = NodeSecurity::start(&with_stored_shards(&asked))?;
     let (news, inbox) = flume::unbounded();
     start_signals(signals, news.clone(), security.clone())?;
     let keep_waiting = || {
         tell_started();
         inbox.is_empty()
     };
-    if matches!(found, Ok(None))
-        && let Some(id) = successor::new_id(&asked, &security.tls.dialer(), keep_waiting)?
-    {
-        tracing::info!("node {} was removed: this one replaces it as node {id}", asked.node_id);
-        asked = asked.as_successor(id);
-    }
-    let config = &asked.with_shards(shards);
+    let mut asked = founding::decide(asked, &security.tls.dialer(), keep_waiting)?;
+    let config = &with_stored_shards(&asked);
     let ask = |config: &Config| {
         tell_started();
         join::ask_to_join(config, &security.tls, || !inbox.is_empty())
@@ -136,6 +128,10 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let opened = DataDir::open(config, ask)?;
     let dir: &DataDir = Box::leak(Box::new(opened));
     tracing::info!("release {}", program::name());
+    if dir.known_nodes().is_none() && dir.facts().is_alone(None) {
+        // The others wait to be added.
+        asked.peers.retain(|peer| peer.node == config.node_id);
+    }
     let config = &fit_limits(&asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
     let bound_sockets = bind_listeners(config)?;
@@ -162,6 +158,14 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let ended = wait(config, &inbox, &mailboxes, first, running);
     security.helpers.flush();
     ended
+}
+
+/// The settings with the number of shards that the data directory has, or will get.
+fn with_stored_shards(asked: &Config) -> Config {
+    asked.with_shards(match read_facts(&asked.data_dir) {
+        Ok(Some(facts)) => facts.shards,
+        _ => asked.shards_of_new_dir(asked.level_of_new_dir()),
+    })
 }
 
 /// Returns the settings for this directory under the limits of the container, and logs them. Only

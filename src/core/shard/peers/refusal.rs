@@ -145,6 +145,15 @@ impl<P> Peers<P> {
         if let Some(why) = unauthenticated(&self.hello, hello) {
             return Some(why.into());
         }
+        if self.is_founded_again_by(hello) {
+            let why = format!(
+                "node {own} has a cluster '{}' without node {node}, which was started as a founder \
+                 of one with that id. To let it join, start node {node} again: with an empty data \
+                 directory, if it has served. If node {own} is the wrong one, stop that first",
+                hello.cluster_id
+            );
+            return Some(Refusal { is_lost: true, ..why.into() });
+        }
         if !self.members.contains(&node) {
             let why = format!(
                 "node {node} is not of the cluster that node {own} knows: 'hutong cluster add' \
@@ -178,6 +187,16 @@ impl<P> Peers<P> {
             .or_else(|| misfits(&self.hello, hello))
             .or_else(|| is_there_twice.then(twice))
             .map(Refusal::from)
+    }
+
+    /// Whether this node's cluster exists, and the other node wants to found one together with it.
+    fn is_founded_again_by(&self, hello: &Hello) -> bool {
+        let is_alone = self.members.len() == 1;
+        let exists = is_alone || self.epoch > 0 || !self.directories.is_empty();
+        // A node that was left alone still names the founders that it has given up.
+        let is_new_founder = is_alone || !self.hello.formed.contains(&hello.node);
+        let names_both = [hello.node, self.hello.node].iter().all(|it| hello.formed.contains(it));
+        exists && is_new_founder && names_both
     }
 
     /// The level that this node's data directory must be marked for before it talks to another
@@ -217,10 +236,10 @@ impl<P> Peers<P> {
         self.end_if_lost(from, refusal);
     }
 
-    /// Another node knows this one with an earlier data directory.
+    /// Another node knows this one with an earlier data directory, or has a cluster without it.
     ///
     /// If this node's cluster has never seen the other node, then this cluster is a second one,
-    /// formed by nodes that have lost their data. This node must stop. If it has seen the other
+    /// formed by nodes that are new or lost data. This node must stop. If it has seen the other
     /// node, that one was away while this node replaced an earlier one, and this node continues.
     pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
         if refusal.is_lost && !self.directories.contains_key(&by) {

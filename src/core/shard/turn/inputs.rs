@@ -127,9 +127,16 @@ impl<P: Page> Shard<P> {
     }
 
     pub(crate) fn fatal(&mut self, group: RaftGroupId, what: &str, failure: IoFailure) {
+        let cure = match failure {
+            IoFailure::NoSpace => {
+                ". The file system needs space to overwrite a file, as after a snapshot or a copy: \
+                 free some, and start the node again"
+            }
+            _ => "",
+        };
         let reason = format!(
             "group {group}: {what} failed: {failure}. What the disk holds is unknown now, so this \
-             node stops; nothing that was acknowledged depends on it"
+             node stops; nothing that was acknowledged depends on it{cure}"
         );
         self.outputs.push_back(Output::Fatal { reason });
     }

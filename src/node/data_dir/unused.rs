@@ -1,0 +1,102 @@
+//! Data directories without any data: one that has never had an entry, and an empty one whose node
+//! has heard of a cluster.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::facts::named;
+use super::vote_copies::VoteCopies;
+use super::{DataDir, create_private_dir, group_dir, known_nodes, names_in, segment_of_name};
+use crate::config::Config;
+use crate::config::peers::Peer;
+use crate::os::aligned::sync_dir;
+use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
+use hutong_core::replica::vote::VOTE_FILE_BYTES;
+use hutong_core::shard::NodeAddress;
+use hutong_protocol::model::ids::SegmentId;
+
+/// The locked directory of a node that has waited for others in vain. It has neither a vote nor an
+/// entry, so it counts as empty.
+pub(crate) struct Unused(DataDir);
+
+impl Unused {
+    /// `None` if the directory was used, or if there is any doubt about that.
+    pub fn lock(path: &Path) -> Option<Unused> {
+        // This comes first, so that the lock of a node that serves isn't waited for twice.
+        let has_no_votes = VoteCopies::read(path).ok()?.groups().next().is_none();
+        let dir = has_no_votes.then(|| DataDir::open_stopped(path))?.ok()?;
+        let is_founder = dir.facts.nodes.len() > 1 && dir.known.is_none();
+        let groups = dir.groups_here().ok()?;
+        let is_unused = is_founder
+            && groups.len() == group_folders(path).ok()?.len()
+            && groups.iter().all(|group| is_blank(&group_dir(path, *group)));
+        is_unused.then_some(Unused(dir))
+    }
+
+    /// Its random number.
+    pub fn directory(&self) -> u128 {
+        self.0.facts.directory
+    }
+
+    /// Whether these options ask for the cluster that it was made for.
+    pub fn fits(&self, config: &Config) -> bool {
+        let facts = &self.0.facts;
+        !config.join
+            && facts.node_id == config.node_id.0
+            && facts.nodes == named(config)
+            && config.cluster_id.as_ref().is_none_or(|id| *id == facts.cluster_id)
+            && config.groups.is_none_or(|groups| groups == facts.groups)
+            && config.segment_bytes.is_none_or(|bytes| bytes == facts.segment_bytes)
+            && config.cluster_level.is_none_or(|level| level == facts.formed_level())
+    }
+
+    /// Empties it. `hutong.json` goes last, because a start refuses groups without that file.
+    pub fn clear(self) -> Result<()> {
+        let path = self.0.path();
+        let failed = || format!("can't empty {}", path.display());
+        for name in group_folders(path)? {
+            fs::remove_dir_all(path.join(name)).with_context(failed)?;
+        }
+        sync_dir(path).and_then(|()| fs::remove_file(path.join("hutong.json"))).with_context(failed)
+    }
+}
+
+fn group_folders(path: &Path) -> Result<Vec<String>> {
+    Ok(names_in(path)?.into_iter().filter(|name| name.starts_with("group-")).collect())
+}
+
+/// Whether a group's folder has at most a vote file and a first segment, and both are unwritten.
+fn is_blank(folder: &Path) -> bool {
+    let has_zeros_at = |name: &str, at| {
+        let mut bytes = [0; VOTE_FILE_BYTES];
+        let read = File::open(folder.join(name)).and_then(|it| it.read_exact_at(&mut bytes, at));
+        read.is_ok() && bytes.iter().all(|byte| *byte == 0)
+    };
+    names_in(folder).is_ok_and(|names| {
+        names.iter().all(|name| match segment_of_name(name, "segment-") {
+            Some(SegmentId(0)) => has_zeros_at(name, SEGMENT_HEADER_BYTES),
+            _ => name.ends_with(".tmp") || (name == "vote" && has_zeros_at(name, 0)),
+        })
+    })
+}
+
+/// Whether the node of a directory without `hutong.json` has heard of a cluster.
+pub(crate) fn must_join(path: &Path) -> bool {
+    matches!(known_nodes::read(path), Ok(Some(_)))
+        && group_folders(path).is_ok_and(|folders| folders.is_empty())
+}
+
+/// Keeps later starts from founding a cluster, even if no other node answers then.
+pub(crate) fn set_must_join(path: &Path, peers: &[Peer]) -> io::Result<()> {
+    create_private_dir(path)?;
+    // A directory that has only lost its `hutong.json` must stay as it is.
+    if !group_folders(path).map_err(io::Error::other)?.is_empty() {
+        return Ok(());
+    }
+    let address = |Peer { node, host, port }| NodeAddress { node, host, port, directory: 0 };
+    known_nodes::write(path, &Vec::from_iter(peers.iter().cloned().map(address)))
+}

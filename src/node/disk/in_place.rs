@@ -1,0 +1,130 @@
+//! Keeps segments and votes writable on a full disk. That needs blocks which are overwritten in
+//! place.
+//!
+//! A copied file may have holes. On XFS and btrfs it also shares its blocks with the original, so a
+//! write to either needs a new block. btrfs takes new blocks for any write, unless the file was
+//! made with the attribute NOCOW.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
+
+use super::disk_room;
+use crate::os::aligned::sync_dir;
+
+/// From `linux/fs.h` and `linux/fiemap.h`.
+const FS_NOCOW_FL: libc::c_int = 0x0080_0000;
+const FS_IOC_FIEMAP: u32 = 0xc020_660b;
+const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
+
+const EXTENTS_PER_CALL: usize = 32;
+const COPY_BYTES: usize = 64 << 10;
+
+/// `struct fiemap`.
+#[repr(C)]
+#[derive(Default)]
+struct ExtentMap {
+    start: u64,
+    length: u64,
+    flags: u32,
+    mapped: u32,
+    capacity: u32,
+    reserved: u32,
+    extents: [Extent; EXTENTS_PER_CALL],
+}
+
+/// `struct fiemap_extent`.
+#[repr(C)]
+#[derive(Default)]
+struct Extent {
+    logical: u64,
+    physical: u64,
+    length: u64,
+    reserved_64: [u64; 2],
+    flags: u32,
+    reserved: [u32; 3],
+}
+
+/// Lets btrfs overwrite the files that are made in this folder from now on.
+pub(crate) fn prepare_folder(path: &Path) -> io::Result<()> {
+    let folder = File::open(path)?;
+    let Some(flags) = flags_without_nocow(&folder) else { return Ok(()) };
+    let flags = flags | FS_NOCOW_FL;
+    // SAFETY: the kernel reads one int, which outlives the call.
+    Errno::result(unsafe { libc::ioctl(folder.as_raw_fd(), libc::FS_IOC_SETFLAGS, &flags) })?;
+    Ok(())
+}
+
+/// The attributes of a file on btrfs, if NOCOW isn't among them.
+fn flags_without_nocow(file: &File) -> Option<libc::c_int> {
+    fstatfs(file).ok().filter(|it| it.filesystem_type() == BTRFS_SUPER_MAGIC)?;
+    let mut flags: libc::c_int = 0;
+    // SAFETY: the kernel writes one int, which outlives the call.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_GETFLAGS, &mut flags) };
+    (result == 0 && flags & FS_NOCOW_FL == 0).then_some(flags)
+}
+
+/// Whether a write to the blocks of this file would need new ones.
+pub(crate) fn copies_on_write(file: &File) -> bool {
+    flags_without_nocow(file).is_some() || has_shared_blocks(file)
+}
+
+fn has_shared_blocks(file: &File) -> bool {
+    let mut start = 0;
+    loop {
+        let (length, capacity) = (u64::MAX - start, EXTENTS_PER_CALL as u32);
+        let mut map = ExtentMap { start, length, capacity, ..ExtentMap::default() };
+        // SAFETY: the kernel writes the head and at most `capacity` extents. If the file system
+        // doesn't know the call, no extent is mapped.
+        unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &mut map) };
+        let extents = map.extents.get(..map.mapped as usize).unwrap_or_default();
+        if extents.iter().any(|extent| extent.flags & FIEMAP_EXTENT_SHARED != 0) {
+            return true;
+        }
+        match extents.last().map(|last| last.logical.saturating_add(last.length)) {
+            Some(end) if end > start => start = end,
+            _ => return false,
+        }
+    }
+}
+
+/// Gives a file that nobody has open blocks of its own. With `may_grow` it gets no more than it
+/// has, since a journal asks for the rest of its last segment itself.
+///
+/// # Errors
+/// The system's error. The file has its content all the same.
+pub(crate) fn reserve(path: &Path, may_grow: bool) -> io::Result<()> {
+    let file = File::open(path)?;
+    // A segment with a second name is kept as a dense file, and takes no more entries.
+    if file.metadata()?.nlink() == 1 && copies_on_write(&file) {
+        let copy = path.with_extension("tmp");
+        let replaced = copy_bytes(path, &file, &copy).and_then(|()| fs::rename(&copy, path));
+        replaced.inspect_err(|_| _ = fs::remove_file(&copy))?;
+        sync_dir(path.parent().unwrap_or(path))?;
+    }
+    if may_grow { Ok(()) } else { disk_room::fill_holes(path) }
+}
+
+/// `fs::copy` would share the blocks again.
+fn copy_bytes(path: &Path, from: &File, to: &Path) -> io::Result<()> {
+    let told = from.metadata()?;
+    let reserved = disk_room::allocated(path).unwrap_or(told.len());
+    disk_room::check_part(path, reserved)?;
+    let (copy, mut buffer) = (File::create(to)?, vec![0; COPY_BYTES]);
+    copy.set_permissions(told.permissions())?;
+    copy.set_len(told.len())?;
+    for at in (0..told.len()).step_by(COPY_BYTES) {
+        let bytes = &mut buffer[..COPY_BYTES.min((told.len() - at) as usize)];
+        from.read_exact_at(bytes, at)?;
+        if at < reserved || bytes.iter().any(|byte| *byte != 0) {
+            copy.write_all_at(bytes, at)?;
+        }
+    }
+    copy.sync_all()
+}

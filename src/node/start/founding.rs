@@ -1,0 +1,140 @@
+//! Decides whether a node with an empty data directory founds a cluster, or joins one.
+//!
+//! Empty nodes can be a majority of their `--peers`. Beside a cluster that exists, they would found
+//! a second one of the same id. So a node asks the others first. If none answers yet, the handshake
+//! still ends the node later (`shard/peers/refusal`).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::successor::{self, Identity};
+use crate::config::Config;
+use crate::config::peers::Peer;
+use crate::data_dir::read_facts;
+use crate::data_dir::unused::{self, Unused};
+use crate::net::node_connection::{Dialer, NodeConnection};
+use hutong_core::metadata::layout::Layout;
+use hutong_core::shard::peers::hello::Hello;
+use hutong_core::shard::peers::wire::{self, Request};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// How long to wait for one node's answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two rounds of questions.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A cluster of this node's cluster id, as one of its nodes describes it.
+struct Existing {
+    hello: Hello,
+    layout: Layout,
+}
+
+impl Existing {
+    /// The data directory by which it knows this node. It is 0 if it hasn't seen the node yet.
+    fn directory(&self, config: &Config) -> Option<u128> {
+        self.layout.nodes.get(&config.node_id).map(|node| node.directory)
+    }
+
+    /// Whether this node is one of its founders, and merely late.
+    fn awaits(&self, config: &Config) -> bool {
+        self.directory(config) == Some(0)
+            && self.hello.formed.iter().eq(config.peers.iter().map(|peer| &peer.node))
+    }
+}
+
+/// The settings with which the node opens its data directory. They may have `--join` or a new id.
+///
+/// # Errors
+/// If the cluster knows the node with another data directory, or if `keep_waiting` returns false.
+pub(super) fn decide(
+    config: Config,
+    dialer: &Dialer,
+    keep_waiting: impl FnMut() -> bool,
+) -> Result<Config> {
+    let path = &config.data_dir;
+    let unused = Unused::lock(path);
+    if unused.is_none() && !matches!(read_facts(path), Ok(None)) {
+        return Ok(config);
+    }
+    let existing = ask_others(&config, dialer);
+    let may_found = existing.as_ref().is_none_or(|it| it.awaits(&config));
+    if let Some(unused) = unused {
+        // The cluster may have noted the directory, and would then refuse a new one.
+        let known = existing.as_ref().and_then(|it| it.directory(&config));
+        if known == Some(unused.directory()) || (may_found && unused.fits(&config)) {
+            return Ok(config);
+        }
+        tracing::info!("{} has never had an entry, and is made anew", path.display());
+        unused.clear()?;
+    }
+    if may_found && (config.join || !unused::must_join(path)) {
+        return Ok(config);
+    }
+    ensure!(
+        config.peers.len() > 1,
+        "the data directory {} waits to join a cluster: name its nodes with --peers, or empty the \
+         directory to found a new one",
+        path.display()
+    );
+    unused::set_must_join(path, &config.peers)
+        .with_context(|| format!("can't write {}/nodes.json", path.display()))?;
+    wait_for_id(config, dialer, existing, keep_waiting)
+}
+
+fn wait_for_id(
+    config: Config,
+    dialer: &Dialer,
+    mut existing: Option<Existing>,
+    mut keep_waiting: impl FnMut() -> bool,
+) -> Result<Config> {
+    let mut said = String::new();
+    loop {
+        let identity = match &existing {
+            Some(it) if it.hello.levels.current < FeatureLevel::ZONES => Identity::Own,
+            Some(it) => successor::identity(&config, &it.layout)?,
+            None => Identity::NotYet(format!(
+                "an earlier start has found it, and none of its nodes serves. If it is gone for \
+                 good, empty {} to found a new one",
+                config.data_dir.display()
+            )),
+        };
+        match identity {
+            Identity::Own => return Ok(Config { join: true, ..config }),
+            Identity::New(id) => {
+                let old = config.node_id;
+                tracing::info!("node {old} was removed: this one replaces it as node {id}");
+                return Ok(config.as_successor(id));
+            }
+            Identity::NotYet(why) if why != said => {
+                tracing::info!("waits to join the cluster: {why}");
+                said = why;
+            }
+            Identity::NotYet(_) => {}
+        }
+        if !keep_waiting() {
+            bail!("stopped before it has joined the cluster");
+        }
+        std::thread::sleep(PAUSE);
+        let both = existing.into_iter().chain(ask_others(&config, dialer));
+        existing = both.max_by_key(|it| it.layout.epoch);
+    }
+}
+
+/// Asks all other nodes at the same time. Those of a new cluster have no layout yet.
+fn ask_others(config: &Config, dialer: &Dialer) -> Option<Existing> {
+    let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
+    let ask = |peer: &Peer| {
+        let mut node =
+            NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT).ok()?;
+        let layout = wire::layout(&node.ask(&Request::Layout).ok()?).ok()??;
+        Some(Existing { hello: node.hello, layout })
+    };
+    std::thread::scope(|scope| {
+        let others = config.peers.iter().filter(|peer| peer.node != config.node_id);
+        let asking =
+            others.flat_map(|peer| std::thread::Builder::new().spawn_scoped(scope, || ask(peer)));
+        let answers = Vec::from_iter(asking).into_iter().filter_map(|it| it.join().ok()?);
+        answers.max_by_key(|it| it.layout.epoch)
+    })
+}

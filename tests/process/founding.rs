@@ -1,0 +1,114 @@
+//! Tests that nodes of one cluster id become one cluster, whoever starts first.
+
+use crate::broker::{Broker, Scratch, free_ports};
+use crate::membership::changed;
+use crate::nodes::Nodes;
+use crate::program::ask;
+use crate::waiting::{PATIENCE, wait_until};
+
+const WAITS_FOR_OTHERS: &str = "it serves once a majority";
+
+/// A lone node with the topic `orders`, and two that were not started. They name all three.
+fn lone_and_two() -> (Broker, [Broker; 2]) {
+    let ports = [(); 3].map(|()| free_ports(1));
+    let mut lone = Broker::member(0, &ports[..1]);
+    lone.restart();
+    lone.with_topic("orders", 1, &[]);
+    let peers = [0, 1, 2].map(|at| format!("{}@127.0.0.1:{}", at + 1, ports[at]));
+    lone.set_flag("--peers", &peers.join(","));
+    (lone, [1, 2].map(|at| Broker::member(at, &ports)))
+}
+
+fn add(to: &Broker, id: u32, node: &Broker) {
+    changed(&to.address(), &["add", &format!("{id}@{}", node.address())]);
+    wait_until("it has the topics of the cluster", PATIENCE, || {
+        ask(&node.address(), "topic list").out.contains("orders")
+    });
+}
+
+fn wait_for_end(node: &mut Broker, why: &str) {
+    wait_until("the node ends", PATIENCE, || node.ended().is_some());
+    node.wait_for_line(why, PATIENCE);
+    node.kill();
+}
+
+#[test]
+fn empty_nodes_beside_a_lone_one_wait_to_be_added_even_while_it_is_away() {
+    let (mut lone, mut new) = lone_and_two();
+    new.iter_mut().for_each(Broker::spawn);
+    new.iter().for_each(|node| node.wait_for_line("is not of this cluster yet", PATIENCE));
+    lone.kill();
+    for node in &mut new {
+        node.kill();
+        node.spawn();
+        node.wait_for_line("an earlier start has found it", PATIENCE);
+    }
+    lone.restart();
+    (2..).zip(&new).for_each(|(id, node)| add(&lone, id, node));
+}
+
+#[test]
+fn a_node_that_was_quicker_than_its_cluster_ends_and_then_joins() {
+    let (mut lone, [mut new, _]) = lone_and_two();
+    lone.kill();
+    new.spawn();
+    new.wait_for_line(WAITS_FOR_OTHERS, PATIENCE);
+    lone.restart();
+    wait_for_end(&mut new, "was started as a founder");
+    new.spawn();
+    add(&lone, 2, &new);
+}
+
+#[test]
+fn a_second_cluster_ends_when_the_first_is_back_and_keeps_its_data() {
+    let (mut lone, mut new) = lone_and_two();
+    lone.kill();
+    new.iter_mut().for_each(Broker::spawn);
+    new.iter().for_each(|node| node.wait_for_line("hutong ready", PATIENCE));
+    new[0].with_topic("second", 1, &[]);
+    lone.restart();
+    for node in &mut new {
+        wait_for_end(node, "was started as a founder");
+    }
+    new[0].spawn();
+    wait_for_end(&mut new[0], "was started as a founder");
+    lone.stop_cleanly();
+    new.iter_mut().for_each(Broker::spawn);
+    wait_until("it serves", PATIENCE, || {
+        ask(&new[0].address(), "topic list").out.contains("second")
+    });
+    assert!(!new[0].said().contains("made anew"));
+}
+
+#[test]
+fn a_node_without_its_disk_takes_a_new_id_though_it_started_first() {
+    let Nodes { mut all } = Nodes::start(3, &[]);
+    all[0].with_topic("orders", 1, &[]);
+    wait_until("the nodes know each other's directories", PATIENCE, || {
+        let known = |node: &Broker| std::fs::read_to_string(node.data_dir().join("nodes.json"));
+        all.iter().all(|node| known(node).is_ok_and(|it| !it.contains("00000000-0000")))
+    });
+    all.iter_mut().for_each(Broker::kill);
+    let mut pod = all.remove(2);
+    pod.lose_disk(Scratch::new());
+    pod.spawn();
+    wait_until("it has a directory", PATIENCE, || pod.data_dir().join("hutong.json").exists());
+    all.iter_mut().for_each(Broker::spawn);
+    wait_for_end(&mut pod, "comes with another data directory");
+    wait_until("the others serve", PATIENCE, || ask(&all[0].address(), "cluster status").is_ok());
+    changed(&all[0].address(), &["remove", "3"]);
+    pod.spawn();
+    add(&all[0], 4, &pod);
+}
+
+#[test]
+fn a_mistake_in_the_first_options_needs_no_new_directory() {
+    let ports = [(); 2].map(|()| free_ports(1));
+    let mut nodes = [0, 1].map(|at| Broker::member(at, &ports).with_flags(&["--groups", "2"]));
+    nodes[1].set_flag("--groups", "3");
+    nodes.iter_mut().for_each(Broker::spawn);
+    nodes[1].wait_for_line("with the same --groups", PATIENCE);
+    nodes[1].stop_cleanly();
+    nodes[1].set_flag("--groups", "2");
+    nodes[1].restart();
+}
