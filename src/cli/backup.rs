@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -17,10 +17,8 @@ use hutong_client::connection::Endpoint;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::login::{Login, LoginArgs};
 use hutong_client::transaction::ids;
-use hutong_node::backup::{Backup, Committed, Copied};
+use hutong_node::backup::{Backup, COMMIT_PATIENCE, COMMIT_PAUSE, Committed, Copied, Limits};
 use hutong_node::config::ByteSize;
-use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
 
@@ -34,7 +32,8 @@ use hutong_protocol::model::units::seconds;
                   names it. If they have all records, it fails.\n\n\
                   The copy is a data directory. 'hutong serve --data-dir COPY' starts a cluster \
                   with one node on it, even if the copied node was one of several. Don't put it in \
-                  the place of a node whose cluster still runs.\n\n\
+                  the place of a node whose cluster still runs. 'hutong cluster verify' checks a \
+                  copy, and 'hutong cluster restore' brings it back.\n\n\
                   Run the command on the node's host, as the node's user or as root. It asks the \
                   other nodes of the cluster what is committed, and finds them by --bootstrap.\n\n\
                   Examples:\n\n  \
@@ -48,9 +47,8 @@ pub struct BackupArgs {
     /// The directory for the copy: new or empty, and best on another disk
     #[arg(value_name = "COPY")]
     to: PathBuf,
-    /// Read no more than this in a second [default: no limit]
-    #[arg(long, value_name = "SIZE")]
-    per_second: Option<ByteSize>,
+    #[command(flatten)]
+    limits: LimitArgs,
     /// Nodes of the cluster, any of them; not needed for a node that is alone
     #[arg(
         long,
@@ -67,15 +65,35 @@ pub struct BackupArgs {
     login: LoginArgs,
 }
 
+// The options that both kinds of backup have.
+#[derive(Debug, Args)]
+pub(super) struct LimitArgs {
+    /// Read no more than this in a second [default: no limit]
+    #[arg(long, value_name = "SIZE")]
+    per_second: Option<ByteSize>,
+    /// Fail if it takes longer to catch up with the producers after the first pass [default: four
+    /// times as long as that pass, and at least 60]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::<1, 604_800>)]
+    catch_up_for: Option<u64>,
+}
+
+impl LimitArgs {
+    pub fn checked(&self) -> anyhow::Result<Limits> {
+        if self.per_second == Some(ByteSize(0)) {
+            bail!(UsageError("--per-second is 0: nothing would ever be copied".into()));
+        }
+        let per_second = self.per_second.map(|size| size.0);
+        Ok(Limits { per_second, catch_up: self.catch_up_for.map(Duration::from_secs) })
+    }
+}
+
 /// `hutong backup`.
 ///
 /// # Errors
 /// A sentence: why the copy failed, and it is deleted. Or the copy stays, but other nodes have all
 /// records.
 pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
-    if args.per_second == Some(ByteSize(0)) {
-        return Err(UsageError("--per-second is 0: nothing would ever be copied".into()).into());
-    }
+    let limits = args.limits.checked()?;
     let login = args.login.login()?;
     let backup = Backup::prepare(&args.from, &args.to)?;
     let (is_alone, cluster_id) = (backup.is_alone(), backup.cluster_id().to_owned());
@@ -85,8 +103,7 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     };
     let mut shown = Progress::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
-    let per_second = args.per_second.map(|size| size.0);
-    let copied = backup.carry_out(per_second, &mut committed, &mut progress)?;
+    let copied = backup.carry_out(limits, &mut committed, &mut progress)?;
     print(&said(args, &copied))?;
     if !copied.alone.emptied_coordinators.is_empty() {
         print(&lacking_ids(args, &login, &copied))?;
@@ -128,8 +145,31 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
     text
 }
 
-/// Asks the leaders for the last committed entry of each group.
+/// Asks the leaders until they have committed all that they have now. Producers may have been told
+/// of those entries already.
 fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Result<Committed> {
+    let ((mut committed, appended), began) = (ask(args, login, cluster_id)?, Instant::now());
+    loop {
+        let behind = committed.iter().find(|(group, (index, term))| {
+            appended.get(group).is_some_and(|(last, then)| then == term && index < last)
+        });
+        let Some((group, _)) = behind else { return Ok(committed) };
+        ensure!(
+            began.elapsed() < COMMIT_PATIENCE,
+            "group {group} doesn't commit its entries: try again when 'hutong cluster status' \
+             finds nothing wrong"
+        );
+        std::thread::sleep(COMMIT_PAUSE);
+        committed = ask(args, login, cluster_id)?.0;
+    }
+}
+
+/// Asks the leaders for the last committed entry of each group, and for the last of all.
+fn ask(
+    args: &BackupArgs,
+    login: &Login,
+    cluster_id: &str,
+) -> anyhow::Result<(Committed, Committed)> {
     let dir = args.from.display();
     let found =
         look(&args.bootstrap, Duration::from_secs(args.timeout), login).context(format!(
@@ -142,12 +182,7 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
             args.bootstrap[0], found.cluster_id
         )));
     }
-    let led = found.leaders().filter_map(|(group, led)| {
-        let last = LogIndex(u64::try_from(led.committed).ok()?);
-        let term = Term(u64::try_from(led.epoch).ok()?);
-        Some((RaftGroupId(u32::try_from(group).ok()?), (last, term)))
-    });
-    Ok(led.collect())
+    Ok((found.entries(|led| led.committed), found.entries(|led| led.last)))
 }
 
 /// The text for the result.

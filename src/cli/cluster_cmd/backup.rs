@@ -1,4 +1,4 @@
-//! `hutong cluster backup` and `hutong cluster restore`.
+//! `hutong cluster backup`, `hutong cluster verify` and `hutong cluster restore`.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -7,15 +7,19 @@ use clap::Args;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::change::Cluster;
+use super::found::{Found, Led};
+use crate::cli::backup::LimitArgs;
+use crate::cli::complain;
 use crate::cli::output::{human_age, human_bytes, plural, print};
 use crate::cli::progress::Progress;
-use hutong_client::command_line::UsageError;
 use hutong_client::connection::Connection;
-use hutong_node::backup::cluster::restore::restore;
+use hutong_node::backup::Committed;
 use hutong_node::backup::cluster::{Contents, Order, back_up};
-use hutong_node::config::ByteSize;
+use hutong_node::backup::restore::{self, HELD, Restored};
+use hutong_node::backup::stored::{Kind, Stored};
 use hutong_node::config::peers::{self, PeerList};
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -24,8 +28,9 @@ use hutong_protocol::model::text::printable;
     long_about = "Back up the whole cluster while it runs, from any machine.\n\n\
                   The backup has everything that was acknowledged before the command began: topics \
                   with their records, offsets, queues, users, ACLs and settings. No transaction is \
-                  there in part. A later backup into the same place copies only what is new, and \
-                  leaves the earlier ones whole.\n\n\
+                  there in part. A later backup into the same place checks the files of the last \
+                  one, and copies only what is new or damaged.\n\n\
+                  With ACLs, the user needs CLUSTER_ACTION and DESCRIBE on the cluster.\n\n\
                   Example:\n\n  hutong cluster backup /mnt/backup/shop --per-second 100MiB"
 )]
 pub struct BackupArgs {
@@ -36,9 +41,41 @@ pub struct BackupArgs {
     #[arg(long, value_name = "N", default_value_t = 7,
           value_parser = clap::value_parser!(u16).range(1..))]
     keep: u16,
-    /// Read no more than this in a second [default: no limit]
-    #[arg(long, value_name = "SIZE")]
-    per_second: Option<ByteSize>,
+    #[command(flatten)]
+    limits: LimitArgs,
+}
+
+// Names a backup that is to be read.
+#[derive(Debug, Args)]
+struct StoredArgs {
+    /// The place of the backups, for the newest one; one of the directories in it; or the copy of
+    /// a node
+    #[arg(value_name = "BACKUP")]
+    backup: PathBuf,
+    /// Do without the file 'checksums'. All records are still checked
+    #[arg(long)]
+    ignore_checksums_file: bool,
+}
+
+impl StoredArgs {
+    fn open(&self) -> anyhow::Result<Stored> {
+        Stored::open(&self.backup, !self.ignore_checksums_file)
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Check that a backup can be restored",
+    long_about = "Check that a backup can be restored.\n\n\
+                  It reads all files, writes nothing, and needs no cluster. The exit code is 1 if \
+                  a file is missing, short or changed, and the message names it.\n\n\
+                  Examples:\n\n  \
+                  hutong cluster verify /mnt/backup/shop\n  \
+                  hutong cluster verify /mnt/backup/shop/000004"
+)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    stored: StoredArgs,
 }
 
 #[derive(Debug, Args)]
@@ -48,15 +85,16 @@ pub struct BackupArgs {
                   The new cluster may have any number of nodes. Run this on each of them, as the \
                   node's user, with the same backup and the same --peers. Each takes its share. \
                   Then start them with these options, and the cluster's id.\n\n\
+                  It names the topics whose records have passed their retention. The nodes delete \
+                  these soon after their start, unless all were restored with --hold-retention.\n\n\
                   Examples:\n\n  \
                   hutong cluster restore /mnt/backup/shop hutong-data\n  \
                   hutong cluster restore /mnt/backup/shop/000004 /var/lib/hutong/shop --node-id 1 \
                   --peers 1@10.0.0.7:9092,2@10.0.0.8:9092,3@10.0.0.9:9092"
 )]
 pub struct RestoreArgs {
-    /// The place of the backups, for the newest one; or one of the directories in it
-    #[arg(value_name = "BACKUP")]
-    backup: PathBuf,
+    #[command(flatten)]
+    stored: StoredArgs,
     /// The data directory: new or empty
     #[arg(value_name = "DIR")]
     dir: PathBuf,
@@ -66,14 +104,30 @@ pub struct RestoreArgs {
     /// All nodes of the new cluster, as for 'hutong serve' [default: this node is alone]
     #[arg(long, value_name = "LIST")]
     peers: Option<PeerList>,
+    /// Keep old records and offsets until 'hutong cluster config unset hutong.retention.hold'. The
+    /// new cluster is at level 4 or later then
+    #[arg(long)]
+    hold_retention: bool,
+}
+
+impl Found {
+    /// An entry of each group that has a leader, with the leader's term.
+    pub fn entries(&self, index: fn(&Led) -> i64) -> Committed {
+        let entries = self.leaders().filter_map(|(group, led)| {
+            let entry = (LogIndex(index(led).try_into().ok()?), Term(led.epoch.try_into().ok()?));
+            Some((RaftGroupId(group.try_into().ok()?), entry))
+        });
+        entries.collect()
+    }
 }
 
 impl Cluster<'_> {
     /// `hutong cluster backup`.
     pub fn back_up(&self, args: &BackupArgs) -> anyhow::Result<()> {
-        if args.per_second == Some(ByteSize(0)) {
-            return Err(UsageError("--per-second is 0: nothing would ever be copied".into()).into());
-        }
+        let appended = || {
+            let last = self.look()?.entries(|led| led.last);
+            Ok(last.into_iter().map(|(group, (index, _))| (group, index)).collect())
+        };
         let brokers = || {
             let mut seed = Connection::open_first_as(self.bootstrap, self.timeout, self.login)?;
             let brokers = seed.send(&DescribeClusterRequest::default())?.brokers.into_iter();
@@ -82,18 +136,28 @@ impl Cluster<'_> {
         let order = Order {
             place: &args.place,
             keep: args.keep.into(),
-            per_second: args.per_second.map(|size| size.0),
+            limits: args.limits.checked()?,
+            brokers: &brokers,
+            appended: &appended,
             dialer: self.login.dialer(),
             timeout: self.timeout,
         };
         let mut shown = Progress::new();
-        let made = back_up(&order, &brokers, &mut |bytes| {
-            shown.show(|| format!("{} read", human_bytes(bytes)))
-        })?;
+        let made =
+            back_up(&order, &mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
         drop(shown);
+        made.damage.iter().for_each(|it| complain(&format!("{it}; the new backup is whole")));
         let (dir, read) = (made.dir.display(), human_bytes(made.read));
         print(&format!("{dir} has {}\n{read} were read from the cluster\n", said(&made.contents)))
     }
+}
+
+/// `hutong cluster verify`.
+pub fn run_verify(args: &VerifyArgs) -> anyhow::Result<()> {
+    let (stored, mut shown) = (args.stored.open()?, Progress::new());
+    stored.verify(&mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
+    drop(shown);
+    print(&format!("{}\nit is whole, and can be restored\n", described(&stored)))
 }
 
 /// `hutong cluster restore`.
@@ -104,17 +168,58 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
         if peers.is_empty() { vec![node] } else { peers.iter().map(|it| it.node).collect() };
     let mut shown = Progress::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
-    let restored = restore(&args.backup, &args.dir, node, &nodes, &mut progress)?;
+    let (stored, holds_retention) = (args.stored.open()?, args.hold_retention);
+    let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention };
+    let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
     let (own, all) = restored.groups;
     print(&format!(
-        "{} has {}\n{} has {own} of its {} for node {node}, in a cluster of {}\n",
-        restored.from.display(),
-        said(&restored.contents),
+        "{}\n{} has {own} of its {} for node {node}, in a cluster of {}\n{}",
+        described(&stored),
         args.dir.display(),
         plural(all, "journal"),
-        plural(nodes.len(), "node")
+        plural(nodes.len(), "node"),
+        of_retention(&stored, &restored)
     ))
+}
+
+/// Says what has passed its retention, and what becomes of it.
+fn of_retention(stored: &Stored, restored: &Restored) -> String {
+    let topics = restored.expired.topics.iter().filter(|(_, it)| it.expired > 0);
+    let topics = topics.map(|(name, it)| {
+        format!(
+            "  topic {name}: the oldest {} of {}\n",
+            it.expired,
+            plural(it.all as usize, "record")
+        )
+    });
+    let groups = restored.expired.consumer_groups.iter();
+    let groups = groups.map(|id| format!("  consumer group {}: offsets\n", printable(id)));
+    let mut text = String::from_iter(topics.chain(groups));
+    if !text.is_empty() {
+        text.insert_str(0, "these have passed their retention:\n");
+    }
+    if restored.holds_retention {
+        text += &format!("{HELD}\n");
+    } else if !text.is_empty() {
+        text += "they are deleted seconds after the start: to keep them, restore all nodes again \
+                 with --hold-retention\n";
+    }
+    if restored.level > stored.level {
+        let (level, release) = (restored.level, restored.level.release());
+        text += &format!("the cluster is now at level {level}, which needs release {release}\n");
+    }
+    text
+}
+
+fn described(stored: &Stored) -> String {
+    let what = match &stored.kind {
+        Kind::Cluster(contents) => said(contents),
+        Kind::Node(it) => {
+            format!("node {} of the cluster {}", it.node_id, printable(&it.cluster_id))
+        }
+    };
+    format!("{} has {what}", stored.dir.display())
 }
 
 /// What a backup holds.

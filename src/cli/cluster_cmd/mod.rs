@@ -1,7 +1,7 @@
 //! `hutong cluster`: shows and changes the nodes and groups of a cluster.
 //!
 //! `status` and `config` use requests that any Kafka client can send. Other changes use the nodes'
-//! own protocol. Only `recover` and `restore` work on the files of a node.
+//! own protocol. Only `recover`, `restore` and `verify` work on files.
 
 mod advice;
 mod backup;
@@ -69,6 +69,7 @@ enum ClusterCommand {
     Upgrade(upgrade::UpgradeArgs),
     Recover(recover::RecoverArgs),
     Backup(backup::BackupArgs),
+    Verify(backup::VerifyArgs),
     Restore(backup::RestoreArgs),
 }
 
@@ -100,7 +101,9 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     let timeout = Duration::from_secs(args.timeout);
     let login = match args.command {
         // They work on files, so they must not ask for a password.
-        ClusterCommand::Recover(_) | ClusterCommand::Restore(_) => Login::default(),
+        ClusterCommand::Recover(_) | ClusterCommand::Restore(_) | ClusterCommand::Verify(_) => {
+            Login::default()
+        }
         _ => args.login.login()?,
     };
     let cluster = Cluster { bootstrap: &args.bootstrap, timeout, login: &login };
@@ -117,6 +120,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Upgrade(args) => cluster.upgrade(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Backup(args) => cluster.back_up(args),
+        ClusterCommand::Verify(args) => backup::run_verify(args),
         ClusterCommand::Restore(args) => backup::run_restore(args),
         ClusterCommand::Status(status) => {
             let mut found = cluster.look()?;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use super::broker_config::{self, FETCH_SESSION_SLOTS};
+use super::broker_config::{self, FETCH_SESSION_SLOTS, RETENTION_HOLD};
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
 use super::setting::{
@@ -90,10 +90,15 @@ impl Asked {
                     "Configuration {name} can't be set. {NO_TRANSACTIONS}"
                 )));
             }
-            if level < ALL_KEPT_FROM && is_set && name == FETCH_SESSION_SLOTS {
+            let needed = match name.as_str() {
+                FETCH_SESSION_SLOTS => ALL_KEPT_FROM,
+                RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
+                _ => FeatureLevel::FIRST,
+            };
+            if level < needed && is_set {
                 return Err(ConfigError(format!(
-                    "Configuration {name} can't be set below level 3 of the cluster: let 'hutong \
-                     cluster upgrade' raise the level"
+                    "Configuration {name} can't be set below level {needed} of the cluster: let \
+                     'hutong cluster upgrade' raise the level"
                 )));
             }
             // As with Kafka: a topic may do without old records, but not all topics by one change.

@@ -35,6 +35,8 @@ const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 pub(super) const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
+/// The setting that keeps retention from deleting anything.
+pub(crate) const RETENTION_HOLD: &str = "hutong.retention.hold";
 const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
@@ -51,12 +53,21 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[BROKER_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
+        _ if level < FeatureLevel::SAFE_RESTORES => &[
+            FOR_ALL_TOPICS,
+            BROKER_SETTINGS,
+            TRANSACTION_SETTINGS,
+            PRODUCER_SETTINGS,
+            FETCH_SETTINGS,
+            OF_BROKERS,
+        ],
         _ => &[
             FOR_ALL_TOPICS,
             BROKER_SETTINGS,
             TRANSACTION_SETTINGS,
             PRODUCER_SETTINGS,
             FETCH_SETTINGS,
+            HOLD_SETTINGS,
             OF_BROKERS,
         ],
     }
@@ -72,6 +83,11 @@ const PRODUCER_SETTINGS: &[Setting] =
 /// Below level 3, these are refused.
 const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
     .about("How many fetch sessions each broker keeps.")];
+
+/// Below level 4, these are refused.
+const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
+    "Whether records and committed offsets stay although they have passed their retention.",
+)];
 
 /// The broker settings that every release knows, in the order in which they are described.
 pub(super) const BROKER_SETTINGS: &[Setting] = &[
@@ -212,6 +228,8 @@ pub struct BrokerConfig {
     /// `auto.create.topics.enable`, if it was changed. It overrides the value with which the broker
     /// was started.
     pub auto_create_topics: Option<bool>,
+    /// `hutong.retention.hold`
+    pub holds_retention: bool,
     /// The settings of consumer groups.
     pub consumer_groups: ConsumerGroupConfig,
     /// The settings of transactions.
@@ -243,6 +261,7 @@ impl BrokerConfig {
                     config.num_partitions = i32::try_from(count).ok();
                 }
                 (AUTO_CREATE, Value::Boolean(enabled)) => config.auto_create_topics = Some(enabled),
+                (RETENTION_HOLD, Value::Boolean(holds)) => config.holds_retention = holds,
                 (TIMEOUT_MAX, Value::Number(ms)) => config.transactions.timeout_ms_max = ms,
                 (ID_EXPIRATION, Value::Number(ms)) => config.transactions.id_expiration_ms = ms,
                 (name, Value::Number(number)) => config.consumer_groups.set(name, number),

@@ -215,7 +215,7 @@ impl Catalog {
     }
 
     /// The topics that have partitions in a group.
-    pub(crate) fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
+    pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
     }
 

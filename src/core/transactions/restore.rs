@@ -54,7 +54,8 @@ impl KnownEnds {
         *self.0.entry((producer_id, number)).or_insert(commit) &= commit;
     }
 
-    fn outcome_of(&self, &Opened { producer, number, .. }: &Opened) -> Outcome {
+    /// How an open transaction ends.
+    pub(crate) fn outcome_of(&self, &Opened { producer, number, .. }: &Opened) -> Outcome {
         Outcome { producer, number, commit: self.0.get(&(producer.id, number)) == Some(&true) }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
@@ -13,13 +14,12 @@ use super::live_source::Pace;
 use super::source::{OpenFile, Source};
 use super::target::Room;
 use crate::data_dir::{dense_path, remove_if_there, unless_gone};
-use hutong_core::dense::manifest::Flaw;
-use hutong_core::dense::{Block, Manifest};
+use hutong_core::dense::Block;
 use hutong_core::shard::boundary::files::{GroupFile, Identity};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
-/// How often a directory is listed, until it is twice the same.
-const LISTINGS_MAX: u32 = 1000;
+/// For how long a directory is listed, until it is twice the same.
+const LISTING_PATIENCE: Duration = Duration::from_secs(20);
 
 /// A node that restarts may use a number again, so the files have their identities.
 pub(super) type Listing = BTreeMap<DenseId, Identity>;
@@ -82,7 +82,8 @@ impl DenseCopy {
     pub fn hold(&mut self) -> Result<bool> {
         let listing = self.list()?;
         let before = std::mem::replace(&mut self.wanted, listing);
-        for _ in 0..LISTINGS_MAX {
+        let began = Instant::now();
+        while began.elapsed() < LISTING_PATIENCE {
             self.held.clear();
             for id in self.lacking() {
                 let file = self.open(id)?;
@@ -108,11 +109,9 @@ impl DenseCopy {
         Ok(())
     }
 
-    /// Tells the manifest of the copy which of its blocks are damaged.
-    pub(crate) fn mark_rotten(&self, manifest: &mut Manifest) {
-        for (key, block) in self.rotten.values().flatten() {
-            manifest.set_flaw(*key, block, Flaw::Rotten);
-        }
+    /// The damaged blocks of the copy.
+    pub(crate) fn rotten(&self) -> Vec<(PartitionKey, Block)> {
+        self.rotten.values().flatten().copied().collect()
     }
 
     fn lacking(&self) -> Vec<DenseId> {

@@ -36,10 +36,21 @@ pub(crate) fn copy_file(
 ) -> Result<Vec<(PartitionKey, Block)>> {
     let Original { group, id, from, file, bytes } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
+    let (unreadable, mut cut_off) =
+        (|| format!("can't read dense file {id} of group {group} of {from}"), None);
     let mut read = |at, into: &mut [u8]| {
-        read_paced(file, at, into, &mut piece, pace).map_err(|error| error.to_string())
+        read_paced(file, at, into, &mut piece, pace).map_err(|error| {
+            let why = error.to_string();
+            // A lost connection or the end of the time says nothing about the file.
+            if error.raw_os_error().is_none() {
+                cut_off = Some(error);
+            }
+            why
+        })
     };
-    let Ok(directory) = Directory::read(group, id, bytes, &mut read) else { return Ok(Vec::new()) };
+    let Ok(directory) = Directory::read(group, id, bytes, &mut read) else {
+        return cut_off.map_or(Ok(Vec::new()), Err).with_context(unreadable);
+    };
     let failed = |error: io::Error| room.failed(&error);
     room.check(bytes).map_err(failed)?;
     let copy = open_direct(&dense_path(room.path(), group, id), true, 0).map_err(failed)?;
@@ -54,8 +65,7 @@ pub(crate) fn copy_file(
     for at in (0..blocks_end).step_by(PIECE_BYTES) {
         let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
         window.resize((until - window_at) as usize, 0);
-        read_paced(file, at, &mut window[kept..], &mut piece, pace)
-            .with_context(|| format!("can't read dense file {id} of group {group} of {from}"))?;
+        read_paced(file, at, &mut window[kept..], &mut piece, pace).with_context(unreadable)?;
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
         let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
         while let Some((key, block)) = blocks.next_if(|(_, block)| is_read(block.extent())) {

@@ -7,7 +7,7 @@ use super::dense_copy::DenseCopy;
 use super::live_source::Pace;
 use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
-use hutong_core::dense::{Block, Class, Directory, Manifest};
+use hutong_core::dense::{Block, Class, Directory};
 use hutong_core::journal::page::align_up;
 use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -109,11 +109,7 @@ fn rot_is_found_in_just_its_block_wherever_the_reads_end() {
         content[(block.at + u64::from(block.bytes / 2)) as usize] ^= 1;
         fs::write(dirs.path(1), content).unwrap();
         catch_up(&mut copy);
-        let mut manifest = Manifest::default();
-        manifest.add(directory);
-        copy.mark_rotten(&mut manifest);
-        let missing = manifest.missing(KEY, Offset(0)..Offset(6));
-        assert_eq!((missing.len(), &missing[0]), (1, &(block.first..block.next)));
+        assert_eq!(copy.rotten(), [(KEY, block)]);
     }
 }
 

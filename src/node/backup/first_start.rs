@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use super::checksums::CHECKSUMS;
 use crate::config::Config;
-use crate::data_dir::{DataDir, NEW_COPY};
+use crate::data_dir::{DataDir, NEW_COPY, remove_if_there};
 use crate::net::node_connection::{NodeConnection, is_tls_mistake};
 use crate::os::aligned::sync_dir;
 use crate::start::last_node::fence_copy;
@@ -52,7 +53,8 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
     if is_new {
         fence_copy(dir)?;
     }
-    fs::remove_file(&mark)
+    remove_if_there(&dir.path().join(CHECKSUMS))
+        .and_then(|()| fs::remove_file(&mark))
         .and_then(|()| sync_dir(dir.path()))
         .with_context(|| format!("can't remove {}", mark.display()))
 }

@@ -15,7 +15,7 @@ use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
-use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::position::{self, LogIndex, Position, Term};
 
 /// How long to wait before the next look, if the next entry isn't there.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -54,6 +54,14 @@ pub(super) struct Tail {
     /// Its position, unless the node had deleted all entries.
     pub at: Option<u64>,
     pub end: u64,
+}
+
+impl Tail {
+    /// Whether it is the last entry of a checkpoint.
+    pub fn is(&self, last: position::Chain) -> bool {
+        (self.index, self.term, self.crc) == (last.index.0, last.term.0, last.crc)
+            && self.at.is_none_or(|at| at < self.end && self.end == last.end.0)
+    }
 }
 
 /// Why there was no next entry.
@@ -150,6 +158,7 @@ impl JournalCopy {
         // What was cut off may have been on the disk as well.
         let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
         while !self.has(until) {
+            pace.check_time()?;
             let segments = self.segments()?;
             if self.begin_anew(&segments)? {
                 (has_begun_anew, after_gap) = (true, false);

@@ -6,6 +6,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::source::{OpenFile, Source};
+use super::target::Final;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::shard::boundary::files::GroupFile;
@@ -14,6 +15,20 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// The size of one read.
 pub const PIECE_BYTES: usize = FILE_PART_BYTES_MAX;
+
+/// By default, a backup may take so many times as long to catch up as its first pass took. That is
+/// enough if the producers write at up to three quarters of its speed.
+const CATCH_UP_FACTOR: u32 = 4;
+const CATCH_UP_MIN: Duration = Duration::from_secs(60);
+
+/// The bounds of a backup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Limits {
+    /// How many bytes it may read in a second.
+    pub per_second: Option<u64>,
+    /// How long it may go on after its first pass, unless the default applies.
+    pub catch_up: Option<Duration>,
+}
 
 /// How far a copy is, as its source must know.
 #[derive(Debug, Default)]
@@ -24,18 +39,29 @@ pub(crate) struct Frontier {
     pub is_done: Cell<bool>,
 }
 
-/// Limits the speed of a copy, and reports its progress.
+/// Limits the speed and the time of a copy, and reports its progress.
 pub struct Pace<'a> {
     per_second: Option<u64>,
     began: Instant,
     read: u64,
+    /// Since when it catches up, and for how long it may.
+    catching_up: Option<(Instant, Duration)>,
+    /// Lets reads go on although that time is up.
+    pub may_finish: bool,
     progress: &'a mut dyn FnMut(u64),
 }
 
 impl<'a> Pace<'a> {
     /// Allows `per_second` bytes a second, or any number.
     pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> Pace<'a> {
-        Pace { per_second, began: Instant::now(), read: 0, progress }
+        Pace {
+            per_second,
+            began: Instant::now(),
+            read: 0,
+            catching_up: None,
+            may_finish: false,
+            progress,
+        }
     }
 
     /// How many bytes were read so far.
@@ -43,13 +69,46 @@ impl<'a> Pace<'a> {
         self.read
     }
 
-    /// Waits until another `bytes` bytes may be read.
-    fn wait(&mut self, bytes: usize) {
-        self.read += bytes as u64;
+    /// The first pass is over. Each further one copies what was written during the one before,
+    /// which has no end if the producers are faster. So reads fail after some time from now on.
+    pub fn begin_catching_up(&mut self, limit: Option<Duration>) {
+        let limit = limit.unwrap_or((CATCH_UP_FACTOR * self.began.elapsed()).max(CATCH_UP_MIN));
+        self.catching_up.get_or_insert((Instant::now(), limit));
+    }
+
+    /// There is another first pass to do.
+    pub fn stop_catching_up(&mut self) {
+        self.catching_up = None;
+    }
+
+    /// Fails if the time is up.
+    pub fn check_time(&self) -> anyhow::Result<()> {
+        match self.catching_up.filter(|(since, limit)| since.elapsed() > *limit && !self.may_finish)
+        {
+            None => Ok(()),
+            Some((_, limit)) => Err(Final(format!(
+                "the backup hasn't caught up with the producers in {} s: allow more with \
+                 --per-second or --catch-up-for, or try again when less is produced",
+                limit.as_secs()
+            ))
+            .into()),
+        }
+    }
+
+    /// Reports more bytes as read.
+    pub fn count(&mut self, bytes: u64) {
+        self.read += bytes;
         (self.progress)(self.read);
-        let Some(per_second) = self.per_second else { return };
-        let due = Duration::from_secs_f64(self.read as f64 / per_second.max(1) as f64);
-        std::thread::sleep(due.saturating_sub(self.began.elapsed()));
+    }
+
+    /// Waits until another `bytes` bytes may be read.
+    fn wait(&mut self, bytes: usize) -> io::Result<()> {
+        self.count(bytes as u64);
+        if let Some(per_second) = self.per_second {
+            let due = Duration::from_secs_f64(self.read as f64 / per_second.max(1) as f64);
+            std::thread::sleep(due.saturating_sub(self.began.elapsed()));
+        }
+        self.check_time().map_err(io::Error::other)
     }
 }
 
@@ -112,7 +171,7 @@ pub(crate) fn read_paced(
     pace: &mut Pace<'_>,
 ) -> io::Result<()> {
     for part in into.chunks_mut(PIECE_BYTES) {
-        pace.wait(part.len());
+        pace.wait(part.len())?;
         let piece = &mut piece.bytes_mut()[..part.len()];
         let read = file.read_at(piece, at)?;
         part[..read].copy_from_slice(&piece[..read]);

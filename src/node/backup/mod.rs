@@ -9,11 +9,16 @@
 //! the journal has each entry for which the files were changed: new log starts, and the records
 //! for which compaction has dropped older ones.
 //!
-//! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
-//! `hutong.json` is written last, because no node starts without it.
+//! Those ends are where the consumers' progress stops to count. Then each journal is copied a bit
+//! further, so that it has the results of that progress (`shard/peers/cut` has the argument).
 //!
-//! `cluster/` copies all groups of a cluster over the network, with the same parts.
+//! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
+//! `hutong.json` is written after them, because no node starts without it.
+//!
+//! `cluster/` copies all groups of a cluster over the network, with the same parts. `stored` is a
+//! complete backup of either kind, `checksums` lists its files, and `verify` and `restore` read it.
 
+mod checksums;
 pub mod cluster;
 mod dense_copy;
 mod dense_file;
@@ -22,32 +27,41 @@ mod dense_tests;
 pub mod first_start;
 mod journal_copy;
 mod live_source;
+pub mod restore;
 mod segment_writer;
 pub(crate) mod source;
+pub mod stored;
 mod target;
 #[cfg(test)]
 mod tests;
+mod verify;
 mod whole;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::data_dir::{
-    DirFacts, GONE, NEW_COPY, group_dir, group_files, known_nodes, names_in, random, read_facts,
-    read_if_there, vote_copies,
+    DirFacts, GONE, NEW_COPY, group_dir, known_nodes, names_in, random, read_facts, read_if_there,
+    vote_copies,
 };
 use crate::disk::segment_source::DirSource;
+use checksums::Checksums;
 use dense_copy::DenseCopy;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+pub use hutong_core::shard::peers::cut::{COMMIT_PATIENCE, COMMIT_PAUSE};
 use hutong_core::shard::start::last_node::{Alone, LastNode};
+use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use journal_copy::JournalCopy;
+pub use live_source::Limits;
 use live_source::Pace;
 use source::Directory;
 use target::Target;
@@ -56,6 +70,7 @@ use target::Target;
 const DENSE_ROUNDS_MAX: u32 = 4;
 
 /// The last committed entry of each group, as its leader says; groups without a leader are missing.
+/// It includes all that the leaders had appended when the question began.
 /// Empty for a node that is alone: all entries on its disk are committed.
 ///
 /// The term is that of the leader and also of the entry: a leader serves clients once it has
@@ -66,6 +81,7 @@ pub type Committed = BTreeMap<RaftGroupId, (LogIndex, Term)>;
 pub struct Backup {
     from: PathBuf,
     facts: DirFacts,
+    formed: Vec<NodeId>,
     is_alone: bool,
     target: Target,
 }
@@ -105,7 +121,7 @@ impl Backup {
             .ok_or_else(|| anyhow!("{shown} is no data directory: it has no hutong.json"))?;
         let is_alone = facts.is_alone(known_nodes::read(&from)?.as_deref());
         let target = Target::make(&from, facts.segment_bytes, to)?;
-        Ok(Backup { from, facts, is_alone, target })
+        Ok(Backup { from, formed: facts.formed(), facts, is_alone, target })
     }
 
     /// Whether the node is the only one of its cluster, so that no other knows what is committed.
@@ -125,11 +141,11 @@ impl Backup {
     /// A sentence.
     pub fn carry_out(
         mut self,
-        per_second: Option<u64>,
+        limits: Limits,
         committed: &mut dyn FnMut() -> Result<Committed>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Copied> {
-        let mut pace = Pace::new(per_second, progress);
+        let mut pace = Pace::new(limits.per_second, progress);
         let mut copies = Vec::new();
         let (node, segment_bytes) = (NodeId(self.facts.node_id), self.facts.segment_bytes);
         let from = Directory::of(&self.from, node);
@@ -141,15 +157,15 @@ impl Backup {
         // The group with the catalog must end last.
         copies.rotate_left(1);
         self.copy_most(&mut copies, committed, &mut pace)?;
-        // Only the entries since then are missing. They are copied quickly, so all journals end at
-        // about the same time.
-        let mut until = committed()?;
-        self.each(&mut copies, |copy| self.end(copy, &mut until, committed, &mut pace))?;
+        pace.begin_catching_up(limits.catch_up);
+        let counted = self.cut(&mut copies, committed, &mut pace)?;
+        // The files that are held don't get more.
+        pace.stop_catching_up();
         self.each(&mut copies, |copy| copy.dense.finish(&mut pace))?;
         copies.rotate_right(1);
-        let files = copies.iter().map(|copy| self.files(copy.journal.group()));
+        let files = copies.iter().map(|copy| self.target.files(copy.journal.group()));
         let files = files.collect::<Result<Vec<GroupFiles>>>()?;
-        let alone = self.begin(&copies, &files)?;
+        let alone = self.begin(&copies, &files, &counted)?;
         self.target.finish(&self.from)?;
         let dense = files.iter().flat_map(|files| &files.dense);
         Ok(Copied {
@@ -173,20 +189,74 @@ impl Backup {
     ) -> Result<()> {
         // If the cluster can't be asked, say so before hours of copying.
         let mut until = committed()?;
-        let mut bytes = 0;
+        self.leave_out_unneeded(copies, &mut until, committed, pace)?;
+        let mut before = u64::MAX;
         for _ in 0..DENSE_ROUNDS_MAX {
-            let before = bytes;
+            let mut bytes = 0;
             self.each(copies, |copy| copy.dense.catch_up(pace).map(|new| bytes += new))?;
-            if bytes - before < self.facts.segment_bytes {
+            if bytes > 0 {
+                until = committed()?;
+            }
+            // If the rounds don't get shorter, more of them only take more time.
+            if bytes < self.facts.segment_bytes || bytes >= before {
                 break;
             }
-        }
-        if bytes > 0 {
-            until = committed()?;
+            before = bytes;
         }
         self.each(copies, |GroupCopy { journal, .. }| {
             journal.go_on(self.last(journal.group(), &until)?, pace).map(drop)
         })
+    }
+
+    /// Gives up the groups that have neither a leader nor anything to copy.
+    fn leave_out_unneeded(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        until: &mut Committed,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        let groups = copies.iter().map(|copy| copy.journal.group());
+        let unled = Vec::from_iter(groups.filter(|group| self.last(*group, until).is_err()));
+        let Some(catalog) = copies.last_mut().filter(|_| !unled.is_empty()) else { return Ok(()) };
+        self.end(catalog, until, committed, pace)?;
+        let first = whole::catalog_so_far(&self.target, self.last_node())?;
+        for group in unled.into_iter().filter(|group| !whole::is_needed(*group, &first)) {
+            copies.retain(|copy| copy.journal.group() != group);
+            self.target.remove(group)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the newest entries in two quick passes. Returns where the first has ended.
+    fn cut(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        pace: &mut Pace<'_>,
+    ) -> Result<Progress> {
+        // This ends, because a journal begins anew only so often.
+        loop {
+            let mut until = committed()?;
+            self.each(copies, |copy| self.end(copy, &mut until, committed, pace))?;
+            if copies.len() == 1 {
+                return Ok(Progress::default());
+            }
+            let ends =
+                copies.iter().map(|it| (it.journal.group(), LogIndex(it.journal.tail().index)));
+            let counted = Progress { until: ends.collect(), has_whole_transactions: false };
+            let (mut until, mut is_overtaken) = (committed()?, false);
+            self.each(copies, |GroupCopy { journal, .. }| {
+                if journal.group() == CATALOG_GROUP {
+                    until = committed()?;
+                }
+                is_overtaken |= journal.go_on(self.last(journal.group(), &until)?, pace)?;
+                self.check_term(journal, &until)
+            })?;
+            if !is_overtaken {
+                return Ok(counted);
+            }
+        }
     }
 
     /// Takes a step for each group. One that fails because it has left the node is given up.
@@ -248,7 +318,7 @@ impl Backup {
         pace: &mut Pace<'_>,
     ) -> Result<()> {
         let group = copy.journal.group();
-        let mut must_ask = group == CATALOG_GROUP;
+        let mut must_ask = false;
         // This ends, because a journal begins anew only so often.
         loop {
             let checkpoint = self.copy_checkpoint(group)?;
@@ -292,28 +362,35 @@ impl Backup {
         Ok(Some(checkpoint))
     }
 
-    /// The files of a group in the copy.
-    fn files(&self, group: RaftGroupId) -> Result<GroupFiles> {
-        // The votes of the original node mean nothing in a cluster of its own.
-        self.target.write(&group_dir(self.target.path(), group), "vote", &[])?;
-        group_files(self.target.path(), group)
-    }
-
-    /// Writes the checkpoints, votes and facts with which the copy starts.
-    fn begin(&self, copies: &[GroupCopy], files: &[GroupFiles]) -> Result<Alone> {
-        let path = self.target.path();
-        let directory = u128::from_ne_bytes(random()?);
-        let node = LastNode {
+    fn last_node(&self) -> LastNode<'_> {
+        LastNode {
             node: NodeId(self.facts.node_id),
-            formed: &self.facts.formed(),
+            formed: &self.formed,
             groups: self.facts.groups,
             formed_level: self.facts.formed_level(),
             segment_bytes: self.facts.segment_bytes,
-        };
-        let alone = node.copied(files, &mut DirSource::new(path), directory);
+        }
+    }
+
+    /// Writes the checkpoints, votes and facts with which the copy starts.
+    fn begin(
+        &self,
+        copies: &[GroupCopy],
+        files: &[GroupFiles],
+        counted: &Progress,
+    ) -> Result<Alone> {
+        let path = self.target.path();
+        let directory = u128::from_ne_bytes(random()?);
+        let node = self.last_node();
+        let alone = node.copied_with(files, &mut DirSource::new(path), directory, counted);
         let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
-        whole::check_all(path, copies.iter().map(|it| &it.dense).zip(files), &alone)
-            .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
+        whole::check_all(
+            path,
+            copies.iter().map(|it| &it.dense).zip(files),
+            &alone,
+            node.segment_bytes,
+        )
+        .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
         for group in &alone.groups {
             let dir = self.target.group(group.group)?;
             self.target.write(&dir, "vote", &group.vote)?;
@@ -331,6 +408,14 @@ impl Backup {
         let facts = DirFacts { directory, started_as: None, ..facts };
         let json = serde_json::to_vec_pretty(&facts).context("can't write the facts as JSON")?;
         self.target.write(path, "hutong.json", &json)?;
+        if facts.level() >= FeatureLevel::SAFE_RESTORES {
+            Checksums::write(&self.target, None)?;
+        }
         Ok(alone)
     }
+}
+
+/// The time in milliseconds since 1970.
+fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }

@@ -2,7 +2,7 @@
 //! but take only as much space as their entries.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 
 use super::target::Room;
@@ -26,6 +26,8 @@ pub(crate) struct SegmentWriter {
     /// The segment that was written last, and the number of bytes written to it.
     segment: Option<SegmentId>,
     at: u64,
+    /// Whether an earlier backup has the same file.
+    is_shared: bool,
     /// `None` while nothing is written: a node may have many groups, each with a writer.
     open: Option<OpenSegment>,
 }
@@ -39,7 +41,16 @@ struct OpenSegment {
 impl SegmentWriter {
     /// Creates a writer that has written nothing yet.
     pub fn new(room: Room, group: RaftGroupId, node: NodeId, segment_bytes: u64) -> SegmentWriter {
-        SegmentWriter { room, group, node, segment_bytes, segment: None, at: 0, open: None }
+        SegmentWriter {
+            room,
+            group,
+            node,
+            segment_bytes,
+            segment: None,
+            at: 0,
+            is_shared: false,
+            open: None,
+        }
     }
 
     /// Appends an entry. `entry` is without the padding.
@@ -51,17 +62,31 @@ impl SegmentWriter {
         if self.segment != Some(segment) {
             self.finish()?;
             self.room.check(self.segment_bytes)?;
-            (self.segment, self.at) = (Some(segment), 0);
+            (self.segment, self.at, self.is_shared) = (Some(segment), 0, false);
             let (group, segment_bytes, node) = (self.group, self.segment_bytes, self.node);
             self.open(segment)?.file.set_len(segment_bytes)?;
             self.append(&SegmentHeader { group, segment, segment_bytes, node }.encode())?;
         } else if self.open.is_none() {
+            if std::mem::take(&mut self.is_shared) {
+                self.unshare(segment)?;
+            }
             self.open(segment)?;
         }
         let filled = self.open.as_ref().map_or(0, |open| open.filled);
         let next = self.at + filled as u64;
         assert!(next == position.0 % self.segment_bytes, "entries of a segment have no gaps");
         self.append(entry)
+    }
+
+    /// Replaces the link to an earlier backup's segment by a copy. Entries that were added to that
+    /// file would change its checksum, and would keep their space if this backup fails.
+    fn unshare(&self, segment: SegmentId) -> io::Result<()> {
+        let path = segment_path(self.room.path(), self.group, segment);
+        let shared = File::open(&path)?;
+        fs::remove_file(&path)?;
+        let mut own = File::create_new(&path)?;
+        io::copy(&mut shared.take(self.at), &mut own)?;
+        own.set_len(self.segment_bytes).and_then(|()| own.sync_all())
     }
 
     fn open(&mut self, segment: SegmentId) -> io::Result<&mut OpenSegment> {
@@ -108,6 +133,7 @@ impl SegmentWriter {
     /// Goes on behind the entries of an earlier copy, whose last one lies at `last`.
     pub fn resume(&mut self, last: Position, end: Position) {
         let segment = last.0 / self.segment_bytes;
+        self.is_shared = true;
         (self.segment, self.at) = (Some(SegmentId(segment)), end.0 - segment * self.segment_bytes);
     }
 

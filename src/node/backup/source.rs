@@ -143,7 +143,7 @@ pub(super) fn list(data_dir: &Path, group: RaftGroupId) -> Result<Listing> {
 }
 
 /// Opens a file for direct reads, which leave the page cache alone.
-fn open(path: &Path) -> io::Result<File> {
+pub(super) fn open(path: &Path) -> io::Result<File> {
     match OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path) {
         // The file system has no direct I/O.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => File::open(path),

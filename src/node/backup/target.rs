@@ -4,20 +4,26 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::unistd::Uid;
 
 use crate::config::ByteSize;
-use crate::data_dir::{group_dir, names_in, replace_file};
+use crate::data_dir::{group_dir, group_files, names_in, replace_file};
 use crate::disk::failure::is_full;
 use crate::os::aligned::sync_dir;
 use crate::os::process::disk;
+use hutong_core::journal::source::GroupFiles;
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// The mode of the directory until the copy is complete.
 const PRIVATE: u32 = 0o700;
+
+/// An error that another attempt wouldn't cure.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Final(pub String);
 
 /// The directory of a copy.
 pub struct Target {
@@ -113,6 +119,15 @@ impl Target {
         let dir = group_dir(&self.path, group);
         fs::create_dir_all(&dir).map_err(|error| self.failed(&error))?;
         Ok(dir)
+    }
+
+    /// The files of a group. The votes of the original node mean nothing in a cluster of its own.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn files(&self, group: RaftGroupId) -> Result<GroupFiles> {
+        self.write(&self.group(group)?, "vote", &[])?;
+        group_files(&self.path, group)
     }
 
     /// Removes what was copied of a group.
@@ -211,18 +226,19 @@ impl Room {
     /// Explains a failed write.
     pub fn failed(&self, error: &io::Error) -> anyhow::Error {
         let shown = self.path.display();
-        match (is_full(error), self.kept) {
-            (false, _) => anyhow!("can't write to {shown}: {error}"),
-            (true, 0) => anyhow!(
+        let why = match (is_full(error), self.kept) {
+            (false, _) => format!("can't write to {shown}: {error}"),
+            (true, 0) => format!(
                 "the disk of {shown} is full: free some space, or choose another one. What was \
                  copied is removed again"
             ),
-            (true, kept) => anyhow!(
+            (true, kept) => format!(
                 "the disk of {shown} is that of the node, which needs {} of it for itself, and the \
                  copy leaves less: choose another disk. What was copied is removed again",
                 ByteSize(kept)
             ),
-        }
+        };
+        Final(why).into()
     }
 }
 

@@ -140,7 +140,7 @@ impl Running {
             let last = (LogIndex(index), Term(term));
             Ok(Committed::from([(CATALOG_GROUP, Default::default()), (GROUP, last)]))
         };
-        let copied = backup.carry_out(None, &mut committed, &mut |_| ());
+        let copied = backup.carry_out(Default::default(), &mut committed, &mut |_| ());
         copied.map_err(|why| why.to_string())
     }
 

@@ -1,46 +1,77 @@
-//! Checks that the dense files of a copy fit the checkpoint with which it starts.
+//! Checks that the files of a copy fit the checkpoint with which it starts.
 
 use std::ops::Range;
 use std::path::Path;
 
+use anyhow::anyhow;
+
 use super::dense_copy::DenseCopy;
+use super::target::Target;
 use crate::disk::segment_source::DirSource;
-use hutong_core::dense::Manifest;
+use hutong_core::dense::manifest::Flaw;
+use hutong_core::dense::{Block, Manifest};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-use hutong_core::shard::start::last_node::Alone;
-use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey};
+use hutong_core::shard::start::last_node::{Alone, LastNode};
+use hutong_core::shard::start::progress::Progress;
+use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
 
-/// Checks that each group of the copy in `dir` has all of its settled records.
+/// Checks that each group of the copy in `dir` has all of its records.
 pub(super) fn check_all<'a>(
     dir: &Path,
     copies: impl Iterator<Item = (&'a DenseCopy, &'a GroupFiles)>,
     alone: &Alone,
+    segment_bytes: u64,
 ) -> Result<(), String> {
-    let begins = |group| {
-        let found = alone.groups.iter().find(|it| it.group == group);
-        found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
-    };
-    let first = begins(CATALOG_GROUP)?.ok_or("it has no catalog")?;
+    let first = checkpoint_of(alone, CATALOG_GROUP)?.ok_or("it has no catalog")?;
     for (dense, files) in copies {
-        let Some(checkpoint) = begins(files.group)? else { continue };
-        check_group(dir, dense, files, &checkpoint, &first)?;
+        let group = files.group;
+        let Some(checkpoint) = checkpoint_of(alone, group)? else { continue };
+        let wanted = checkpoint.partitions.first_wanted().map(|at| SegmentId(at.0 / segment_bytes));
+        if let Some(lost) = wanted.filter(|segment| !files.segments.contains(segment)) {
+            return Err(format!("group {group}: segment {lost} is missing: {CURE}"));
+        }
+        check_group(dir, &dense.rotten(), files, &checkpoint, &first)
+            .map_err(|why| format!("{why}: {CURE}"))?;
     }
     Ok(())
 }
 
-/// The same for one group. `first` is the checkpoint of group 0.
+fn checkpoint_of(alone: &Alone, group: RaftGroupId) -> Result<Option<Checkpoint>, String> {
+    let found = alone.groups.iter().find(|it| it.group == group);
+    found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
+}
+
+/// The state of group 0 after all entries that were copied so far. It has the catalog.
+pub(super) fn catalog_so_far(target: &Target, node: LastNode<'_>) -> anyhow::Result<Checkpoint> {
+    let (files, mut source) = ([target.files(CATALOG_GROUP)?], DirSource::new(target.path()));
+    let alone = node.of_cluster(&files, &mut source, &Progress::default());
+    let first = alone.and_then(|it| checkpoint_of(&it, CATALOG_GROUP)?.ok_or("it is gone".into()));
+    first.map_err(|why| anyhow!("the catalog can't be read: {why}"))
+}
+
+/// Whether a backup needs a group. One that was added later only has partitions, and stays when
+/// their topics are deleted. `first` is the checkpoint of group 0.
+pub(super) fn is_needed(group: RaftGroupId, first: &Checkpoint) -> bool {
+    first.catalog.as_ref().is_none_or(|catalog| {
+        group.0 < catalog.layout().formed_groups || catalog.topics_in(group).next().is_some()
+    })
+}
+
+/// Checks that a group has all of its settled records. `first` is the checkpoint of group 0.
 pub(super) fn check_group(
     dir: &Path,
-    dense: &DenseCopy,
+    rotten: &[(PartitionKey, Block)],
     files: &GroupFiles,
     checkpoint: &Checkpoint,
     first: &Checkpoint,
 ) -> Result<(), String> {
     let catalog = first.catalog.as_ref().ok_or("it has no catalog")?;
     let mut manifest = Manifest::open(files, &mut DirSource::new(dir));
-    dense.mark_rotten(&mut manifest);
+    for (key, block) in rotten {
+        manifest.set_flaw(*key, block, Flaw::Rotten);
+    }
     for partition in checkpoint.partitions.iter() {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         let name = format!("{}-{number}", topic.name);
@@ -55,7 +86,7 @@ pub(super) fn check_group(
 /// the `end` of its journal.
 ///
 /// # Errors
-/// What is wrong and what to do, as the end of a sentence.
+/// What is wrong, as the end of a sentence.
 pub fn check(
     manifest: &Manifest,
     key: PartitionKey,
@@ -66,14 +97,13 @@ pub fn check(
     let blocks = manifest.blocks_from(key, settled.start);
     if let Some(last) = blocks.last().filter(|last| last.next > end) {
         return Err(format!(
-            "{name} is settled up to offset {}, and its journal ends at {end}: try again \
-             when 'hutong cluster status' finds nothing wrong, or copy another node",
+            "{name} is settled up to offset {}, and its journal ends at {end}",
             last.next
         ));
     }
     if let Some(block) = blocks.iter().find(|block| manifest.flaw(block).is_some()) {
         return Err(format!(
-            "offsets {} to {} of {name} are damaged in dense file {}: {CURE}",
+            "offsets {} to {} of {name} are damaged in dense file {}",
             block.first.max(settled.start),
             block.next.0 - 1,
             block.file
@@ -82,12 +112,13 @@ pub fn check(
     match manifest.missing(key, settled).first() {
         None => Ok(()),
         Some(missing) => Err(format!(
-            "offsets {} to {} of {name} are in no dense file that can be read: {CURE}",
+            "offsets {} to {} of {name} are in no dense file that can be read",
             missing.start,
             missing.end.0 - 1
         )),
     }
 }
 
-const CURE: &str = "copy another node. If there is none, restore the file from an earlier copy, \
-                    or delete the partition's records up to there";
+const CURE: &str = "try again when 'hutong cluster status' finds nothing wrong, or copy another \
+                    node. If there is none, restore the file from an earlier copy, or delete the \
+                    partition's records up to there";

@@ -57,6 +57,19 @@ fn offsets_expire_although_no_leader_stays_for_ten_minutes() {
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), -1);
 }
 
+#[test]
+fn offsets_stay_while_retention_is_held() {
+    let mut cluster = Cluster::with_topic(1);
+    cluster.configure(None, "offsets.retention.minutes", "1");
+    cluster.commit_offset(0, "t", 7);
+    for (holds, offset) in [("true", 7), ("false", -1)] {
+        cluster.configure(None, "hutong.retention.hold", holds);
+        cluster.skip_ms(660_000);
+        cluster.run_ms(2000);
+        assert_eq!(cluster.committed_offset(0, "t"), offset);
+    }
+}
+
 /// A lone node whose journal has segments of fifteen small entries.
 fn scrubbed(bytes_per_second: u64) -> Cluster {
     let mut cluster = Cluster::boot(1, |_, config| {

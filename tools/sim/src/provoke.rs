@@ -57,6 +57,10 @@ impl Plan {
                 (self.crash_every, self.restart) = (SECOND / 2, 5 * MS);
                 (self.write, self.faults_for) = (30 * MS, 60 * SECOND);
             }
+            Lie::CutsOnce => {
+                (self.groups, self.shards, self.producers, self.think) = (3, 3, 3, 20 * MS);
+                self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
+            }
             _ => {}
         }
     }

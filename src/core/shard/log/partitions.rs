@@ -41,6 +41,14 @@ pub(crate) struct Replayed {
 }
 
 impl Partitions {
+    /// The first place of the journal that is sure to have records which consumers may ask for.
+    pub fn first_wanted(&self) -> Option<Position> {
+        let kept = self.iter().filter_map(|partition| {
+            partition.index.landmark_within(partition.log_start()..partition.high_watermark())
+        });
+        kept.map(|landmark| landmark.entry).min()
+    }
+
     /// Adds a partition, unless there already is one with the same key.
     pub fn insert(&mut self, partition: Partition) {
         if self.by_key.contains_key(&partition.key) {

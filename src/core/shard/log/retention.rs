@@ -6,7 +6,7 @@
 //! checkpoint covers them.
 //!
 //! Nothing is deleted because of its age while this node's clock is far from those of the other
-//! nodes.
+//! nodes, and nothing at all while the operator holds retention.
 
 use std::time::Duration;
 
@@ -21,6 +21,10 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::{Now, Time};
+
+/// What the operator is told while retention is held.
+pub const HELD: &str = "retention is held, so old records and offsets stay: 'hutong cluster config \
+                        unset hutong.retention.hold' lets them go";
 
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -38,6 +42,7 @@ pub(crate) struct Upkeep {
     astray: bool,
     removed: Removed,
     next_report: Time,
+    next_reminder: Time,
 }
 
 /// The records that were deleted since the last log line.
@@ -83,7 +88,7 @@ impl Upkeep {
     ) {
         // The log starts of the last check may still be waiting to be appended.
         let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
-        if !log.control.iter().any(is_move) {
+        if !catalog.broker_config().holds_retention && !log.control.iter().any(is_move) {
             let moves = moves(log, catalog, now, !self.astray, &mut self.removed);
             log.control.extend(moves);
         }
@@ -127,6 +132,15 @@ impl Upkeep {
              offsets by their age until the clocks agree; set the wrong one right"
         );
         Some(Output::Log { level: LogLevel::Warn, line })
+    }
+
+    /// Returns a warning now and then while retention is held, since the disks fill up meanwhile.
+    pub(crate) fn remind_of_hold<P>(&mut self, catalog: &Catalog, now: Time) -> Option<Output<P>> {
+        if !catalog.broker_config().holds_retention || now < self.next_reminder {
+            return None;
+        }
+        self.next_reminder = now + REPORT_INTERVAL;
+        Some(Output::Log { level: LogLevel::Warn, line: HELD.into() })
     }
 
     /// Returns a log line about deleted records. The first ones are logged at once. Later ones are
@@ -176,7 +190,11 @@ fn moves<P: Page>(
 }
 
 /// Where a partition would begin under `retention`.
-fn retained_from(partition: &Partition, settled: &Settled, retention: &Retention) -> Offset {
+pub(crate) fn retained_from(
+    partition: &Partition,
+    settled: &Settled,
+    retention: &Retention,
+) -> Offset {
     let in_journal = partition.index.retained_from(retention, partition.high_watermark());
     let offset = in_journal.max(settled.retained_from(partition, retention));
     offset.unwrap_or_default().max(partition.log_start())

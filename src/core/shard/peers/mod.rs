@@ -19,6 +19,7 @@
 //!   questions about journals and settled records
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
 //! - `backup_wire`: the bytes of a backup's questions about files and committed entries
+//! - `cut`: the order of the questions by which a backup finds the ends of its journals
 //! - `pulse`: a shard's traffic and latencies for the page, and their bytes
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
@@ -51,6 +52,7 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Releas
 use hutong_protocol::model::time::Time;
 
 pub mod backup_wire;
+pub mod cut;
 mod dials;
 mod fields;
 mod greetings;

@@ -8,7 +8,7 @@
 //! A copy of a node's data directory starts in the same way: it knows nothing of what other nodes
 //! did after it was made. So does a node without others that has lost files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::coordinator::{CommittedOffset, Record, Store};
 use crate::journal::source::{GroupFiles, SegmentSource};
@@ -17,13 +17,14 @@ use crate::metadata::{Catalog, Command, Layout};
 use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::log::entry::{ControlItem, Undecodable};
+use crate::shard::log::entry::{AppendedEntry, ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
+use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
 use crate::transactions::{self, KnownEnds};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
@@ -81,6 +82,16 @@ pub struct GroupAlone {
     pub is_new: bool,
 }
 
+/// What the journals of a node come to.
+#[derive(Default)]
+struct Journals {
+    settled: BTreeMap<RaftGroupId, Checkpoint>,
+    /// The commands that the catalog doesn't include yet.
+    commands: Vec<Command>,
+    ends: KnownEnds,
+    losses: BTreeMap<RaftGroupId, Loss>,
+}
+
 impl LastNode<'_> {
     /// Reads all groups on the node's disk, and returns the state with which they begin. It doesn't
     /// change any file.
@@ -92,9 +103,11 @@ impl LastNode<'_> {
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, |layout, has_losses| match layout.nodes.len() {
-            1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
-            _ => layout.with_only(self.node),
+        self.begin_anew(files, source, &Progress::default(), |layout, has_losses| {
+            match layout.nodes.len() {
+                1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
+                _ => layout.with_only(self.node),
+            }
         })
     }
 
@@ -109,7 +122,21 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         directory: u128,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, |layout, _| {
+        self.copied_with(files, source, directory, &Progress::default())
+    }
+
+    /// Like [`LastNode::copied`], with only this much of the consumers' progress.
+    ///
+    /// # Errors
+    /// A sentence: the files can't be trusted.
+    pub fn copied_with(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+        directory: u128,
+        progress: &Progress,
+    ) -> Result<Alone, String> {
+        self.begin_anew(files, source, progress, |layout, _| {
             let mut next = match layout.nodes.len() {
                 1 => Layout { epoch: layout.epoch + 1, ..layout.clone() },
                 _ => layout.with_only(self.node)?,
@@ -130,30 +157,20 @@ impl LastNode<'_> {
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
+        progress: &Progress,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, |layout, _| Ok(layout.restored_on(&[self.node])))
+        self.begin_anew(files, source, progress, |layout, _| Ok(layout.restored_on(&[self.node])))
     }
 
     fn begin_anew(
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
+        progress: &Progress,
         next_layout: impl FnOnce(&Layout, bool) -> Result<Layout, String>,
     ) -> Result<Alone, String> {
-        let (mut settled, mut commands, mut ends) = (BTreeMap::new(), vec![], KnownEnds::default());
-        // A group that was still being filled from a snapshot has no usable data.
-        let is_here = |files: &&GroupFiles| {
-            files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
-        };
-        let mut losses = BTreeMap::new();
-        for files in files.iter().filter(is_here) {
-            let Some(replayed) = self.what_is_left(files, source, &mut losses)? else { continue };
-            let applied =
-                apply_alone(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
-                    format!("group {}: {entry}. Use the release that has written it", files.group)
-                });
-            settled.insert(files.group, applied?);
-        }
+        let Journals { mut settled, commands, ends, losses } =
+            self.apply_journals(files, source, progress)?;
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
         let catalog_group = catalog_group.ok_or("group 0, which has the catalog, isn't here")?;
         let found = catalog_group.catalog.take();
@@ -189,6 +206,46 @@ impl LastNode<'_> {
             alone.groups.sort_by_key(|group| losses.contains_key(&group.group));
         }
         Ok(Alone { losses, ..alone })
+    }
+
+    /// Applies all entries of all groups, and makes this node their only member.
+    fn apply_journals(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+        progress: &Progress,
+    ) -> Result<Journals, String> {
+        // A group that was still being filled from a snapshot has no usable data.
+        let is_here = |files: &&GroupFiles| {
+            files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
+        };
+        let unknown = |group: RaftGroupId, entry: Undecodable| {
+            format!("group {group}: {entry}. Use the release that has written it")
+        };
+        let (mut all, mut begun) = (Journals::default(), Vec::new());
+        for files in files.iter().filter(is_here) {
+            let Some(found) = self.what_is_left(files, source, &mut all.losses)? else { continue };
+            let Replayed { applied, catalog, partitions, stores, members, mut entries, .. } = found;
+            let mut checkpoint = Checkpoint { applied, partitions, stores, members, catalog };
+            all.ends.note_store(&checkpoint.stores.transactions);
+            let mut unmarked = Unmarked::after(&checkpoint);
+            let later = progress.split_off(files.group, &mut entries);
+            apply_entries(entries, &mut checkpoint, &mut unmarked, &mut all)
+                .map_err(|entry| unknown(files.group, entry))?;
+            begun.push((files.group, checkpoint, unmarked, later));
+        }
+        for (_, checkpoint, ..) in &mut begun {
+            progress.drop_undecided(&mut checkpoint.stores, &all.ends);
+        }
+        for (group, mut checkpoint, mut unmarked, later) in begun {
+            apply_entries(later, &mut checkpoint, &mut unmarked, &mut all)
+                .map_err(|entry| unknown(group, entry))?;
+            unmarked.deleted.into_iter().for_each(|key| checkpoint.partitions.remove(key));
+            let version = checkpoint.members.version + 1;
+            checkpoint.members = Members { version, ..Members::formed(vec![self.node]) };
+            all.settled.insert(group, checkpoint);
+        }
+        Ok(all)
     }
 
     /// Reads a group, and notes what it has lost. `None` if that is everything.
@@ -278,20 +335,15 @@ pub fn restore_catalog(checkpoint: &mut Checkpoint, nodes: &[NodeId]) -> Result<
     Ok(catalog.layout().clone())
 }
 
-/// Applies all entries of a journal, and makes `node` the group's only member. `commands` gets
-/// those that the catalog doesn't include yet.
-fn apply_alone(
-    node: NodeId,
-    replayed: Replayed,
-    commands: &mut Vec<Command>,
-    ends: &mut KnownEnds,
-) -> Result<Checkpoint, Undecodable> {
-    let Replayed { applied, catalog, partitions, stores, members, .. } = replayed;
-    let mut checkpoint = Checkpoint { applied, partitions, stores, members, catalog };
-    ends.note_store(&checkpoint.stores.transactions);
-    let mut unmarked = Unmarked::after(&checkpoint);
-    for entry in replayed.entries {
-        let Checkpoint { applied, partitions, stores, members, .. } = &mut checkpoint;
+/// Applies the next entries of a group.
+fn apply_entries(
+    entries: VecDeque<AppendedEntry>,
+    checkpoint: &mut Checkpoint,
+    unmarked: &mut Unmarked,
+    Journals { commands, ends, .. }: &mut Journals,
+) -> Result<(), Undecodable> {
+    let Checkpoint { applied, partitions, stores, members, .. } = checkpoint;
+    for entry in entries {
         let undecodable = |why| Undecodable { index: entry.index, why };
         if let Some(why) = entry.undecodable {
             return Err(undecodable(why));
@@ -324,10 +376,7 @@ fn apply_alone(
         unmarked.note_entry(&entry.edges, &ended);
         *applied = Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
     }
-    unmarked.deleted.into_iter().for_each(|key| checkpoint.partitions.remove(key));
-    let version = checkpoint.members.version + 1;
-    checkpoint.members = Members { version, ..Members::formed(vec![node]) };
-    Ok(checkpoint)
+    Ok(())
 }
 
 /// Notes records about transactions that aren't applied to `store` yet. Returns the producer ids

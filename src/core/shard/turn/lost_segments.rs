@@ -54,10 +54,7 @@ impl<P: Page> Shard<P> {
 
 /// The first segment that has records of a partition, if it lies before the journal's start.
 fn lost_segment<P: Page>(group: &RaftGroup<P>) -> Option<SegmentId> {
-    let kept = group.log.partitions.iter().filter_map(|partition| {
-        partition.index.landmark_within(partition.log_start()..partition.high_watermark())
-    });
     let segment = |position| group.log.journal.locate(position).0;
-    let first = kept.map(|landmark| landmark.entry).min().map(segment)?;
+    let first = group.log.partitions.first_wanted().map(segment)?;
     (group.is_current() && first < segment(group.log.journal.start())).then_some(first)
 }

@@ -70,6 +70,9 @@ impl<P: Page> Shard<P> {
             self.again |= !group.log.control.is_empty();
         }
         self.outputs.extend(self.upkeep.report(now.time));
+        if self.groups.get(CATALOG_GROUP).is_some() {
+            self.outputs.extend(self.upkeep.remind_of_hold(catalog, now.time));
+        }
         if self.knows_settings() {
             for group in self.groups.iter_mut().filter(|it| it.is_current() && !it.is_filling()) {
                 self.upkeep.expire_producers(&mut group.log, catalog, now);

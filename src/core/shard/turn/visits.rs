@@ -107,19 +107,20 @@ impl<P: Page> Shard<P> {
         holds.retain(|_, until| now < *until);
         self.transactions.held_until = holds.values().copied().max().unwrap_or_default();
         let mut out = Vec::new();
-        for group in self.groups.iter().filter(|group| !group.is_filling()) {
-            let replica = &group.log.replica;
-            let cut = GroupCut {
-                group: group.log.id,
-                term: replica.term(),
-                committed: replica.committed_index(),
-                voters: replica.voters().len() as u16,
-                leads: group.log.is_serving(),
-                counts: group.uncounted().is_none(),
-            };
-            cut.encode(&mut out);
-        }
+        self.group_cuts().for_each(|cut| cut.encode(&mut out));
         out
+    }
+
+    /// What a backup is told of each group.
+    pub fn group_cuts(&self) -> impl Iterator<Item = GroupCut> {
+        self.groups.iter().filter(|group| !group.is_filling()).map(|group| GroupCut {
+            group: group.log.id,
+            term: group.log.replica.term(),
+            committed: group.log.replica.committed_index(),
+            voters: group.log.replica.voters().len() as u16,
+            leads: group.log.is_serving(),
+            counts: group.uncounted().is_none(),
+        })
     }
 
     /// The runtime has answered a backup's question about files.

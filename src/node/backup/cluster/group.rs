@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, anyhow, ensure};
 
+use super::earlier::Earlier;
 use super::place::GroupContents;
 use super::shards::Shard;
 use crate::backup::dense_copy::DenseCopy;
@@ -28,15 +29,17 @@ pub(super) struct GroupCopy {
     pub from: Shard,
     journal: JournalCopy,
     pub dense: DenseCopy,
+    /// Whether it has had its first pass, so that only what is new is left.
+    pub has_most: bool,
 }
 
 impl GroupCopy {
-    /// Begins a copy. It takes over all that it can from an `earlier` one in that directory.
+    /// Begins a copy. It takes over the intact files of an earlier one.
     pub fn new(
         from: &Shard,
         led: GroupCut,
         target: &Target,
-        earlier: Option<(&Path, &GroupContents)>,
+        before: Option<&Earlier>,
     ) -> Result<GroupCopy> {
         let (group, source): (_, Rc<dyn Source>) = (led.group, Rc::new(from.clone()));
         let journal = JournalCopy::new(
@@ -50,19 +53,20 @@ impl GroupCopy {
             from: from.clone(),
             journal,
             dense: DenseCopy::new(source, group, target.room()),
+            has_most: false,
         };
-        for file in source::list(target.path(), group)?.into_keys() {
-            fs::remove_file(path_of(target.path(), group, file))
-                .map_err(|it| target.failed(&it))?;
-        }
-        let Some((dir, earlier)) = earlier.filter(|it| it.1.directory == from.hello().directory)
-        else {
-            return Ok(copy);
-        };
-        let is_continued = earlier.last.index <= led.committed.0 && copy.has_last_of(dir, earlier);
+        target.remove(group).and_then(|()| target.group(group))?;
+        let earlier = before.and_then(|it| it.group(group));
+        let earlier = earlier.filter(|it| it.directory == from.hello().directory);
+        let Some((before, earlier)) = before.zip(earlier) else { return Ok(copy) };
+        let dir = &before.stored.dir;
+        let is_continued = before.has_journal(group)
+            && earlier.last.index <= led.committed.0
+            && copy.has_last_of(dir, earlier);
         let mut dense = Vec::new();
         for file in source::list(dir, group).unwrap_or_default().into_keys() {
             match file {
+                _ if !before.is_intact(group, file) => continue,
                 GroupFile::Dense(id) if earlier.dense.contains_key(&id.0) => {
                     dense.push((id, earlier.dense[&id.0]))
                 }
@@ -100,15 +104,30 @@ impl GroupCopy {
     /// files that there are after that, so that both are older than any later cut.
     pub fn prepare(&mut self, led: GroupCut, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
         self.dense.catch_up(pace)?;
-        self.journal.go_on(Some(led.committed), pace)?;
-        self.journal.trim()?;
-        if let Some(bytes) = self.from.checkpoint(led.group)? {
-            checkpoint::decode(&bytes)
-                .map_err(|why| anyhow!("can't copy group {} of {}: {why}", led.group, self.from))?;
-            target.write(&target.group(led.group)?, "checkpoint", &bytes)?;
-        }
+        self.take_checkpoint(led, target, pace)?;
         self.dense.hold()?;
         self.dense.finish(pace)
+    }
+
+    /// Copies the journal as far as it was committed.
+    pub fn follow(&mut self, led: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
+        self.journal.go_on(Some(led.committed), pace).map(drop)
+    }
+
+    /// The same, and then copies the checkpoint and all entries that it covers.
+    pub fn take_checkpoint(
+        &mut self,
+        led: GroupCut,
+        target: &Target,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        self.follow(led, pace)?;
+        self.journal.trim()?;
+        let Some(bytes) = self.from.checkpoint(led.group)? else { return Ok(()) };
+        let checkpoint = checkpoint::decode(&bytes)
+            .map_err(|why| anyhow!("can't copy group {} of {}: {why}", led.group, self.from))?;
+        target.write(&target.group(led.group)?, "checkpoint", &bytes)?;
+        self.end(GroupCut { committed: checkpoint.applied.index, ..led }, pace)
     }
 
     /// Copies the journal up to the cut.

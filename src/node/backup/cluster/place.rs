@@ -4,17 +4,18 @@
 //! PLACE/lock                 flock, so that only one backup is made at a time
 //! PLACE/partial/             the backup that is being made
 //! PLACE/000007/backup.json   what the seventh backup holds
+//! PLACE/000007/checksums     its files, from level 4 on
 //! PLACE/000007/group-N/      as in a data directory
 //! ```
 //!
-//! A backup shares the files that it has in common with the one before it, by hard links. So a
-//! segment may have entries of a later backup behind those that `backup.json` names.
+//! A backup shares the files that it has in common with the one before it, by hard links. Release
+//! 0.3.0 added to shared segments, so its backups may have entries behind those that they name.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
@@ -22,10 +23,9 @@ use crate::backup::journal_copy::Tail;
 use crate::data_dir::{create_private_dir, directory_text, names_in, unless_gone};
 use crate::os::aligned::sync_dir;
 use hutong_core::shard::boundary::files::Identity;
-use hutong_protocol::model::release::FeatureLevel;
 
-/// The file that describes a backup. It is written last.
-pub(super) const CONTENTS: &str = "backup.json";
+/// The file that describes a backup.
+pub(in crate::backup) const CONTENTS: &str = "backup.json";
 const PARTIAL: &str = "partial";
 
 /// What a backup holds.
@@ -45,12 +45,12 @@ pub struct Contents {
     pub users: usize,
     /// The size of its journals and dense files.
     pub bytes: u64,
-    pub(super) groups: BTreeMap<u32, GroupContents>,
+    pub(in crate::backup) groups: BTreeMap<u32, GroupContents>,
 }
 
 /// What a backup holds of one group.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct GroupContents {
+pub(in crate::backup) struct GroupContents {
     /// The data directory that it was read from. Each node has dense files of its own.
     #[serde(with = "directory_text")]
     pub directory: u128,
@@ -62,32 +62,6 @@ pub(super) struct GroupContents {
 pub(super) struct Place {
     path: PathBuf,
     _lock: Flock<File>,
-}
-
-impl Contents {
-    /// Reads the backup in a directory, or the newest one in a place. Returns its directory, too.
-    pub(super) fn read(path: &Path) -> Result<(PathBuf, Contents)> {
-        let newest = numbers(path)?.pop().map(|number| path.join(name(number)));
-        let dir = newest.unwrap_or(path.to_path_buf());
-        let file = dir.join(CONTENTS);
-        let bytes = unless_gone(fs::read(&file))
-            .with_context(|| format!("can't read {}", file.display()))?;
-        let bytes = bytes.with_context(|| {
-            format!(
-                "{} has no backup: name the directory that 'hutong cluster backup' was given",
-                dir.display()
-            )
-        })?;
-        let cure = "move its directory away, so that an earlier backup is taken";
-        let contents: Contents = serde_json::from_slice(&bytes)
-            .map_err(|why| anyhow!("{} is damaged ({why}): {cure}", file.display()))?;
-        ensure!(
-            FeatureLevel(contents.level) <= FeatureLevel::NEWEST,
-            "{} is of a later release than this one: use that release",
-            dir.display()
-        );
-        Ok((dir, contents))
-    }
 }
 
 impl Place {
@@ -129,11 +103,6 @@ impl Place {
         removed.map(drop).with_context(|| format!("can't remove {}", self.partial().display()))
     }
 
-    /// The newest backup, if there is one.
-    pub fn newest(&self) -> Result<Option<(PathBuf, Contents)>> {
-        (!numbers(&self.path)?.is_empty()).then(|| Contents::read(&self.path)).transpose()
-    }
-
     /// Gives the new backup its number, and removes all but the newest `keep`. Returns its
     /// directory.
     pub fn finish(&self, keep: usize) -> Result<PathBuf> {
@@ -141,6 +110,7 @@ impl Place {
         let dir = self.path.join(name(older.last().map_or(1, |last| last + 1)));
         let failed = || format!("can't write to {}", self.path.display());
         fs::rename(self.partial(), &dir)
+            .inspect_err(|_| drop(self.remove_partial()))
             .and_then(|()| sync_dir(&self.path))
             .with_context(failed)?;
         for number in older.iter().rev().skip(keep.saturating_sub(1)) {
@@ -154,6 +124,11 @@ impl Place {
 
 fn name(number: u64) -> String {
     format!("{number:06}")
+}
+
+/// The directories of the backups in a place, the newest last.
+pub(in crate::backup) fn backups_in(path: &Path) -> Result<Vec<PathBuf>> {
+    Ok(numbers(path)?.into_iter().map(|number| path.join(name(number))).collect())
 }
 
 /// The numbers of the backups in a place, in ascending order.

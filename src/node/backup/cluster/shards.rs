@@ -12,10 +12,10 @@ use crate::backup::source::{OpenFile, Source};
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
 use hutong_core::shard::peers::backup_wire::{self, GroupCut};
+use hutong_core::shard::peers::cut::{Cut, Indexes, Shards, leaderless};
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::visit::{BALANCE_FROM, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
-use hutong_protocol::limits::CUT_HOLD_MS_MAX;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -151,10 +151,10 @@ impl Survey {
     ///
     /// # Errors
     /// If none does.
-    pub fn of(shards: impl IntoIterator<Item = Result<Shard>>, hold_ms: u32) -> Result<Survey> {
+    pub fn of(shards: impl IntoIterator<Item = Result<Shard>>) -> Result<Survey> {
         let (mut told, mut problem) = (Vec::new(), Error::msg("no node answers"));
         for shard in shards {
-            match shard.and_then(|shard| Ok((shard.cut(hold_ms)?, shard))) {
+            match shard.and_then(|shard| Ok((shard.cut(0)?, shard))) {
                 Ok((groups, shard)) => told.push((shard, groups)),
                 Err(error) => problem = error,
             }
@@ -162,8 +162,13 @@ impl Survey {
         if told.is_empty() { Err(problem) } else { Ok(Survey(told)) }
     }
 
-    fn shards(&self) -> impl Iterator<Item = Result<Shard>> {
-        self.0.iter().map(|(shard, _)| Ok(shard.clone()))
+    /// Asks the same shards again.
+    pub fn again(&self) -> Result<Survey> {
+        Survey::of(self.shards().cloned().map(Ok))
+    }
+
+    pub fn shards(&self) -> impl Iterator<Item = &Shard> {
+        self.0.iter().map(|(shard, _)| shard)
     }
 
     /// The replicas of a group that have answered.
@@ -178,42 +183,55 @@ impl Survey {
         let leaders = self.replicas(group).filter(|(_, cut)| cut.leads);
         leaders
             .max_by_key(|(_, cut)| cut.term)
-            .with_context(|| format!("group {group} has no leader that answers: {WHEN_WELL}"))
+            .with_context(|| format!("{}: {WHEN_WELL}", leaderless(group)))
     }
 
-    /// What the leader of each of the cluster's groups has said.
-    pub fn leaders(&self) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
+    /// What the leaders of these groups have said.
+    pub fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
+        groups.iter().map(|group| Ok((*group, self.leader(*group)?.1))).collect()
+    }
+
+    /// Asks which groups the cluster has.
+    pub fn groups(&self) -> Result<Vec<RaftGroupId>> {
         let (controller, _) = self.leader(CATALOG_GROUP)?;
         let layout = wire::layout(&controller.with(|node| node.ask(&Request::Layout))?)?;
         let layout = layout.with_context(|| format!("{controller} was just started: try again"))?;
-        let groups = layout.group_ids().filter(|group| !layout.is_given_up(*group));
-        groups.map(|group| Ok((group, self.leader(group)?.1))).collect()
+        Ok(layout.group_ids().filter(|group| !layout.is_given_up(*group)).collect())
     }
 
-    /// The last committed entries of all groups, at a time when no transaction can end. The first
-    /// round of questions stops them, the second gets the entries, and the third lets them go on.
-    pub fn cut(&self) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
-        let began = Instant::now();
-        let mut held = Survey::of(self.shards(), CUT_HOLD_MS_MAX)?;
-        // So the catalog knows every topic that has records in another group.
-        held.0.sort_by_key(|(_, groups)| {
-            groups.iter().any(|it| it.group == CATALOG_GROUP && it.leads)
-        });
-        let cut = Survey::of(held.shards(), CUT_HOLD_MS_MAX)?;
-        let took = began.elapsed();
-        let after = Survey::of(held.shards(), 0)?;
-        ensure!(
-            took.as_millis() < CUT_HOLD_MS_MAX.into(),
-            "the nodes took {took:.0?} to answer: try again with less load"
-        );
-        let leaders = cut.leaders()?;
-        for (group, led) in &leaders {
-            // Another leader would have let transactions end, and a majority would know its term.
-            let loyal = after.replicas(*group).filter(|(_, it)| it.counts && it.term == led.term);
-            let is_same =
-                held.leader(*group)?.1.term == led.term && 2 * loyal.count() > led.voters.into();
-            ensure!(is_same, "group {group} is changing its leader: {WHEN_WELL}");
-        }
-        Ok(leaders)
+    /// Asks where the journals of these groups are to end.
+    pub fn cut(
+        &self,
+        groups: &[RaftGroupId],
+        appended: &dyn Fn() -> Result<Indexes>,
+    ) -> Result<Cut> {
+        let mut asking = Asking { found: self, appended, began: Instant::now() };
+        Cut::make(&mut asking, groups).map_err(|why| anyhow!("{why}: {WHEN_WELL}"))
+    }
+}
+
+/// The shards of a survey while they are asked for a cut.
+struct Asking<'a> {
+    found: &'a Survey,
+    appended: &'a dyn Fn() -> Result<Indexes>,
+    began: Instant,
+}
+
+impl Shards for Asking<'_> {
+    fn count(&self) -> usize {
+        self.found.0.len()
+    }
+
+    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>> {
+        self.found.0[shard].0.cut(hold_ms).ok()
+    }
+
+    fn appended(&mut self) -> Result<Indexes, String> {
+        (self.appended)().map_err(|why| format!("{why:#}"))
+    }
+
+    fn time_after(&mut self, pause: Duration) -> Duration {
+        std::thread::sleep(pause);
+        self.began.elapsed()
     }
 }

@@ -113,6 +113,8 @@ pub enum Lie {
     DeliversEarly,
     /// Once the faults have stopped, a fetch that must wait is never woken.
     LosesWakeUp,
+    /// A backup counts the progress of consumers up to the ends of its journals.
+    CutsOnce,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.

@@ -106,6 +106,8 @@ counts! {
         switches: "live switches of a group's protocol",
         /// How often the cluster's level rose.
         rises: "rises of the level",
+        /// Cuts of the whole cluster whose restored state was checked.
+        backups: "backups checked",
         /// Logins by SASL that were accepted or refused.
         logins: "logins",
         /// Acknowledged changes of users, ACLs and quotas.

@@ -1,14 +1,16 @@
 //! The run of a seed. It handles events in the order of their times until everything was checked.
 //!
 //! `turns` runs the shards, and `processes` ends and starts their nodes. `phases` leads to the
-//! audits once the faults stop. `restore` backs up a run with transactions.
+//! audits once the faults stop. `restore` backs up a run with transactions, and `cut` checks
+//! backups of the whole cluster.
 
+mod cut;
 mod phases;
 mod processes;
 mod restore;
 mod turns;
 
-use crate::base::{Event, Fault, Options, Report, ShardEvent};
+use crate::base::{Event, Fault, Options, Random, Report, ShardEvent};
 use crate::checkers::liveness;
 use crate::clients::Clients;
 use crate::clients::operator::Operator;
@@ -27,6 +29,7 @@ pub struct Run {
     clients: Clients,
     losses: Losses,
     backup: Option<Backup>,
+    seed: u64,
 }
 
 impl Run {
@@ -65,17 +68,21 @@ impl Run {
             clients.begin_mirror(&mut world);
         }
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
-        Run { world, network, clients, losses, backup }
+        Run { world, network, clients, losses, backup, seed: options.seed }
     }
 
     /// Runs until everything was checked.
     pub fn run(mut self) -> Result<Report, String> {
+        // Cuts have numbers of their own, so that they don't change the run.
+        let (mut random, pause) =
+            (Random::new(self.seed ^ 0x63_7574), self.world.plan.faults_for / 4);
+        let mut cut_at = random.around(pause);
         while self.world.phase != Phase::Done {
-            let (at, event) = self.world.events.pop().ok_or("nothing is to happen any more")?;
-            assert!(at >= self.world.now, "time goes forward");
-            self.world.now = at;
-            self.event(event).map_err(|why| format!("at {:.6} s: {why}", at as f64 / 1e9))?;
-            self.backup.iter_mut().for_each(|backup| backup.go_on(&self.world));
+            self.step()?;
+            if self.world.now >= cut_at && self.world.is_loaded() {
+                self.cut(&mut random)?;
+                cut_at = self.world.now + random.around(pause);
+            }
         }
         if let Some(backup) = self.backup {
             backup.restore(&mut self.world).map_err(|why| format!("after a restore: {why}"))?;
@@ -88,6 +95,16 @@ impl Run {
         report.counts.commits = checks.groups.acknowledged;
         report.counts.switches = checks.groups.switches;
         Ok(report)
+    }
+
+    /// Handles the next event.
+    fn step(&mut self) -> Result<(), String> {
+        let (at, event) = self.world.events.pop().ok_or("nothing is to happen any more")?;
+        assert!(at >= self.world.now, "time goes forward");
+        self.world.now = at;
+        self.event(event).map_err(|why| format!("at {:.6} s: {why}", at as f64 / 1e9))?;
+        self.backup.iter_mut().for_each(|backup| backup.go_on(&self.world));
+        Ok(())
     }
 
     fn event(&mut self, event: Event) -> Result<(), String> {

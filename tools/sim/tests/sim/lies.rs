@@ -264,6 +264,12 @@ mod queues {
     }
 }
 
+#[test]
+fn a_backup_that_cuts_each_journal_once() {
+    breaks(large_journals(1), Lie::CutsOnce, 1, "has the later Commit");
+    breaks(queues(1), Lie::CutsOnce, 1, "has the later Queue");
+}
+
 /// Bugs of a journal.
 mod alone {
     use super::*;

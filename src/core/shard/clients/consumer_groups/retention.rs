@@ -31,10 +31,10 @@ impl ConsumerGroups {
 
 impl<P: Page> Coordination<'_, P> {
     /// Records that old offsets have expired. Nothing expires while this node's clock is far from
-    /// the others' (`is_astray`).
+    /// the others' (`is_astray`), or while retention is held.
     pub(crate) fn apply_offset_retention(&mut self, is_astray: bool) {
         self.state.next_retention = self.now.time + CHECK_INTERVAL;
-        if is_astray {
+        if is_astray || self.catalog.broker_config().holds_retention {
             return;
         }
         // If the disk is full, the next check will do it.

@@ -1,0 +1,135 @@
+//! The *cut* of a backup of the cluster: the entries at which the journals end.
+//!
+//! Shards are asked one after the other, so no two journals end at the same moment. A program
+//! writes its result to one group, gets the acknowledgement, and then commits an offset or accepts
+//! a record in another. A backup with that *progress* and without the result would lose the result
+//! for good. So each journal is cut twice, and `start/progress` leaves out the progress between the
+//! two places. Each of these rounds ends before the next begins:
+//!
+//! 1. The leaders tell their committed entries. Progress counts up to there.
+//! 2. They tell their last entries, and are asked until they have committed these.
+//! 3. The shards stop clients from ending transactions.
+//! 4. The leaders tell their committed entries again. The journals end there.
+//! 5. Transactions may end again. A majority of each group confirms that its term is the same.
+//!
+//! Progress that counts was committed before round 1 ended. A result that was acknowledged before
+//! it, at any level, was appended by then. Round 5 shows that no other leader can have done that,
+//! except an earlier one. So the result is among the entries of round 2, unless the cluster itself
+//! has lost it, and the journal of round 4 has it. No clock takes part in this argument.
+//!
+//! A transaction that a journal of round 4 knows as committed was ended before round 3 was over.
+//! Its records and offsets were committed before that, so round 4 finds them all.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::shard::peers::backup_wire::GroupCut;
+use hutong_protocol::limits::CUT_HOLD_MS_MAX;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
+use hutong_protocol::model::position::LogIndex;
+
+/// How long leaders may take to commit what they have appended, and the pause between two looks.
+pub const COMMIT_PATIENCE: Duration = Duration::from_secs(10);
+pub const COMMIT_PAUSE: Duration = Duration::from_millis(20);
+
+/// An entry of each group.
+pub type Indexes = BTreeMap<RaftGroupId, LogIndex>;
+
+/// The shards of a cluster, numbered from 0. The command and the simulator do the asking.
+pub trait Shards {
+    fn count(&self) -> usize;
+
+    /// The answer to [`Visit::Cut`](super::visit::Visit::Cut), if one comes.
+    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>>;
+
+    /// The last entry of each leader, committed or not.
+    fn appended(&mut self) -> Result<Indexes, String>;
+
+    /// Lets this time pass, and then reads a steady clock.
+    fn time_after(&mut self, pause: Duration) -> Duration;
+}
+
+/// The two places at which each journal is cut.
+#[derive(Debug)]
+pub struct Cut {
+    pub progress: Indexes,
+    pub ends: BTreeMap<RaftGroupId, GroupCut>,
+}
+
+/// The answers of one round, with the numbers of their shards.
+struct Round(Vec<(usize, Vec<GroupCut>)>);
+
+impl Cut {
+    /// Cuts these groups.
+    ///
+    /// # Errors
+    /// Why it must be tried again.
+    pub fn make(shards: &mut dyn Shards, groups: &[RaftGroupId]) -> Result<Cut, String> {
+        let all = Round((0..shards.count()).map(|shard| (shard, Vec::new())).collect());
+        let mut first = all.again(shards, 0);
+        let progress = first.leaders(groups)?;
+        // So the catalog knows every topic that has records in another group.
+        first
+            .0
+            .sort_by_key(|(_, told)| told.iter().any(|it| it.group == CATALOG_GROUP && it.leads));
+        let drained = first.until_committed(shards, groups)?;
+        let began = shards.time_after(Duration::ZERO);
+        let held = drained.again(shards, CUT_HOLD_MS_MAX);
+        let last = held.again(shards, CUT_HOLD_MS_MAX);
+        let took = shards.time_after(Duration::ZERO) - began;
+        let after = held.again(shards, 0);
+        if took.as_millis() >= CUT_HOLD_MS_MAX.into() {
+            return Err(format!("the nodes took {took:.0?} to answer"));
+        }
+        let ends = last.leaders(groups)?;
+        for (group, led) in &ends {
+            let loyal = after.replicas(*group).filter(|it| it.counts && it.term == led.term);
+            if progress[group].term != led.term || 2 * loyal.count() <= led.voters.into() {
+                return Err(format!("group {group} is changing its leader"));
+            }
+        }
+        Ok(Cut { progress: progress.values().map(|it| (it.group, it.committed)).collect(), ends })
+    }
+}
+
+impl Round {
+    /// Asks the shards that have answered, in the same order.
+    fn again(&self, shards: &mut dyn Shards, hold_ms: u32) -> Round {
+        let told = self.0.iter().filter_map(|(it, _)| Some((*it, shards.ask(*it, hold_ms)?)));
+        Round(told.collect())
+    }
+
+    /// Asks until the leaders have committed all that they have now.
+    fn until_committed(
+        mut self,
+        shards: &mut dyn Shards,
+        groups: &[RaftGroupId],
+    ) -> Result<Round, String> {
+        let (appended, began) = (shards.appended()?, shards.time_after(Duration::ZERO));
+        if let Some(group) = groups.iter().find(|group| !appended.contains_key(group)) {
+            return Err(leaderless(*group));
+        }
+        let is_behind = |led: &GroupCut| led.committed < appended[&led.group];
+        while let Some(led) = self.leaders(groups)?.into_values().find(is_behind) {
+            if shards.time_after(COMMIT_PAUSE) - began > COMMIT_PATIENCE {
+                return Err(format!("group {} doesn't commit its entries", led.group));
+            }
+            self = self.again(shards, 0);
+        }
+        Ok(self)
+    }
+
+    fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = &GroupCut> {
+        self.0.iter().flat_map(|(_, told)| told).filter(move |it| it.group == group)
+    }
+
+    fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupCut>, String> {
+        let leader = |group| self.replicas(group).filter(|it| it.leads).max_by_key(|it| it.term);
+        groups.iter().map(|it| Ok((*it, *leader(*it).ok_or_else(|| leaderless(*it))?))).collect()
+    }
+}
+
+/// Says that a group can't be backed up.
+pub fn leaderless(group: RaftGroupId) -> String {
+    format!("group {group} has no leader that answers")
+}

@@ -1,0 +1,67 @@
+//! What retention would delete as soon as a backup is started, and how a restore holds it back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::dense::Manifest;
+use crate::metadata::broker_config::RETENTION_HOLD;
+use crate::metadata::{Catalog, Command, ConfigChange};
+use crate::partition::index::Retention;
+use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::retention::retained_from;
+use crate::shard::log::settled::Settled;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// All that has passed its retention.
+#[derive(Debug, Default)]
+pub struct Expired {
+    pub topics: BTreeMap<String, ExpiredTopic>,
+    /// The consumer groups with offsets that are older than `offsets.retention.minutes`.
+    pub consumer_groups: BTreeSet<String>,
+}
+
+/// How many offsets of a topic would go, and how many it has.
+#[derive(Debug, Default)]
+pub struct ExpiredTopic {
+    pub expired: i64,
+    pub all: i64,
+}
+
+impl Expired {
+    /// Adds what a group has, at this time in milliseconds since 1970.
+    pub fn add(&mut self, group: &Checkpoint, manifest: Manifest, catalog: &Catalog, now: i64) {
+        let mut settled = Settled::default();
+        settled.manifest = manifest;
+        for partition in group.partitions.iter() {
+            let Some((topic, _)) = catalog.partition(partition.key) else { continue };
+            let timestamp = topic.config.retention_ms.map(|ms| now.saturating_sub(ms));
+            let retention = Retention { timestamp, bytes: topic.config.retention_bytes };
+            let (counts, start) =
+                (self.topics.entry(topic.name.to_string()).or_default(), partition.log_start());
+            counts.expired += retained_from(partition, &settled, &retention).0 - start.0;
+            counts.all += partition.log_end().0 - start.0;
+        }
+        let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;
+        for (id, stored) in group.stores.consumer_groups.groups() {
+            let mut offsets = stored.offsets.values();
+            if offsets
+                .any(|it| it.expires_at.unwrap_or(it.committed_at.saturating_add(kept)) <= now)
+            {
+                self.consumer_groups.insert(id.to_owned());
+            }
+        }
+    }
+}
+
+/// Holds retention in the catalog of a backup. That raises its level if need be, so that an earlier
+/// release refuses the data instead of deleting it.
+///
+/// # Errors
+/// Why the catalog refuses it.
+pub fn hold_retention(catalog: &mut Catalog) -> Result<(), String> {
+    let changes = vec![(RETENTION_HOLD.to_owned(), ConfigChange::Set("true".into()))];
+    let commands = [
+        Command::RaiseLevel { to: FeatureLevel::SAFE_RESTORES, epoch: catalog.layout().epoch },
+        Command::AlterBrokerConfig { changes, replace_all: false },
+    ];
+    commands.iter().try_for_each(|it| catalog.apply(it).map(drop).map_err(|why| why.to_string()))
+}

@@ -1,0 +1,163 @@
+//! Makes the data directory of one node from a backup.
+//!
+//! Each node computes the same layout from the backup of a cluster and the list of nodes, and takes
+//! the groups that this gives it. So all replicas of a group begin equal, and no node needs room
+//! for all. The copy of a node has its layout already.
+
+use std::fs;
+use std::num::NonZero;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use super::dense_copy::DenseCopy;
+use super::journal_copy::JournalCopy;
+use super::live_source::Pace;
+use super::source::Directory;
+use super::stored::{Kind, Stored, damaged};
+use super::target::Target;
+use super::{now_ms, whole};
+use crate::config::SHARDS_DEFAULT_MAX;
+use crate::data_dir::{DirFacts, NEW_COPY, group_dir, group_files, mark, vote_copies};
+use crate::disk::segment_source::DirSource;
+use hutong_core::dense::Manifest;
+use hutong_core::replica::members::Members;
+use hutong_core::shard::log::checkpoint::Checkpoint;
+pub use hutong_core::shard::log::retention::HELD;
+use hutong_core::shard::peers::visit::Formation;
+pub use hutong_core::shard::start::expiry::Expired;
+use hutong_core::shard::start::expiry::hold_retention;
+use hutong_core::shard::start::last_node::restore_catalog;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// Added to the origin of nodes that hold retention. Their catalogs differ from those of the
+/// others, so the two kinds must refuse each other. The id of a backup is odd.
+pub(super) const HOLDING: u64 = 1;
+
+/// How to restore a backup.
+pub struct Order<'a> {
+    pub to: &'a Path,
+    pub node: NodeId,
+    /// All nodes of the new cluster, in ascending order.
+    pub nodes: &'a [NodeId],
+    pub holds_retention: bool,
+}
+
+/// A data directory that was restored.
+#[derive(Debug)]
+pub struct Restored {
+    /// How many of the backup's groups the node holds, and how many there are.
+    pub groups: (usize, usize),
+    pub level: FeatureLevel,
+    /// What has passed its retention in the whole backup, and whether it stays all the same.
+    pub expired: Expired,
+    pub holds_retention: bool,
+}
+
+impl Stored {
+    /// Writes a data directory. `progress` is called with the number of bytes that were read so
+    /// far. If it fails, the directory is empty again.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn restore(&self, order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Restored> {
+        let (all, first) = (self.groups()?, self.first_checkpoint(order)?);
+        let catalog = first.catalog.as_ref().context("the backup has no catalog")?;
+        let (layout, level) = (catalog.layout(), self.level.max(catalog.level()));
+        let is_own = |group: &RaftGroupId| layout.holders(*group).contains(&order.node);
+        let own = Vec::from_iter(all.iter().copied().filter(is_own));
+        let (mut target, mut pace) = (Target::at(order.to)?, Pace::new(None, progress));
+        self.verify_groups(&own, &mut pace)?;
+        for &group in &own {
+            let mut checkpoint = self.copy_group(group, order.node, &first, &target, &mut pace)?;
+            let version = checkpoint.members.version + 1;
+            checkpoint.members =
+                Members { version, ..Members::formed(layout.holders(group).to_vec()) };
+            checkpoint.catalog = (group == CATALOG_GROUP).then(|| catalog.clone());
+            target.write(&target.group(group)?, "checkpoint", &checkpoint.encode(level))?;
+        }
+        vote_copies::renew(target.path(), own.iter().copied()).map_err(|it| target.failed(&it))?;
+        let mut expired = Expired::default();
+        for &group in &all {
+            let files = group_files(&self.dir, group)?;
+            let manifest = Manifest::open(&files, &mut DirSource::new(&self.dir));
+            expired.add(&self.checkpoint(group)?, manifest, catalog, now_ms());
+        }
+        let (nodes, segment_bytes) = (order.nodes.to_vec(), self.segment_bytes);
+        let formation = Formation { nodes, groups: layout.formed_groups, segment_bytes, level };
+        self.write_facts(order, &formation, &target)?;
+        target.keep()?;
+        let holds_retention = catalog.broker_config().holds_retention;
+        Ok(Restored { groups: (own.len(), all.len()), level, expired, holds_retention })
+    }
+
+    /// The checkpoint of group 0, with the catalog of the new cluster.
+    fn first_checkpoint(&self, order: &Order<'_>) -> Result<Checkpoint> {
+        let mut first = self.checkpoint(CATALOG_GROUP)?;
+        let damaged = |why: String| damaged(&self.dir, &why);
+        match &self.kind {
+            Kind::Cluster(_) => drop(restore_catalog(&mut first, order.nodes).map_err(damaged)?),
+            Kind::Node(DirFacts { node_id, .. }) => ensure!(
+                order.nodes == [NodeId(*node_id)],
+                "{} is a copy of node {node_id} alone: restore it with --node-id {node_id} and \
+                 without --peers, and add other nodes when it runs",
+                self.dir.display()
+            ),
+        }
+        if let Some(catalog) = first.catalog.as_mut().filter(|_| order.holds_retention) {
+            hold_retention(catalog).map_err(damaged)?;
+        }
+        Ok(first)
+    }
+
+    /// Copies all files of a group but its checkpoint, and returns that.
+    fn copy_group(
+        &self,
+        group: RaftGroupId,
+        node: NodeId,
+        first: &Checkpoint,
+        target: &Target,
+        pace: &mut Pace<'_>,
+    ) -> Result<Checkpoint> {
+        let (source, checkpoint) = (Directory::of(&self.dir, node), self.checkpoint(group)?);
+        let mut journal =
+            JournalCopy::new(source.clone(), node, self.segment_bytes, group, target)?;
+        journal.patience = Duration::ZERO;
+        if !group_files(&self.dir, group)?.segments.is_empty() {
+            let copied = journal.go_on(Some(checkpoint.applied.index), pace);
+            copied.with_context(|| format!("can't restore group {group} from {source}"))?;
+        }
+        let mut dense = DenseCopy::new(source, group, target.room());
+        dense.catch_up(pace)?;
+        copy_small(&group_dir(&self.dir, group), &target.group(group)?, "vote", target)?;
+        let files = group_files(target.path(), group)?;
+        whole::check_group(target.path(), &dense.rotten(), &files, &checkpoint, first)
+            .map_err(|why| damaged(&self.dir, &why))?;
+        Ok(checkpoint)
+    }
+
+    /// Writes the files without which no node starts.
+    fn write_facts(&self, order: &Order<'_>, formation: &Formation, target: &Target) -> Result<()> {
+        let Kind::Cluster(contents) = &self.kind else {
+            for name in ["nodes.json", NEW_COPY, "hutong.json"] {
+                copy_small(&self.dir, target.path(), name, target)?;
+            }
+            return mark(target.path(), formation.level).map_err(|error| target.failed(&error));
+        };
+        let facts = DirFacts {
+            shards: NonZero::new(SHARDS_DEFAULT_MAX),
+            origin: Some(contents.id.wrapping_add(if order.holds_retention { HOLDING } else { 0 })),
+            ..DirFacts::new(contents.cluster_id.clone(), order.node, formation)?
+        };
+        let json = serde_json::to_vec_pretty(&facts).context("can't write the facts as JSON")?;
+        target.write(target.path(), "hutong.json", &json)
+    }
+}
+
+fn copy_small(from: &Path, to: &Path, name: &str, target: &Target) -> Result<()> {
+    let path = from.join(name);
+    let bytes = fs::read(&path).with_context(|| format!("can't read {}", path.display()))?;
+    target.write(to, name, &bytes)
+}

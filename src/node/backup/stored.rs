@@ -1,0 +1,149 @@
+//! A complete backup on its disk, of a cluster or of one node.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Error, Result, anyhow, bail, ensure};
+
+use super::checksums::{CHECKSUMS, Checksums, unreadable};
+use super::cluster::place::{self, CONTENTS, Contents};
+use super::live_source::Pace;
+use super::target::Final;
+use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
+use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::text::printable;
+
+/// How many damaged files a message names.
+const NAMED_MAX: usize = 10;
+
+/// The damaged files by their paths within a backup, each with the end of a sentence about it.
+pub(super) type Faults = BTreeMap<String, String>;
+
+/// A backup whose description can be read.
+pub struct Stored {
+    pub dir: PathBuf,
+    pub kind: Kind,
+    pub level: FeatureLevel,
+    pub(super) segment_bytes: u64,
+    pub(super) sums: Option<Checksums>,
+}
+
+/// Which command has made a backup.
+pub enum Kind {
+    Cluster(Contents),
+    Node(DirFacts),
+}
+
+impl Stored {
+    /// Opens the backup in a directory, or the newest one in a place. Without `by_checksums`, its
+    /// list of files isn't looked at.
+    ///
+    /// # Errors
+    /// A sentence: there is no backup, or a file that describes it is damaged.
+    pub fn open(path: &Path, by_checksums: bool) -> Result<Stored> {
+        let dir = place::backups_in(path)?.pop().unwrap_or(path.to_path_buf());
+        if !by_checksums {
+            return Stored::with(&dir, None);
+        }
+        let lost = |why: &str| {
+            anyhow!(
+                "{} is damaged: {CHECKSUMS} {why}. --ignore-checksums-file does without it",
+                dir.display()
+            )
+        };
+        let stored = Stored::with(&dir, Checksums::read(&dir).map_err(|why| lost(&why))?)?;
+        match stored.sums.is_some() || stored.level < FeatureLevel::SAFE_RESTORES {
+            true => Ok(stored),
+            false => Err(lost("is missing")),
+        }
+    }
+
+    /// Opens the backup in a directory, with this list of its files.
+    pub(super) fn with(dir: &Path, sums: Option<Checksums>) -> Result<Stored> {
+        let faults = sums.as_ref().map(|it| it.check(dir, "", &mut Pace::new(None, &mut |_| ())));
+        check_faults(dir, &faults.unwrap_or_default())?;
+        let shown = dir.display();
+        let (level, segment_bytes, kind) = match read_facts(dir)? {
+            Some(facts) if dir.join(NEW_COPY).exists() => {
+                known_nodes::read(dir)?.ok_or_else(|| damaged(dir, "nodes.json is missing"))?;
+                (facts.level(), facts.segment_bytes, Kind::Node(facts))
+            }
+            Some(_) => bail!(
+                "{shown} lacks the file '{NEW_COPY}', so a node has run on it: 'hutong journal \
+                 verify' checks a data directory"
+            ),
+            None if dir.join(NEW_COPY).exists() => bail!(damaged(dir, "hutong.json is missing")),
+            None => {
+                let contents = read_contents(dir)?;
+                (FeatureLevel(contents.level), contents.segment_bytes, Kind::Cluster(contents))
+            }
+        };
+        ensure!(
+            level <= FeatureLevel::NEWEST,
+            Final(format!("{shown} is of a later release than this one: use that release"))
+        );
+        let can_be = (SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&segment_bytes)
+            && segment_bytes.is_multiple_of(ENTRY_ALIGN_BYTES as u64);
+        ensure!(can_be, damaged(dir, "its JSON file has a segment_bytes that can't be"));
+        Ok(Stored { dir: dir.to_path_buf(), kind, level, segment_bytes, sums })
+    }
+
+    /// What it holds, if it is the backup of a cluster.
+    pub(super) fn contents(&self) -> Option<&Contents> {
+        match &self.kind {
+            Kind::Cluster(contents) => Some(contents),
+            Kind::Node(_) => None,
+        }
+    }
+
+    /// The state with which a group begins. An error is the end of a sentence about its file.
+    pub(super) fn try_checkpoint(&self, group: RaftGroupId) -> Result<Checkpoint, String> {
+        let bytes = fs::read(group_dir(&self.dir, group).join("checkpoint")).map_err(unreadable)?;
+        checkpoint::decode(&bytes).map_err(|why| format!("can't be used ({why})"))
+    }
+
+    pub(super) fn checkpoint(&self, group: RaftGroupId) -> Result<Checkpoint> {
+        self.try_checkpoint(group)
+            .map_err(|why| damaged(&self.dir, &format!("group-{group}/checkpoint {why}")))
+    }
+
+    /// All groups that its catalog knows.
+    pub(super) fn groups(&self) -> Result<Vec<RaftGroupId>> {
+        let catalog = self.checkpoint(CATALOG_GROUP)?.catalog;
+        let catalog =
+            catalog.ok_or_else(|| damaged(&self.dir, "group-0/checkpoint has no catalog"))?;
+        let layout = catalog.layout();
+        Ok(layout.group_ids().filter(|group| !layout.is_given_up(*group)).collect())
+    }
+}
+
+/// Reads the description of a backup of a cluster.
+pub(super) fn read_contents(dir: &Path) -> Result<Contents> {
+    ensure!(
+        dir.join(CONTENTS).exists() || group_dir(dir, CATALOG_GROUP).exists(),
+        "{} has no backup: name the directory that 'hutong cluster backup' was given",
+        dir.display()
+    );
+    let parse = |bytes: Vec<u8>| {
+        serde_json::from_slice(&bytes).map_err(|why| format!("can't be used ({why})"))
+    };
+    let contents = fs::read(dir.join(CONTENTS)).map_err(unreadable).and_then(parse);
+    contents.map_err(|why| damaged(dir, &format!("{CONTENTS} {why}")))
+}
+
+/// The error about a backup that can't be restored.
+pub(super) fn damaged(dir: &Path, why: &str) -> Error {
+    anyhow!("{} is damaged: {}. Restore from another backup", dir.display(), printable(why))
+}
+
+/// Fails with the names of the damaged files, if there are any.
+pub(super) fn check_faults(dir: &Path, faults: &Faults) -> Result<()> {
+    let named = faults.iter().take(NAMED_MAX).map(|(name, why)| format!("{name} {why}"));
+    let more = (faults.len() > NAMED_MAX).then(|| format!("{} files in all", faults.len()));
+    ensure!(faults.is_empty(), damaged(dir, &Vec::from_iter(named.chain(more)).join("; ")));
+    Ok(())
+}

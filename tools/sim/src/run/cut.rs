@@ -1,0 +1,229 @@
+//! Cuts a running cluster with the code of `hutong cluster backup`, and checks the state that a
+//! restore would begin with: each offset and each queue's start comes with all records that the
+//! leaders had when it was committed. Any of those may have been acknowledged before it.
+//!
+//! The shards are only looked into, so a run is the same with cuts and without. No transaction is
+//! held then, so their offsets are treated as in the copy of a node.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::base::{Lie, MS, Random};
+use crate::machine::{Host, Replica, node_ids, replicas};
+use crate::run::Run;
+use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::queues::QueueId;
+use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+use hutong_core::shard::log::states::Stores;
+use hutong_core::shard::peers::backup_wire::GroupCut;
+use hutong_core::shard::peers::cut::{Cut, Indexes, Shards};
+use hutong_core::shard::start::last_node::LastNode;
+use hutong_core::shard::start::progress::Progress;
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+
+/// Something that a consumer has done.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    /// A restore may change the offset itself, so the time of the commit stands for it.
+    Commit {
+        group: String,
+        partition: PartitionKey,
+        at: i64,
+    },
+    Queue {
+        id: QueueId,
+        number: u64,
+        start: i64,
+    },
+}
+
+/// The end of each partition at the leader of a term.
+type Ends = BTreeMap<(PartitionKey, Term), Offset>;
+
+/// A cut under way. The run goes on between its questions.
+struct Cutting<'a> {
+    run: &'a mut Run,
+    random: &'a mut Random,
+    /// The node and the number of each shard.
+    shards: Vec<(usize, usize)>,
+    /// What the leaders had when each step was first seen.
+    steps: BTreeMap<Step, Rc<Ends>>,
+    /// The entries that leaders have applied, each with the leader and its end.
+    applied: BTreeMap<(RaftGroupId, LogIndex), (usize, Position)>,
+    result: Result<(), String>,
+}
+
+impl Run {
+    /// Makes one cut, and checks it unless a fault gets in its way.
+    pub(super) fn cut(&mut self, random: &mut Random) -> Result<(), String> {
+        let hosts = &self.world.hosts;
+        let catalogs = hosts.iter().flat_map(Host::running).map(|it| it.shard.catalog());
+        let Some(layout) = catalogs.map(|it| it.layout()).max_by_key(|it| it.epoch) else {
+            return Ok(());
+        };
+        let groups = Vec::from_iter(layout.group_ids().filter(|it| !layout.is_given_up(*it)));
+        let saved = leaders(hosts).map(|(node, it)| hosts[node].disk.group_files(it.log.id));
+        let saved = BTreeMap::from_iter(saved.map(|files| (files.group, files.checkpoint)));
+        let of_node = |node: usize| (0..hosts[node].running().count()).map(move |it| (node, it));
+        let mut shards = Vec::from_iter((0..hosts.len()).flat_map(of_node));
+        shards.sort_by_cached_key(|_| random.next());
+        let (steps, applied) = Default::default();
+        let mut cutting = Cutting { run: self, random, shards, steps, applied, result: Ok(()) };
+        cutting.look();
+        let cut = Cut::make(&mut cutting, &groups);
+        cutting.result.clone()?;
+        let Ok(mut cut) = cut else { return Ok(()) };
+        if cutting.run.world.lie == Lie::CutsOnce {
+            cut.progress = cut.ends.values().map(|it| (it.group, it.committed)).collect();
+        }
+        let Some(restored) = cutting.restored(&cut, saved) else { return Ok(()) };
+        cutting.run.world.report.counts.backups += 1;
+        cutting.check(&cut, &restored)
+    }
+}
+
+fn leaders(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
+    replicas(hosts).filter(|(_, it)| it.log.is_serving() && !it.is_filling())
+}
+
+fn steps_of(stores: &Stores) -> impl Iterator<Item = Step> {
+    let commits = stores.consumer_groups.groups().flat_map(|(id, group)| {
+        let step = move |partition, at| Step::Commit { group: id.to_owned(), partition, at };
+        // The coordinator may have committed them before this group hears of it.
+        let staged =
+            group.staged.iter().flat_map(|(key, all)| all.iter().map(move |it| (key, &it.1)));
+        group.offsets.iter().chain(staged).map(move |(key, it)| step(*key, it.committed_at))
+    });
+    let queues = stores.queues.iter();
+    commits.chain(queues.map(|(id, it)| Step::Queue { id, number: it.number, start: it.start() }))
+}
+
+impl Cutting<'_> {
+    /// Notes what the leaders have applied since the last look.
+    fn look(&mut self) {
+        let hosts = &self.run.world.hosts;
+        for (node, Replica { log, .. }) in leaders(hosts) {
+            let last = log.applied();
+            if self.applied.insert((log.id, last.index), (node, last.end)).is_some() {
+                continue;
+            }
+            let ends = leaders(hosts).flat_map(|(_, Replica { log, .. })| {
+                log.partitions.iter().map(|it| ((it.key, log.replica.term()), it.log_end()))
+            });
+            let ends = Rc::new(Ends::from_iter(ends));
+            for step in steps_of(&log.stores) {
+                // The place at which a queue begins is nobody's work.
+                let begins = matches!(step, Step::Queue { id, number, .. } if {
+                    let at = |start| Step::Queue { id, number, start };
+                    self.steps.range(at(i64::MIN)..at(i64::MAX)).next().is_none()
+                });
+                self.steps.entry(step).or_insert(if begins { Rc::default() } else { ends.clone() });
+            }
+        }
+    }
+
+    /// The state of each group in the backup. There is none if a leader's disk lacks entries,
+    /// because they are trimmed, damaged or not yet written.
+    fn restored(
+        &mut self,
+        cut: &Cut,
+        mut saved: BTreeMap<RaftGroupId, Option<Vec<u8>>>,
+    ) -> Option<BTreeMap<RaftGroupId, Checkpoint>> {
+        let world = &mut self.run.world;
+        let (segment_bytes, mut files, mut ends) =
+            (world.plan.segment_bytes, vec![], BTreeMap::new());
+        for (&group, led) in &cut.ends {
+            let (node, end) = *self.applied.get(&(group, led.committed))?;
+            world.hosts[node].held(group)?;
+            let mut segments = world.hosts[node].disk.group_files(group).segments;
+            segments.retain(|segment| segment.0 * segment_bytes < end.0);
+            let checkpoint = saved.remove(&group)?;
+            files.push(GroupFiles { segments, checkpoint, ..GroupFiles::new(group) });
+            ends.insert(group, (node, end));
+        }
+        let (formed, groups) = (&node_ids(&world.plan), world.plan.groups);
+        let formed_level = world.releases.formed;
+        let node = LastNode { node: NodeId(0), formed, groups, formed_level, segment_bytes };
+        let progress = Progress { until: cut.progress.clone(), has_whole_transactions: false };
+        let mut source = UpToCut { hosts: &mut world.hosts, ends };
+        let alone = node.of_cluster(&files, &mut source, &progress).ok()?;
+        let states = alone.groups.iter().map(|it| {
+            let state = checkpoint::decode(&it.checkpoint).expect("it was just encoded");
+            (state.applied.index == cut.ends.get(&it.group)?.committed).then_some((it.group, state))
+        });
+        states.collect()
+    }
+
+    fn check(&self, cut: &Cut, restored: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
+        let kept = restored.iter().flat_map(|(group, state)| {
+            state.partitions.iter().map(|it| ((it.key, cut.ends[group].term), it.log_end()))
+        });
+        let kept = Ends::from_iter(kept);
+        for step in restored.values().flat_map(|state| steps_of(&state.stores)) {
+            for (key, end) in self.steps.get(&step).into_iter().flat_map(|ends| ends.iter()) {
+                if let Some(kept) = kept.get(key).filter(|kept| *kept < end) {
+                    return Err(format!(
+                        "a backup lacks offset {kept} of partition key {}, and has the later \
+                         {step:?}",
+                        key.0
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Shards for Cutting<'_> {
+    fn count(&self) -> usize {
+        self.shards.len()
+    }
+
+    fn ask(&mut self, shard: usize, _: u32) -> Option<Vec<GroupCut>> {
+        let ((node, shard), delay) = (self.shards[shard], self.random.below(200 * MS));
+        self.time_after(Duration::from_nanos(delay));
+        let world = &self.run.world;
+        let running = world.hosts[node].running().nth(shard)?;
+        (self.result.is_ok() && world.is_loaded()).then(|| running.shard.group_cuts().collect())
+    }
+
+    fn appended(&mut self) -> Result<Indexes, String> {
+        let mut logs = Vec::from_iter(leaders(&self.run.world.hosts).map(|(_, it)| &it.log));
+        logs.sort_by_key(|log| log.replica.term());
+        Ok(logs.iter().map(|log| (log.id, log.last_entry().index)).collect())
+    }
+
+    fn time_after(&mut self, pause: Duration) -> Duration {
+        let until = self.run.world.now + pause.as_nanos() as u64;
+        while self.run.world.now < until && self.result.is_ok() && self.run.world.is_loaded() {
+            self.result = self.run.step();
+            self.look();
+        }
+        Duration::from_nanos(self.run.world.now)
+    }
+}
+
+/// Each group's journal on the disk of one node, up to a position.
+struct UpToCut<'a> {
+    hosts: &'a mut [Host],
+    ends: BTreeMap<RaftGroupId, (usize, Position)>,
+}
+
+impl SegmentSource for UpToCut<'_> {
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        let (node, end) = self.ends[&group];
+        let disk = &mut self.hosts[node].disk;
+        let left = end.0.saturating_sub(segment.0 * disk.segment_bytes() + at);
+        let (entries, rest) = into.split_at_mut(into.len().min(left as usize));
+        rest.fill(0);
+        disk.read(group, segment, at, entries)
+    }
+}
