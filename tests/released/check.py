@@ -125,6 +125,7 @@ def main(release: str, shape: str, port: str) -> None:
         nodes = Nodes(Path(work), int(port), shape)
         try:
             if is_backup:
+                nodes.tool("cluster", "verify", f"{work}/backup")
                 nodes.tool("cluster", "restore", f"{work}/backup", f"{work}/d")
             nodes.start()
             if is_open:

@@ -1,4 +1,8 @@
-//! Tests `hutong cluster backup` and `hutong cluster restore`.
+//! Tests `hutong cluster backup`, `hutong cluster verify` and `hutong cluster restore`.
+
+mod damage;
+mod order;
+mod troubles;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,6 +16,11 @@ use crate::program::{Ran, ask, hutong, shell};
 use crate::records::config;
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
+/// Runs a command that needs no cluster.
+fn line(words: String) -> Ran {
+    hutong(&Vec::from_iter(words.split(' ')))
+}
+
 fn back_up(nodes: &Nodes, place: &Path, more: &str) -> Ran {
     ask(&nodes.bootstrap(), &format!("cluster backup {} {more}", place.display()))
 }
@@ -24,9 +33,9 @@ fn restored(backups: &[&Path]) -> Nodes {
     let all = backups.iter().enumerate().map(|(at, backup)| {
         let node = Broker::member(at, &ports);
         let (from, to, peers) = (backup.display(), node.data_dir(), peers.join(","));
-        let line =
+        let words =
             format!("cluster restore {from} {} --node-id {} --peers {peers}", to.display(), at + 1);
-        hutong(&Vec::from_iter(line.split(' '))).expect(0, "the cluster test as of");
+        line(words).expect(0, "the cluster test as of");
         node
     });
     Nodes { all: all.collect() }
