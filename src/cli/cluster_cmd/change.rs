@@ -16,6 +16,7 @@ use crate::cli::progress::Progress;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
+use hutong_core::metadata::layout::{BEING_REMOVED, OVERTAKEN};
 use hutong_core::shard::peers::visit::{Change, NO_MAJORITY, Visit};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
@@ -227,7 +228,7 @@ impl Cluster<'_> {
         let cluster = Cluster { bootstrap, ..*self };
         match cluster.change(Change::Remove { node }) {
             // An earlier command has begun to remove the node, but didn't wait for the end.
-            Err(error) if error.to_string().contains("is being removed already") => {}
+            Err(error) if error.to_string().contains(BEING_REMOVED) => {}
             removed => removed?,
         }
         print(&format!("node {node} holds no group from now on; others take what it has\n"))?;
@@ -360,7 +361,7 @@ pub(super) fn repeated<T>(
 ) -> anyhow::Result<T> {
     // Nodes change the layout, too, when they first meet each other. And a node can't tell an
     // election from a lost majority before the election is over.
-    let passing = ["changed by somebody else", NO_MAJORITY, SHARDS_UNKNOWN];
+    let passing = [OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
     for _ in 0..REPEATS_MAX {
         match ask() {
             Err(error) if passing.iter().any(|it| error.to_string().contains(it)) => {
@@ -389,6 +390,20 @@ mod tests {
             if asked > refusals { Ok(()) } else { bail!("{why}") }
         });
         (outcome.map_err(|error| error.to_string()), asked)
+    }
+
+    /// A refusal is only a text. Released commands look for these words, and released nodes send
+    /// them.
+    #[test]
+    fn the_words_that_decide_a_retry_stay_as_they_were_released() {
+        assert_eq!(BEING_REMOVED, "is being removed already");
+        assert_eq!(OVERTAKEN, "changed by somebody else");
+        assert_eq!(SHARDS_UNKNOWN, "has not told its number of shards yet");
+        assert_eq!(
+            NO_MAJORITY,
+            "the cluster can't be changed now: the nodes that run are no majority of it. Nothing \
+             was changed; 'hutong cluster status' tells which nodes are missing"
+        );
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub enum CatalogError {
     #[error("The cluster has no controller at the moment. Try again.")]
     NoLeader,
     /// Somebody else has changed the layout in the meantime.
-    #[error("The nodes of the cluster were changed by somebody else just now. Try again.")]
+    #[error("The nodes of the cluster were {} just now. Try again.", super::layout::OVERTAKEN)]
     LayoutChanged,
     /// Not all nodes support the level that was asked for. Applying a command never returns this.
     #[error("{0}")]

@@ -27,6 +27,11 @@ mod racks;
 mod removal;
 mod spread;
 
+/// Part of the refusal to remove a node twice. Commands of all releases look for these words.
+pub const BEING_REMOVED: &str = "is being removed already";
+/// Part of the refusal of a change that another one has overtaken. They look for these, too.
+pub const OVERTAKEN: &str = "changed by somebody else";
+
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
 const FORGOTTEN: u8 = 3;
 /// Added to a node's encoded state if its number of shards follows.

@@ -1,6 +1,6 @@
 //! Computes what happens to a node's groups when it is removed. Like `plan`, it only computes.
 
-use super::{Layout, LayoutNode, NodeState, no_such};
+use super::{BEING_REMOVED, Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
@@ -27,7 +27,7 @@ impl Layout {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
         if node.state == NodeState::Leaving {
-            return Err(format!("node {id} is being removed already"));
+            return Err(format!("node {id} {BEING_REMOVED}"));
         }
         node.state = NodeState::Leaving;
         if next.count_members() == 0 {

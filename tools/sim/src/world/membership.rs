@@ -11,7 +11,7 @@ use crate::kafka::{Reply, What};
 use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
 use crate::world::World;
 use hutong_core::metadata::Layout;
-use hutong_core::metadata::layout::NodeState;
+use hutong_core::metadata::layout::{NodeState, OVERTAKEN};
 use hutong_core::replica::Members;
 use hutong_core::shard::peers::visit::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
@@ -25,13 +25,13 @@ const GROUPS_MAX: usize = 8;
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
 const PASSING: [&str; 9] = [
-    "the nodes that run are no majority",
+    visit::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
     "a balance needs cluster level",
     "doesn't know its cluster yet",
     "has no controller at the moment",
-    "were changed by somebody else just now",
+    OVERTAKEN,
     "that is no majority",
     "has no leader yet",
 ];
