@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
-use hutong_client::settings::{Of, alter};
+use hutong_client::settings::{Of, alter, validate};
 
 /// Whether ACLs count.
 pub const AUTHORIZER: &str = "hutong.authorizer";
@@ -87,9 +87,17 @@ impl AccessSettings {
 
     /// Adds a principal to the cluster's super users, or takes it out.
     pub fn set_super(&self, cluster: &mut Cluster, principal: &str, is_super: bool) -> Result<()> {
+        self.set(cluster, SUPER_USERS, &self.supers(principal, is_super))
+    }
+
+    /// Fails if the cluster would refuse to add a principal to its super users.
+    pub fn validate_super(&self, cluster: &mut Cluster, principal: &str) -> Result<()> {
+        validate(cluster, Of::Cluster, [(SUPER_USERS, Some(&*self.supers(principal, true)))])
+    }
+
+    fn supers(&self, principal: &str, is_super: bool) -> String {
         let others = self.listed(SUPER_USERS).filter(|it| *it != principal);
-        let all: Vec<&str> = others.chain(is_super.then_some(principal)).collect();
-        self.set(cluster, SUPER_USERS, &all.join(";"))
+        Vec::from_iter(others.chain(is_super.then_some(principal))).join(";")
     }
 
     /// Changes a setting for the whole cluster.

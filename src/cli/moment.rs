@@ -17,8 +17,18 @@ impl FromStr for Moment {
     /// Reads a date with or without a time, a count since 1970, an age, or `now`.
     fn from_str(text: &str) -> Result<Moment, String> {
         let text = text.trim();
+        if let Some(ms) = text.strip_prefix('@').and_then(with_unit) {
+            return Ok(Moment(ms));
+        }
         let digits = text.strip_prefix('@').unwrap_or(text);
         if let Some(count) = number(digits) {
+            // An @ doesn't settle it, because `--before` needs that for any time in digits.
+            if let Some(date) = as_date(digits) {
+                let unit = if looks_like_seconds(count) { "s" } else { "ms" };
+                return Err(format!(
+                    "{digits} may be a date or a count since 1970: write {date} or @{digits}{unit}"
+                ));
+            }
             return since_1970(count).map(Moment);
         }
         if let Some(ms) = calendar(text) {
@@ -40,6 +50,32 @@ impl FromStr for Moment {
 /// the first months of 1970.
 pub fn looks_like_seconds(count: i64) -> bool {
     (1_000_000_000..10_000_000_000).contains(&count)
+}
+
+/// The milliseconds of a count that names its unit.
+fn with_unit(text: &str) -> Option<i64> {
+    match text.strip_suffix("ms") {
+        Some(digits) => number(digits),
+        None => number(text.strip_suffix('s')?)?.checked_mul(1000),
+    }
+}
+
+/// The date of this century that these digits spell, in the form that [`calendar`] reads.
+fn as_date(digits: &str) -> Option<String> {
+    let (century, time) = match (digits.get(..2)?, digits.len()) {
+        ("20", 8 | 10 | 12 | 14 | 17) => ("", digits.len() - 8),
+        // A year in two digits. Seconds since 1970 don't begin like this before 2036.
+        (year, 10 | 12) if year > "20" => ("20", digits.len() - 6),
+        _ => return None,
+    };
+    let mut date = format!("{century}{digits}{}", if time == 2 { "00" } else { "" });
+    for (at, mark) in [(4, '-'), (7, '-'), (10, 'T'), (13, ':'), (16, ':'), (19, '.')] {
+        if at < date.len() {
+            date.insert(at, mark);
+        }
+    }
+    date.extend((time > 0).then_some('Z'));
+    calendar(&date).map(|_| date)
 }
 
 fn since_1970(count: i64) -> Result<i64, String> {

@@ -4,8 +4,10 @@ use std::str::FromStr;
 
 use serde_json::{Value, json};
 
+use crate::cli::complain;
 use crate::cli::output::table;
-use hutong_client::settings::{Described, source, value, with_unit};
+use hutong_client::cluster::Cluster;
+use hutong_client::settings::{Described, Of, source, value, with_unit, without_effect};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units;
 
@@ -36,6 +38,25 @@ pub fn changes<'a>(
 ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
     let set = set.iter().map(|it| (it.key.as_str(), Some(it.value.as_str())));
     set.chain(delete.iter().map(|key| (key.as_str(), None)))
+}
+
+/// Names those of the settings that were just set which Hutong only accepts so that Kafka's tools
+/// work. `instead` knows what to use in the place of one.
+pub fn warn_of_idle(
+    cluster: &mut Cluster,
+    of: Of<'_>,
+    set: &[Setting],
+    instead: fn(&str) -> Option<&'static str>,
+) {
+    if set.is_empty() {
+        return;
+    }
+    let names = set.iter().map(|it| it.key.as_str());
+    // The change is made, so the command must not fail here.
+    for (name, why) in without_effect(cluster, of, names).unwrap_or_default() {
+        let more = instead(name).or(why.as_deref()).unwrap_or("it is accepted for Kafka's tools");
+        complain(&format!("{name} has no effect; {}", printable(more)));
+    }
 }
 
 /// A table of the settings, or nothing if there are none.

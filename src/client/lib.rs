@@ -11,6 +11,7 @@
 //! - `queue/`: questions about share groups, and a consumer of one
 //! - `transaction/`: questions about transactions, and their abort
 //! - `access`: users, ACLs and quotas
+//! - `rights`: asks for a right before a change of several parts
 //! - `mirror/`: copies topics from another cluster, with their offsets
 //! - `command_line/`: the options and errors that all tools share
 
@@ -26,6 +27,7 @@ pub mod mirror;
 pub mod produce;
 pub mod queue;
 pub mod records;
+pub mod rights;
 pub mod settings;
 #[cfg(test)]
 mod tests;

@@ -62,6 +62,24 @@ pub fn alter<'a>(
     of: Of<'_>,
     changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<()> {
+    ask_to_alter(cluster, of, changes, false)
+}
+
+/// Fails if the cluster would refuse these changes. It makes none.
+pub fn validate<'a>(
+    cluster: &mut Cluster,
+    of: Of<'_>,
+    changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<()> {
+    ask_to_alter(cluster, of, changes, true)
+}
+
+fn ask_to_alter<'a>(
+    cluster: &mut Cluster,
+    of: Of<'_>,
+    changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
+    validate_only: bool,
+) -> Result<()> {
     let configs = changes.into_iter().map(|(name, value)| {
         let operation = if value.is_some() { OPERATION_SET } else { OPERATION_DELETE };
         let config = AlterableConfig::default().with_name(text(name));
@@ -70,7 +88,9 @@ pub fn alter<'a>(
     let (kind, name) = of.resource();
     let resource = AlterConfigsResource::default().with_resource_type(kind);
     let resource = resource.with_resource_name(text(name)).with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_validate_only(validate_only);
     let answer = cluster.ask_controller(&request, |answer| {
         answer.responses.iter().map(|resource| resource.error_code).collect()
     })?;
@@ -127,9 +147,38 @@ fn ask(
     Ok(found)
 }
 
+/// Of the settings that were just set, those that do nothing, each with the broker's reason if it
+/// gives one. In Kafka there are none.
+pub fn without_effect<'a>(
+    cluster: &mut Cluster,
+    of: Of<'_>,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<Vec<(&'a str, Option<String>)>> {
+    // The controller is the first to know of a change. For the cluster it only lists what is set.
+    let id = cluster.controller_id()?.to_string();
+    let (kind, name) = if of == Of::Cluster { Of::Broker(&id) } else { of }.resource();
+    let resource = DescribeConfigsResource::default().with_configuration_keys(None);
+    let resource = resource.with_resource_type(kind).with_resource_name(text(name));
+    let request = DescribeConfigsRequest::default().with_include_documentation(true);
+    let told = cluster.controller()?.send(&request.with_resources(vec![resource]))?.results.pop();
+    let all = told.context("the answer is empty")?.configs;
+    let is_hutong = all.iter().any(|it| it.name.starts_with("hutong.") || is_idle(it));
+    let idle = names.filter_map(|name| match all.iter().find(|it| it.name.as_str() == name) {
+        Some(it) => {
+            let why = it.documentation.as_ref()?.split_once(": ");
+            is_idle(it).then(|| (name, why.map(|(_, why)| why.trim_end_matches('.').into())))
+        }
+        // Below level 3, a cluster doesn't even store some of them.
+        None => is_hutong.then_some((name, None)),
+    });
+    Ok(idle.collect())
+}
+
+fn is_idle(setting: &Described) -> bool {
+    setting.documentation.as_ref().is_some_and(|it| it.starts_with(WITHOUT_EFFECT))
+}
+
 fn with_effect(all: Vec<Described>) -> Vec<Described> {
-    let is_idle =
-        |it: &Described| it.documentation.as_ref().is_some_and(|it| it.starts_with(WITHOUT_EFFECT));
     // Copies don't keep the response in memory.
     let copy = |it: Described| {
         let copy =

@@ -3,13 +3,11 @@
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
-use crate::cli::access_settings::AUTHORIZER;
-use crate::cli::complain;
 use crate::cli::output::{plural, print, print_as};
 use crate::cli::settings::{self, Setting, changes};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::settings::{Described, Of, alter, describe, value_of};
+use hutong_client::settings::{Described, Of, alter, describe};
 use hutong_core::metadata::first_settings::instead;
 use hutong_protocol::model::words::nearest;
 
@@ -46,7 +44,7 @@ enum ConfigCommand {
     },
     #[command(
         about = "Set settings, all or none",
-        long_about = "Set settings, all or none.\n\n\
+        long_about = "Set settings, all or none. A warning names each one that has no effect.\n\n\
                       Example:\n\n  \
                       hutong cluster config set log.retention.ms=3d message.max.bytes=4MiB"
     )]
@@ -83,21 +81,8 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
     };
     alter(cluster, Of::Cluster, changes(set, unset))
         .context("can't change the settings of the cluster")?;
-    warn_of_other_names(cluster, set);
+    settings::warn_of_idle(cluster, Of::Cluster, set, instead);
     print(&format!("{} of the cluster changed\n", plural(set.len() + unset.len(), "setting")))
-}
-
-/// Hutong accepts some of Kafka's names without effect, so that Kafka's tools work.
-fn warn_of_other_names(cluster: &mut Cluster, set: &[Setting]) {
-    let names = set.iter().map(|it| it.key.as_str()).filter(|name| *name != AUTHORIZER);
-    let others = Vec::from_iter(names.filter_map(|name| Some((name, instead(name)?))));
-    // Only Hutong has this setting. In Kafka, the names have their effect.
-    let is_hutong = |all: Vec<Described>| value_of(&all, AUTHORIZER).is_some();
-    if !others.is_empty() && read(cluster).is_ok_and(is_hutong) {
-        for (name, cure) in others {
-            complain(&format!("{name} has no effect; {cure}"));
-        }
-    }
 }
 
 /// The settings as the controller has them, which is the first to know of a change.

@@ -4,7 +4,7 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes};
+use crate::cli::settings::{Setting, changes, warn_of_idle};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, alter};
 use hutong_protocol::model::text::printable;
@@ -38,6 +38,7 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let id = printable(&args.id);
     alter(cluster, Of::Group(&args.id), changes(&args.config, &args.delete_config))
         .with_context(|| format!("can't change the settings of group {id}"))?;
+    warn_of_idle(cluster, Of::Group(&args.id), &args.config, |_| None);
     let count = args.config.len() + args.delete_config.len();
     print(&format!("group {id}: {} changed\n", plural(count, "setting")))
 }

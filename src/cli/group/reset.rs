@@ -69,7 +69,7 @@ struct To {
     #[arg(long)]
     to_latest: bool,
     /// To the first record of that time or later: 2026-11-22T08:30Z, an age such as 15m, or seconds
-    /// or milliseconds since 1970
+    /// or milliseconds since 1970. Digits that spell a date need their unit, as in @2026112208s
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_time: Option<Moment>,
     /// To this offset

@@ -1,13 +1,12 @@
 //! The `hutong topic alter` command.
 
-use anyhow::Context;
 use clap::Args;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes};
+use crate::cli::settings::{Setting, changes, warn_of_idle};
 use hutong_client::cluster::Cluster;
-use hutong_client::settings::{Of, alter};
-use hutong_client::topic::change::add_partitions;
+use hutong_client::settings::Of;
+use hutong_client::topic::change::alter;
 
 #[derive(Debug, Args)]
 #[command(
@@ -16,7 +15,8 @@ use hutong_client::topic::change::add_partitions;
     long_about = "Change a topic's settings, or give it more partitions.\n\n\
                   Settings that are not named stay as they are. Partitions can only become more, \
                   and records with a key may then go to another partition than before. With \
-                  cleanup.policy=compact, records without a key will vanish.\n\n\
+                  cleanup.policy=compact, records without a key will vanish. If a part of \
+                  the change is refused, none is made.\n\n\
                   Examples:\n\n  \
                   hutong topic alter orders --config retention.ms=1h\n  \
                   hutong topic alter orders --delete-config retention.ms\n  \
@@ -37,13 +37,13 @@ pub struct AlterArgs {
     partitions: Option<i32>,
 }
 
-/// Makes the requested changes, settings first. After a failure, the rest is not done.
+/// Makes all the changes, or none if the cluster refuses one.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
-    let settings = args.config.len() + args.delete_config.len();
-    if settings > 0 {
-        alter(cluster, Of::Topic(&args.name), changes(&args.config, &args.delete_config))
-            .with_context(|| format!("can't change the settings of topic {}", args.name))?;
-        print(&format!("topic {}: {} changed\n", args.name, plural(settings, "setting")))?;
+    let changes = Vec::from_iter(changes(&args.config, &args.delete_config));
+    alter(cluster, &args.name, &changes, args.partitions)?;
+    warn_of_idle(cluster, Of::Topic(&args.name), &args.config, |_| None);
+    if !changes.is_empty() {
+        print(&format!("topic {}: {} changed\n", args.name, plural(changes.len(), "setting")))?;
         if args.config.iter().any(asks_for_compaction) {
             print(
                 "compaction keeps the last record of each key: records without a key will vanish, \
@@ -53,8 +53,6 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     }
     if let Some(count) = args.partitions {
         let (name, partitions) = (&args.name, plural(count as usize, "partition"));
-        add_partitions(cluster, name, count)
-            .with_context(|| format!("can't give topic {name} {partitions}"))?;
         print(&format!("topic {name} has {partitions} now\n"))?;
     }
     Ok(())

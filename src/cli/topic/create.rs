@@ -4,9 +4,10 @@ use clap::Args;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::Setting;
+use crate::cli::settings::{Setting, warn_of_idle};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
+use hutong_client::settings::Of;
 use hutong_client::topic::change::{NewTopic, create};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -48,7 +49,13 @@ pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
         cluster,
         &NewTopic { name, partitions, replication_factor, settings, validate_only },
     ) {
-        Ok(made) => print(&format!("{}\n", done(args, &made))),
+        Ok(made) => {
+            // With this error, the user may not read the topic's settings.
+            if !validate_only && made.topic_config_error_code == 0 {
+                warn_of_idle(cluster, Of::Topic(name), &args.config, |_| None);
+            }
+            print(&format!("{}\n", done(args, &made)))
+        }
         Err(why)
             if args.if_not_exists && code_of(&why) == Some(ErrorCode::TOPIC_ALREADY_EXISTS) =>
         {

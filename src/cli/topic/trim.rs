@@ -2,21 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::json;
 
+use crate::cli::complain;
 use crate::cli::output::{human_count, print_as, table};
 use crate::cli::position::Position;
 use hutong_client::cluster::Cluster;
 use hutong_client::records::leaders::Leaders;
+use hutong_client::settings::value_of;
 use hutong_client::topic::change::trim;
+use hutong_client::topic::settings::settings;
 
 #[derive(Debug, Args)]
 #[command(
     about = "Delete the first records of a topic, or show what would be deleted",
     long_about = "Delete the first records of a topic. Without --execute nothing is changed: what \
-                  would be is shown. There is no way back.\n\n\
+                  would be is shown. There is no way back. A topic that is only compacted can't be \
+                  trimmed.\n\n\
                   Examples:\n\n  \
                   hutong topic trim orders --before 7d\n  \
                   hutong topic trim orders -p 3 --before 1200 --execute\n  \
@@ -65,6 +69,7 @@ fn work(cluster: &mut Cluster, args: &TrimArgs) -> Result<(Starts, Starts)> {
     let (name, named) = (&args.name, &args.partitions);
     let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
+    check_policy(cluster, args)?;
     let chosen = (0..leaders.count()).filter(|it| named.is_empty() || named.contains(it));
     let chosen = Vec::from_iter(chosen);
     let old = Position::BEGINNING.find(cluster, name, &chosen, false)?;
@@ -82,4 +87,22 @@ fn work(cluster: &mut Cluster, args: &TrimArgs) -> Result<(Starts, Starts)> {
         trim(cluster, name, &new)?;
     }
     Ok((old, new))
+}
+
+/// Refuses a topic that the brokers would, so that a preview promises nothing in vain.
+fn check_policy(cluster: &mut Cluster, args: &TrimArgs) -> Result<()> {
+    let told = settings(cluster, std::slice::from_ref(&args.name))?.into_values().next().flatten();
+    match told.as_deref().and_then(|all| value_of(all, "cleanup.policy")) {
+        Some(policy) => ensure!(
+            policy.contains("delete") || !policy.contains("compact"),
+            "it is only compacted: delete keys with tombstones, or set \
+             cleanup.policy=compact,delete, with which its retention deletes records too"
+        ),
+        None if args.execute => {}
+        None => complain(
+            "--execute fails if the topic is only compacted, and checking that needs the right \
+             DESCRIBE_CONFIGS",
+        ),
+    }
+    Ok(())
 }

@@ -115,7 +115,9 @@ pub fn create(cluster: &mut Cluster, args: &CreateArgs) -> Result<()> {
     }
     if args.is_super {
         // No ordinary user shall be left behind where no super user can be made.
-        settings_for_super(cluster, name)?;
+        settings_for_super(cluster, name)?
+            .validate_super(cluster, &principal_of(name))
+            .with_context(|| format!("can't create super user {name}"))?;
     }
     let made = args.new.store(cluster, &Mechanisms::new());
     let made = made.with_context(|| format!("can't create user {name}"))?;

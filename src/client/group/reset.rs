@@ -12,9 +12,11 @@ use super::coordinator::{Commit, Committed, Subject, committed, group_id};
 use crate::cluster::{Cluster, Key};
 use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
+use crate::rights;
 use crate::topic::offsets::{Offsets, at_time, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
+use hutong_protocol::security::acl::Operation;
 
 /// Where the offsets go. One that lies outside its partition is moved to the nearer end.
 #[derive(Debug)]
@@ -72,12 +74,23 @@ impl<'a> Reset<'a> {
         chosen.iter().map(|key| Ok((key.clone(), within(key, wanted(key)?, &ends)?))).collect()
     }
 
-    /// Sets these offsets.
+    /// Sets these offsets, or none if the user may not read one of their topics.
     pub fn execute(&self, cluster: &mut Cluster, new: &Committed) -> anyhow::Result<()> {
         let set = if self.is_share { alter_starts } else { commit };
-        set(cluster, self.group, new)
+        check_rights(cluster, new)
+            .and_then(|()| set(cluster, self.group, new))
             .with_context(|| format!("can't set the offsets of group {}", printable(self.group)))
     }
+}
+
+fn check_rights(cluster: &mut Cluster, new: &Committed) -> anyhow::Result<()> {
+    let names = topic_names(new.keys());
+    if names.len() > 1 {
+        for (name, allowed) in rights::on_topics(cluster, &names, Operation::Read)? {
+            allowed.with_context(|| format!("topic {}", printable(&name)))?;
+        }
+    }
+    Ok(())
 }
 
 /// The topics of these partitions, each once and in order.

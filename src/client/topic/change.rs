@@ -1,4 +1,4 @@
-//! Creates topics, gives them partitions, deletes their first records, and deletes them.
+//! Creates topics, alters them, deletes their first records, and deletes them.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use crate::cluster::{Cluster, text, topic};
 use crate::connection::check;
 use crate::records::leaders::Leaders;
+use crate::settings::{self, Of};
 
 /// The first version of DeleteTopics that names topics by name or by id. Older ones hold names
 /// only.
@@ -54,6 +55,30 @@ pub fn create(cluster: &mut Cluster, new: &NewTopic<'_>) -> Result<CreatableTopi
     check(made.error_code, made.error_message.as_ref()).map(|()| made)
 }
 
+/// Changes a topic's settings and its number of partitions, if the cluster takes both.
+pub fn alter(
+    cluster: &mut Cluster,
+    name: &str,
+    changes: &[(&str, Option<&str>)],
+    partitions: Option<i32>,
+) -> Result<()> {
+    let mut failure = format!("can't change the settings of topic {name}");
+    // Settings can delete records, so they are checked first and changed last.
+    if let Some(count) = partitions {
+        if !changes.is_empty() {
+            settings::validate(cluster, Of::Topic(name), changes.to_vec()).context(failure)?;
+        }
+        let noun = if count == 1 { "partition" } else { "partitions" };
+        add_partitions(cluster, name, count)
+            .with_context(|| format!("can't give topic {name} {count} {noun}"))?;
+        failure = format!("topic {name} has {count} {noun} now, but changing its settings failed");
+    }
+    if !changes.is_empty() {
+        settings::alter(cluster, Of::Topic(name), changes.to_vec()).context(failure)?;
+    }
+    Ok(())
+}
+
 /// Lets a topic have so many partitions.
 pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<()> {
     // Without assignments, the cluster places the new partitions itself.
@@ -79,17 +104,24 @@ pub fn trim(cluster: &mut Cluster, name: &str, starts: &BTreeMap<i32, i64>) -> R
         let partition = DeleteRecordsPartition::default().with_partition_index(number);
         by_leader.entry(leaders.of(number)?).or_default().push(partition.with_offset(start));
     }
-    for (leader, partitions) in by_leader {
+    let mut done = 0;
+    let outcome = by_leader.into_iter().try_for_each(|(leader, partitions)| {
         let asked =
             DeleteRecordsTopic::default().with_name(topic(name)).with_partitions(partitions);
         let request = DeleteRecordsRequest::default().with_timeout_ms(cluster.timeout_ms());
         let answer = cluster.broker(leader)?.send(&request.with_topics(vec![asked]))?;
-        for told in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-            check(told.error_code, None)
-                .with_context(|| format!("partition {}", told.partition_index))?;
+        let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        done += told.clone().filter(|it| it.error_code == 0).count();
+        told.try_for_each(|it| {
+            check(it.error_code, None).with_context(|| format!("partition {}", it.partition_index))
+        })
+    });
+    match done {
+        0 => outcome,
+        _ => {
+            outcome.with_context(|| format!("only {done} of {} partitions are done", starts.len()))
         }
     }
-    Ok(())
 }
 
 /// Deletes topics. Returns the outcome for each, with its name.

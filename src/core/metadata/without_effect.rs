@@ -132,7 +132,10 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     at_least("max.connections.per.ip", Int, 0),
     of_broker("max.connections.per.ip.overrides", List, Rule::Any),
     of_broker("metric.reporters", List, Rule::Any),
-    at_least("min.insync.replicas", Int, 1),
+    at_least("min.insync.replicas", Int, 1).about(
+        "Accepted for compatibility, without effect: a record is committed when a majority of its \
+         replicas has it.",
+    ),
     at_least("num.io.threads", Int, 1),
     at_least("num.network.threads", Int, 1),
     at_least("num.recovery.threads.per.data.dir", Int, 1),

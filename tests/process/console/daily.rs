@@ -47,6 +47,11 @@ fn a_cluster_gets_first_settings_and_keeps_its_own() {
     let said = ask(at, "cluster config set num.io.threads=4 hutong.authorizer=false")
         .expect(0, "num.io.threads has no effect; here it is the option shards");
     assert_eq!(said.matches("no effect").count(), 1, "{said}");
+    for line in ["cluster config set", "topic alter t -c", "topic create u -c"] {
+        ask(at, &format!("{line} min.insync.replicas=2")).expect(0, "replicas has no effect; a");
+    }
+    ask(at, "cluster config set compression.type=zstd").expect(0, "has no effect; batches stay");
+    assert_eq!(ask(at, "cluster config set log.roll.ms=1d").err, "");
     for (line, code, words) in [
         ("cluster config set log.retention.hours=1", 1, "here it is log.retention.ms"),
         ("cluster config set log.retention.ms=3M", 2, "minutes or months"),
@@ -73,6 +78,7 @@ fn the_commands_do_the_work_of_a_day() {
     json_as_people_have_it(at);
     what_will_surprise_is_told(at);
     lag_and_trim(at);
+    what_would_mislead_is_refused(at);
     several_topics(at);
     misspelt_names(at);
     let page = crate::page::browser::Browser::at(&broker).address;
@@ -158,6 +164,25 @@ fn lag_and_trim(at: &str) {
     run(at, "topic trim orders --before 6h --execute");
     assert_eq!(consume(at, "orders -f %v"), "531");
     assert_eq!(json_of(at, "group list")[0]["lag"], 3);
+}
+
+fn what_would_mislead_is_refused(at: &str) {
+    let reset = "group reset-offsets billing --all-topics --to-time ";
+    for (line, digits, cure) in [
+        (reset, "20261122", "2026-11-22 or @20261122ms"),
+        (reset, "2026112208", "2026-11-22T08:00Z or @2026112208s"),
+        (reset, "2611220830", "2026-11-22T08:30Z"),
+        ("topic trim orders --execute --before @", "20261122083005", "2026-11-22T08:30:05Z"),
+    ] {
+        ask(at, &format!("{line}{digits}")).expect_line(2, cure);
+    }
+    for (time, offset) in [("@2099112208s", 5), ("@2099112208ms", 2), ("2099132208", 5)] {
+        assert_eq!(json_of(at, &format!("{reset}{time}"))[0]["new"], offset, "{time}");
+    }
+    run(at, "topic create prices -c cleanup.policy=compact");
+    ask(at, "topic trim prices --before end").expect_line(1, "only compacted");
+    run(at, "topic alter prices -c cleanup.policy=compact,delete");
+    run(at, "topic trim prices --before end --execute");
 }
 
 fn several_topics(at: &str) {
