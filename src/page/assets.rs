@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = embedded![
     "/history.js",
     "/main.js",
     "/search.js",
+    "/stalls.js",
     "/table.js",
     "/views/access.js",
     "/views/changes.js",

@@ -11,15 +11,12 @@ use super::problem::{Problem, Result};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
-use hutong_client::records::now_ms;
+use hutong_node::config::Config;
 use hutong_node::config::security::{ListenerSecurity, Security};
 use hutong_node::http::Route;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::start::node::Started;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
-use hutong_protocol::model::time::Wallclock;
-use hutong_protocol::security::audit::AuditEvent;
-use hutong_protocol::security::names::{ANONYMOUS, USER_PREFIX};
 use hutong_tls::settings::ClientAuth;
 
 /// A listener of this node.
@@ -28,18 +25,26 @@ pub struct Entrance {
     pub listener: ListenerSecurity,
     /// The addresses of shard 0.
     bound: Vec<SocketAddr>,
+    /// The name of each shard, if all share one port.
+    names: Vec<String>,
     pub security: Security,
 }
 
 impl Entrance {
     /// Chooses the first listener with a login. An open listener beside it is usually meant for a
-    /// few trusted clients.
-    pub fn new(security: Security, node: Started) -> Entrance {
-        let all = security.listeners.iter().cloned().zip(node.bound);
-        let all = all.filter(|(_, bound)| !bound.is_empty());
-        let chosen = all.min_by_key(|(it, _)| (needs_certificate(it), !it.protocol.has_sasl()));
-        let (listener, bound) = chosen.expect("a node has a listener");
-        Entrance { facts: node.facts, listener, bound, security }
+    /// few trusted clients, so it isn't used even if the page can't log in at any other.
+    pub fn new(config: &Config, Started { facts, bound }: Started) -> Entrance {
+        let security = config.security.clone();
+        let rank = |it: &ListenerSecurity| match (needs_certificate(it), it.protocol.has_sasl()) {
+            (false, true) => 0,
+            (true, _) => 1,
+            (false, false) => 2,
+        };
+        let all = security.listeners.iter().cloned().zip(bound).zip(&config.listeners);
+        let ((listener, bound), chosen) =
+            all.min_by_key(|((it, _), _)| rank(it)).expect("a node has a listener");
+        let names = (0..facts.shards.len() as u16).filter_map(|it| chosen.reach.name_of(it));
+        Entrance { names: names.collect(), facts, listener, bound, security }
     }
 
     /// Refuses a visitor who would get further than a Kafka client on the same machine, or whose
@@ -48,8 +53,8 @@ impl Entrance {
         let reaches = |at: &SocketAddr| at.ip().is_unspecified() || at.ip() == route.server;
         let is_overheard = self.security.page.is_none() && !self.security.insecure;
         let why = if needs_certificate(&self.listener) {
-            "every listener asks for a client's certificate, and the page has none: add a \
-             SASL_SSL listener that doesn't"
+            "every listener with a login asks for a client's certificate, and the page has none: \
+             add a SASL_SSL listener that doesn't"
         } else if route.client.is_loopback() {
             return Ok(());
         } else if self.listener.protocol.has_sasl() && is_overheard {
@@ -76,6 +81,7 @@ impl Entrance {
             let peers = self.security.peer_files.as_ref();
             login = login.with_tls(self.facts.security.tls.client_of(tls, peers)?);
         }
+        (0..self.names.len() as u16).for_each(|shard| login.resolve(self.shard(shard), self.ip()));
         let connected = Cluster::connect_as(&[self.shard(0)], PAGE_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {
@@ -97,28 +103,20 @@ impl Entrance {
         Some(claims[&self.security.oauth.as_ref()?.rules.user_claim].as_str()?.to_owned())
     }
 
-    /// Writes a visitor's change to the audit log. The brokers only see the node's address, and
-    /// don't log records or offsets.
-    pub fn audit(&self, user: Option<&str>, route: Route, action: String, failure: Option<String>) {
-        self.facts.security.helpers.audit(Box::new(AuditEvent {
-            at: Wallclock(now_ms()),
-            kind: "change",
-            principal: user.map_or(ANONYMOUS.to_owned(), |user| format!("{USER_PREFIX}{user}")),
-            host: route.client.to_string(),
-            listener: "page".into(),
-            action,
-            failure,
-            count: 1,
-        }));
+    fn shard(&self, shard: u16) -> Endpoint {
+        let port = self.bound[0].port();
+        match self.names.get(usize::from(shard)) {
+            Some(name) => Endpoint { host: name.clone(), port },
+            None => Endpoint { host: self.ip().to_string(), port: port + shard },
+        }
     }
 
-    fn shard(&self, shard: u16) -> Endpoint {
-        let ip = match self.bound[0].ip() {
+    fn ip(&self) -> IpAddr {
+        match self.bound[0].ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
             ip => ip,
-        };
-        Endpoint { host: ip.to_string(), port: self.bound[0].port() + shard }
+        }
     }
 }
 

@@ -20,6 +20,11 @@ pub const PAGE_SESSION_IDLE: Duration = Duration::from_secs(30 * 60);
 /// A login is forgotten after this time in any case.
 pub const PAGE_SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
+/// The most refused changes without a login that get their own lines in the audit log, in a period.
+pub const PAGE_AUDIT_REFUSALS_MAX: u64 = 100;
+/// After this period, one line counts the others.
+pub const PAGE_AUDIT_PERIOD: Duration = Duration::from_secs(10);
+
 /// The most unused clients of the cluster that stay connected.
 pub const PAGE_IDLE_CLUSTERS_MAX: usize = 8;
 /// Connections to the cluster are closed after this time without a request.
@@ -29,8 +34,8 @@ pub const PAGE_CONNECTION_IDLE: Duration = Duration::from_secs(15);
 pub const PAGE_ROWS_MAX: usize = 10_000;
 /// The most members of a group in a list.
 pub const PAGE_MEMBERS_MAX: usize = 500;
-/// The most groups that stand still, and are told of.
-pub const PAGE_LAGGING_MAX: usize = 1000;
+/// The most partitions of groups that a browser watches. Those with the most lag come first.
+pub const PAGE_LAGGING_MAX: usize = 10_000;
 /// The most partitions whose offsets are asked for at once. It is the size of the widest topic.
 pub const PAGE_PARTITIONS_MAX: usize = 100_000;
 
@@ -38,6 +43,8 @@ pub const PAGE_PARTITIONS_MAX: usize = 100_000;
 pub const PAGE_RANGES_MAX: usize = 64;
 /// The most records that one step returns, of all partitions together.
 pub const PAGE_RECORDS_MAX: usize = 256;
+/// So many offsets behind the first record that is too new are searched with those before it.
+pub const PAGE_LATE_OFFSETS: i64 = 1000;
 /// The size of the first fetch of a partition. Each further one is twice as large.
 pub const PAGE_FETCH_BYTES_FIRST: i32 = 32 << 10;
 /// The size of the largest fetch. A larger batch still comes whole.
@@ -59,6 +66,8 @@ pub const PAGE_PATTERN_BYTES_MAX: usize = 1024;
 pub const PAGE_REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the page doesn't ask again for a schema that it didn't get.
 pub const PAGE_REGISTRY_BACKOFF: Duration = Duration::from_secs(10);
+/// After so many unknown ids in keys or values of one size, a step of a search asks for no more.
+pub const PAGE_REGISTRY_MISSES_MAX: usize = 3;
 /// The most schemas that are remembered.
 pub const PAGE_SCHEMAS_MAX: usize = 1000;
 /// The most text of all of them.

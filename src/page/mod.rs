@@ -3,10 +3,11 @@
 //! The page is a Kafka client of its own cluster, with the credentials of its visitor. So the
 //! brokers' ACLs decide what it shows. They also decide what it changes. `site` routes
 //! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers
-//! within `limits`, and the folder `web` has what the browser runs.
+//! within `limits`, `audit` logs changes, and the folder `web` has what the browser runs.
 
 mod api;
 mod assets;
+mod audit;
 mod entrance;
 mod form;
 mod hosts;
@@ -39,7 +40,7 @@ pub fn start(config: &Config, node: Started) {
 fn serve(config: &Config, page: &PageConfig, node: Started) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(page.address)?;
     let address = listener.local_addr()?;
-    let entrance = entrance::Entrance::new(config.security.clone(), node);
+    let entrance = entrance::Entrance::new(config, node);
     http::start("page", listener, site::Page::new(page.clone(), entrance))?;
     Ok(address)
 }

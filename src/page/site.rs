@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::api::changes::{self, CHANGES};
 use super::api::{self, Handler, Visitor};
+use super::audit::Audit;
 use super::entrance::Entrance;
 use super::form::Form;
 use super::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
@@ -42,6 +43,7 @@ pub struct Page {
 /// What the threads that answer share.
 struct Shared {
     entrance: Entrance,
+    audit: Mutex<Audit>,
     sessions: Mutex<Sessions>,
     pulses: Mutex<Pulses>,
     metrics: Asked,
@@ -67,8 +69,18 @@ impl Page {
             entrance.security.page.as_ref().map(|_| ShardTls::new(facts.security.tls.clone()));
         let (metrics, schemas) =
             (Asked::new(facts.clone()), config.registry.clone().map(Schemas::new));
-        let shared =
-            Shared { entrance, sessions, pulses, metrics, schemas, read_only, logging_in, began };
+        let audit = Mutex::new(Audit::new(facts.clone()));
+        let shared = Shared {
+            entrance,
+            audit,
+            sessions,
+            pulses,
+            metrics,
+            schemas,
+            read_only,
+            logging_in,
+            began,
+        };
         Page { config, tls, shared: Arc::new(shared) }
     }
 }
@@ -88,12 +100,14 @@ impl Site for Page {
     }
 
     fn answer(&mut self, request: Request) -> Answer {
-        let refuse = |why| Answer::Now(Response::error(403, why));
+        let refuse = |why: &'static str| {
+            self.shared.audit(&request, self.shared.identify(&request), Some(why.trim_end()));
+            Answer::Now(Response::error(403, why))
+        };
         if !request.header("host").is_some_and(|host| hosts::is_own(&self.config, host)) {
             return refuse("the page doesn't answer under this name: add it to --page-hosts\n");
         }
-        let is_change = request.method == "POST" && request.path.starts_with(CHANGES);
-        if request.method != "GET" && request.path != "/api/session" && !is_change {
+        if request.method != "GET" && request.path != "/api/session" && !is_change(&request) {
             return Answer::Now(Response::only_get());
         }
         if !request.path.starts_with("/api/") && request.path != SNAPSHOT {
@@ -112,24 +126,43 @@ impl Site for Page {
 
     fn tidy(&mut self) -> bool {
         let has_sessions = lock(&self.shared.sessions).tidy(Instant::now());
+        let has_refusals = lock(&self.shared.audit).tidy();
         // This thread must not wait for one that asks other nodes.
         let Ok(mut pulses) = self.shared.pulses.try_lock() else { return true };
         if pulses.at.is_some_and(|at| at.elapsed() >= PAGE_CONNECTION_IDLE) {
             *pulses = Pulses::default();
         }
-        has_sessions || pulses.at.is_some()
+        has_sessions || has_refusals || pulses.at.is_some()
     }
 }
 
 impl Shared {
     fn answer(&self, request: &Request) -> Result<Value> {
+        let identity = self.identify(request);
+        let outcome = self.answer_to(identity.clone(), request);
+        self.audit(request, identity, outcome.as_ref().err().map(|problem| problem.told().1));
+        outcome
+    }
+
+    /// `None` for a visitor who must log in.
+    fn identify(&self, request: &Request) -> Option<Identity> {
+        match self.entrance.listener.mechanisms.is_empty() {
+            true => Some(Identity::default()),
+            false => lock(&self.sessions).find(request.header(SESSION_HEADER)?, Instant::now()),
+        }
+    }
+
+    /// Writes a request to the audit log if it is a change, whoever has refused it.
+    fn audit(&self, request: &Request, identity: Option<Identity>, failure: Option<&str>) {
+        if is_change(request) {
+            let user = identity.filter(|it| it.login.mechanism().is_some()).map(|it| it.user);
+            lock(&self.audit).change(user.as_deref(), request, failure);
+        }
+    }
+
+    fn answer_to(&self, identity: Option<Identity>, request: &Request) -> Result<Value> {
         self.entrance.admit(request.route)?;
         let mechanisms = &self.entrance.listener.mechanisms;
-        let token = request.header(SESSION_HEADER).unwrap_or_default();
-        let identity = match mechanisms.is_empty() {
-            true => Some(Identity::default()),
-            false => lock(&self.sessions).find(token, Instant::now()),
-        };
         match (request.method.as_str(), request.path.as_str(), identity) {
             ("GET", "/api/session", identity) => Ok(json!({
                 "mechanisms": mechanisms.iter().map(|it| it.name()).collect::<Value>(),
@@ -150,18 +183,12 @@ impl Shared {
         }
     }
 
-    /// Makes a change, and writes it to the audit log, also if it fails.
     fn change(&self, identity: &Identity, request: &Request) -> Result<Value> {
-        let form = Form::new(&request.body);
-        let (handler, action) = changes::find(&request.path, &form)?;
-        let outcome = match self.read_only {
+        let (handler, _) = changes::find(&request.path)?;
+        match self.read_only {
             Some(why) => Err(Problem::Forbidden(format!("the page only reads: {why}"))),
-            None => self.ask(identity, handler, &form),
-        };
-        let user = identity.login.mechanism().map(|_| identity.user.as_str());
-        let failure = outcome.as_ref().err().map(|problem| problem.told().1.to_owned());
-        self.entrance.audit(user, request.route, action, failure);
-        outcome
+            None => self.ask(identity, handler, &Form::new(&request.body)),
+        }
     }
 
     fn log_in(&self, form: &Form) -> Result<Value> {
@@ -191,8 +218,10 @@ impl Shared {
 
     /// Runs a handler on connections of this visitor.
     fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
-        let pulses = || lock(&self.pulses).now(&self.entrance.facts);
-        let visit = |cluster| Visitor::new(cluster, &pulses, self.schemas.as_ref(), self.began);
+        let facts = &self.entrance.facts;
+        let pulses = || lock(&self.pulses).now(facts);
+        let visit =
+            |cluster| Visitor::new(cluster, facts, &pulses, self.schemas.as_ref(), self.began);
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
         let kept = lock(&self.sessions).take_cluster(identity, reloads);
         // The broker closes a connection whose user was deleted. A new login then tells why.
@@ -208,6 +237,10 @@ impl Shared {
         lock(&self.sessions).keep_cluster(identity, visitor.cluster, reloads);
         answer
     }
+}
+
+fn is_change(request: &Request) -> bool {
+    request.method == "POST" && request.path.starts_with(CHANGES)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

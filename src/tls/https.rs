@@ -30,6 +30,12 @@ pub fn agent(roots: Option<Vec<Vec<u8>>>, is_loopback: bool, timeout: Duration) 
     agent.build().new_agent()
 }
 
+/// A client of the server at this URL, if the system trusts it. Reading the system's CAs takes
+/// long, so a caller with many requests keeps the client.
+pub fn agent_for(url: &str, is_loopback: bool, timeout: Duration) -> Agent {
+    agent(url.starts_with("http://").then(Vec::new), is_loopback, timeout)
+}
+
 /// Fetches a small document from a server that the system trusts.
 ///
 /// # Errors
@@ -40,8 +46,18 @@ pub fn get(
     is_loopback: bool,
     timeout: Duration,
 ) -> Result<Vec<u8>, String> {
+    get_by(&agent_for(url, is_loopback, timeout), url, authorization, timeout)
+}
+
+/// Like [`get`], with a client that is kept.
+pub fn get_by(
+    agent: &Agent,
+    url: &str,
+    authorization: Option<&Secret>,
+    timeout: Duration,
+) -> Result<Vec<u8>, String> {
     let reason = |error: ureq::Error| error.to_string().replace(char::is_control, " ");
-    let mut request = agent(None, is_loopback, timeout).get(url);
+    let mut request = agent.get(url).config().timeout_global(Some(timeout)).build();
     if let Some(authorization) = authorization {
         request = request.header("Authorization", authorization.expose());
     }

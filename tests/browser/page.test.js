@@ -4,16 +4,11 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { after, afterEach, before, test } from "node:test";
-import axe from "axe-core";
+import { lookAt } from "./look.js";
 import { jsonLines, launch, local, scratch, serve, stopAll, times } from "./rig.js";
 
 const HOSTILE = "<img/src=x/onerror=alert(1)>&a=#?";
 const BEGAN = Math.floor(Date.now() / 3_600_000 - 1) * 3_600_000;
-const LOOKS = {
-  phone: ["light", { width: 360, height: 740 }],
-  dark: ["dark", { width: 1280, height: 800 }],
-  light: ["light", { width: 1280, height: 800 }],
-};
 const mishaps = [];
 let node, browser, page;
 const schema = { type: "record", name: "Order", fields: [{ name: "note", type: "string" }] };
@@ -69,29 +64,7 @@ after(async () => {
 const see = (text, within = "main") => page.locator(within).getByText(text).first().waitFor();
 const click = (role, name) => page.getByRole(role, { name, exact: true }).last().click();
 const open = (path) => page.goto(`${node.url}#/${path}`);
-
-/** Checks that the view fits each screen, and that it is accessible there. */
-async function look(view) {
-  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
-  for (const [name, [colorScheme, size]] of Object.entries(LOOKS)) {
-    await Promise.all([page.emulateMedia({ colorScheme }), page.setViewportSize(size)]);
-    const folder = process.env.SCREENSHOTS;
-    if (folder) await page.screenshot({ path: `${folder}/${view}-${name}.png`, fullPage: true });
-    assert.equal(await page.evaluate("document.documentElement.scrollWidth"), size.width, view);
-    if (name === "phone") continue;
-    const runOnly = name === "dark" ? ["color-contrast"] : ["wcag2a", "wcag2aa"];
-    const check = async (options) => (await window.axe.run(options)).violations;
-    const found = await page.evaluate(check, {
-      runOnly,
-      preload: false,
-      resultTypes: ["violations"],
-    });
-    assert.deepEqual(
-      found.map((it) => `${view}, ${name}: ${it.help}: ${it.nodes[0].html}`),
-      [],
-    );
-  }
-}
+const look = (view) => lookAt(page, view);
 
 /** Fills in the search, and returns the numbers of all orders that it finds. */
 async function search(fields) {
@@ -181,6 +154,31 @@ test("records are found by offset, time and key, each once and in order", async 
   assert.match(await page.evaluate("navigator.clipboard.readText()"), /^{"id":1,"card":1234567890/);
 });
 
+test("timestamps out of order are found by time, and saved in the order of their offsets", async () => {
+  const seconds = [1, 13, 2, 25, 12, ...times(1500, () => 30), 11, 3];
+  const record = (second) => ({
+    timestamp: BEGAN + 1000 * second,
+    key: `order-${second}.`,
+    value: "",
+  });
+  node.run("produce late --json", jsonLines(seconds.map(record)));
+  await open("topic?topic=late");
+  await see("late", "h1");
+  const [time, until] = [10, 20].map((it) =>
+    new Date(BEGAN + 1000 * it).toISOString().slice(0, 19),
+  );
+  assert.deepEqual(await search({ from: "time", time, until }), [13, 12, 11]);
+  assert.deepEqual(await search({ from: "newest" }), [12, 2, 13, 1, 3, 11]);
+  const saved = String(await downloaded(() => click("button", "Download")));
+  assert.deepEqual(
+    saved
+      .trim()
+      .split("\n")
+      .map((it) => JSON.parse(it).offset),
+    [0, 1, 2, 4, 1505, 1506],
+  );
+});
+
 test("hostile text stays text, and large or binary records are bounded", async () => {
   await open("topic?topic=odd");
   await click("button", "Open offset 0");
@@ -220,7 +218,8 @@ test("records in Avro are shown, found and copied as JSON", async () => {
   await see(/isn't decoded by schema 2: .* 404/, "dialog");
   await click("button", "Close");
   assert.equal((await search({ value: '"note":"<img' })).length, 1);
-  await see(JSON.stringify({ note: HOSTILE }), "td.value");
+  assert.equal(await page.locator("td.value").textContent(), `Avro {"note":"${HOSTILE}"}`);
+  await see("1 record. Some records couldn't be decoded");
   await click("button", "Open offset 0");
   await see(`"note": "${HOSTILE}"`, "dialog");
   await look("avro");
@@ -282,40 +281,6 @@ test("a topic is made, written, watched, altered and deleted", async () => {
   assert.doesNotMatch(String(node.run("topic list")), /^new /m);
 });
 
-// The node's side of these answers is tested with real faults, in tests/process/page.
-test("what is wrong stands above every view", async (t) => {
-  const answers = {
-    trouble: {
-      nodes: 3,
-      down: [2, 3],
-      full: [1],
-      journals: 6,
-      leaderless: 6,
-      filling: { 1: [5e8, 2e9] },
-      racks: `the loss of rack ${HOSTILE} would stop 6 of the 6 groups`,
-    },
-    lagging: [{ name: HOSTILE, lag: 678, at: "2", held: "billing-1" }],
-    transactions: {
-      rows: [
-        { name: "billing-1", state: "Ongoing", ageMs: 4e5, timeoutMs: 9e5, topics: ["orders"] },
-      ],
-    },
-  };
-  for (const [path, json] of Object.entries(answers))
-    await page.route(`**/api/${path}?*`, (route) => route.fulfill({ json }));
-  t.after(() => page.unrouteAll({ behavior: "wait" }));
-  await see("The majority is lost. Nodes 2, 3 are down. 6 of 6 journals", "#trouble");
-  await see(`Mind the racks: the loss of rack ${HOSTILE} would stop 6`, "#trouble");
-  await see(`Group ${HOSTILE} waits for transaction billing-1, with 678 records`, "#trouble");
-  await click("link", "transaction billing-1");
-  await see("7 min");
-  await look("trouble");
-  await click("button", "Abort");
-  await submit({});
-  await see("no such transactional id", "dialog");
-  await click("button", "Close");
-});
-
 test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {
   node.run("topic create wide --partitions 10000");
   const record = (number) => ({ partition: 9900 + number, key: `order-${number}.`, value: "" });
@@ -335,6 +300,7 @@ test("a topic with 10,000 partitions can be paged, sorted, filtered and read", a
   await look("partitions");
   node.kill();
   await see("The node doesn't answer.");
+  await see("The state of the cluster is unknown", "#trouble");
 });
 
 test("a listener with SASL asks for a login, also with TLS", async () => {

@@ -1,10 +1,8 @@
 // Prints the picture of the README: three nodes, after a minute of made-up traffic.
 
-import { once } from "node:events";
-import { createServer } from "node:net";
 import { setPriority } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { launch, serve, stopAll, times } from "./rig.js";
+import { freeAddress, launch, serve, stopAll, times } from "./rig.js";
 
 /** The partitions of each topic, its records a second, and the group that reads it. */
 const TOPICS = {
@@ -13,14 +11,6 @@ const TOPICS = {
   payments: [6, 410, "fraud-check"],
   shipments: [3, 120, "notifications"],
 };
-
-async function freeAddress() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  server.close();
-  return `127.0.0.1:${port}`;
-}
 
 function record() {
   const id = Math.floor(Math.random() * 1e6);

@@ -1,7 +1,9 @@
 // Starts nodes, commands and the browser, and leaves none of them behind.
 
 import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
@@ -19,15 +21,23 @@ process.on("exit", () => {
   rmSync(scratch, { recursive: true, force: true, maxRetries: 5 });
 });
 
-function start(words, stdio) {
-  children.push(spawn(HUTONG_BIN, words, { cwd: scratch, stdio }));
+export async function freeAddress() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  server.close();
+  return `127.0.0.1:${port}`;
+}
+
+function start([program, ...words], stdio) {
+  children.push(spawn(program, words, { cwd: scratch, stdio }));
   return children.at(-1);
 }
 
-/** Starts a node, and waits until it is ready. */
-export async function serve(flags) {
-  const line = `serve --no-pin --data-dir ${children.length} --page 127.0.0.1:0 ${flags}`;
-  const child = start(line.split(" "), ["ignore", "ignore", "pipe"]);
+/** Starts a node, and waits until it is ready. `wrapper` is a command that runs it. */
+export async function serve(flags, wrapper = []) {
+  const line = `serve --no-pin --data-dir data/${children.length} --page 127.0.0.1:0 ${flags}`;
+  const child = start([...wrapper, HUTONG_BIN, ...line.split(" ")], ["ignore", "ignore", "pipe"]);
   let said = "";
   await new Promise((ready, fail) => {
     child.on("close", () => fail(new Error(said)));
@@ -42,7 +52,9 @@ export async function serve(flags) {
     url: said.match(/page at (\S+)/)[1],
     run: (line, input) =>
       execFileSync(HUTONG_BIN, words(line), { cwd: scratch, input, stdio: "pipe" }),
-    start: (line) => start(words(line), ["pipe", "ignore", "inherit"]),
+    start: (line) => start([HUTONG_BIN, ...words(line)], ["pipe", "ignore", "inherit"]),
+    kcat: (line) =>
+      start(["kcat", "-b", bootstrap, ...line.split(" ")], ["pipe", "ignore", "ignore"]),
     kill: () => child.kill("SIGKILL"),
   };
 }

@@ -15,7 +15,7 @@ use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
 use hutong_client::group::reset::topic_names;
 use hutong_client::group::settings::settings;
-use hutong_client::group::standing::first_unread;
+use hutong_client::group::standing::{first_unread, lag};
 use hutong_client::queue::describe::{Queues, SHARE, queues, sum};
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_client::transaction::partitions::holders;
@@ -27,9 +27,10 @@ use hutong_protocol::model::text::printable;
     long_about = "Show consumer groups: their members, what each was assigned, how far they have \
                   read, and how far behind they are.\n\n\
                   COMMITTED is the offset that the group reads next, LATEST the one after the last \
-                  record, LAG how many records lie between, without those that were deleted. Where \
-                  a member has never committed, all records count: it may be stuck at the first \
-                  one. The first line has the sum. Consumers of committed records wait where a \
+                  record, LAG how many records lie between, without those that were deleted and \
+                  without the markers of transactions at the end. Where a member has never \
+                  committed, the lag is unknown. The first line has the sum, as the metrics do. \
+                  Consumers of committed records wait where a \
                   transaction is open, which a line below the table names. Settings that the \
                   group has of its own come last, if you have the right DESCRIBE_CONFIGS.\n\n\
                   A share group has finished all records before START. The others are READY for a \
@@ -113,6 +114,7 @@ struct Row<'a> {
     committed: Option<i64>,
     latest: Option<i64>,
     lag: Option<i64>,
+    first_unread: Option<i64>,
     held_at: Option<i64>,
     holder: Option<&'a str>,
     member: Option<&'a str>,
@@ -121,8 +123,7 @@ struct Row<'a> {
 impl Row<'_> {
     /// Whether the group has read up to an open transaction, and no further.
     fn is_held(&self) -> bool {
-        self.held_at.is_some()
-            && self.latest.zip(self.lag).map(|(end, lag)| end - lag) == self.held_at
+        self.held_at.is_some() && self.first_unread == self.held_at
     }
 
     fn transaction(&self) -> String {
@@ -139,12 +140,22 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
     let rows = known.into_iter().filter(is_read).map(|key| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
-        // The metric of lag also leaves out markers at the end, which ListOffsets doesn't tell.
-        let lag = ends.map(|ends| ends.latest - first_unread(*ends, committed));
+        let lag = ends.zip(committed).map(|(ends, committed)| lag(*ends, committed));
+        let first_unread = ends.map(|ends| first_unread(*ends, committed));
         let holder = told.holders.get(key).map(String::as_str);
         let (latest, held_at) = (ends.map(|ends| ends.latest), told.held_at.get(key).copied());
         let member = owners.get(key).map(|member| member.id.as_str());
-        Row { topic: &key.0, partition: key.1, committed, latest, lag, held_at, holder, member }
+        Row {
+            topic: &key.0,
+            partition: key.1,
+            committed,
+            latest,
+            lag,
+            first_unread,
+            held_at,
+            holder,
+            member,
+        }
     });
     rows.collect()
 }
@@ -271,7 +282,7 @@ mod tests {
             epoch: None,
             members: vec![member],
         };
-        let ends = |latest| Ok(Ends { earliest: 5, latest });
+        let ends = |latest| Ok(Ends { earliest: 5, latest, records_end: latest });
         let ends = (0..4).map(|p| ((topic("t"), p), ends(10 * i64::from(p) + 10)));
         let mut told = Told {
             coordinator: 0,
@@ -283,7 +294,7 @@ mod tests {
             queues: Queues::new(),
         };
         assert!(to_text(&told).starts_with(
-            "g  Stable  consumer range  1 member  coordinator 0  lag 45, 3 partitions never \
+            "g  Stable  consumer range  1 member  coordinator 0  lag -, 3 partitions never \
                      committed\n"
         ));
 
@@ -293,8 +304,8 @@ mod tests {
         let lags: Vec<_> = rows(&told).iter().map(|row| (row.member, row.lag)).collect();
         let m = Some("m");
         // Records 3 and 4 of the first partition are deleted.
-        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, Some(25)), (None, Some(10))]);
-        assert!(to_text(&told).contains("  lag 40, 1 partition never committed\n"));
+        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, None), (None, Some(10))]);
+        assert!(to_text(&told).contains("  lag 15, 1 partition never committed\n"));
 
         told.held_at.insert((topic("t"), 2), 5);
         told.holders.insert((topic("t"), 2), "pay-1".into());

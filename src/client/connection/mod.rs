@@ -142,7 +142,7 @@ impl Connection {
     ) -> Result<Connection, ClientError> {
         let mut connection = Connection {
             at: at.clone(),
-            stream: secure::stream(dial(at, timeout)?, at, login)?,
+            stream: secure::stream(dial(&login.address_of(at), timeout)?, at, login)?,
             login: login.clone(),
             session: None,
             is_admitted: false,

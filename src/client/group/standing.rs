@@ -27,14 +27,21 @@ pub struct Standing {
     pub protocol_type: String,
     /// The committed offsets. A partition without one is here if a member has it.
     pub places: BTreeMap<Key, Option<i64>>,
+    /// The partitions that its members have.
+    pub assigned: BTreeSet<Key>,
     /// What a share group has instead.
     pub queues: Queues,
 }
 
-/// The first record of a partition that a group has yet to read. Without a commit that is the first
-/// one there is: a reader that is stuck from its start never commits.
+/// The first offset of a partition that a group may have yet to read.
 pub fn first_unread(ends: Ends, committed: Option<i64>) -> i64 {
-    committed.unwrap_or(0).max(ends.earliest).min(ends.latest)
+    committed.unwrap_or(0).max(ends.earliest).min(ends.records_end)
+}
+
+/// The lag in a partition, as the metrics count it. It needs a commit: without one, only the
+/// consumer knows whether it has begun at the first record or at the end.
+pub fn lag(ends: Ends, committed: i64) -> i64 {
+    ends.records_end - first_unread(ends, Some(committed))
 }
 
 /// Whether any consumer of a group in this state runs.
@@ -53,24 +60,24 @@ impl Standing {
         self.places.keys().chain(self.queues.keys()).map(|(topic, _)| topic.as_str()).collect()
     }
 
-    /// The offsets that a consumer group has yet to read, in the partitions that have any.
+    /// The offsets that count as lag, in the partitions that have any.
     pub fn unread<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a Key, i64, i64)> {
         self.places.iter().filter_map(|(key, committed)| {
             let ends = *ends.get(key)?.as_ref().ok()?;
-            let first = first_unread(ends, *committed);
-            (first < ends.latest).then_some((key, first, ends.latest))
+            let first = first_unread(ends, Some((*committed)?));
+            (first < ends.records_end).then_some((key, first, ends.records_end))
         })
     }
 
-    /// How many records of one topic or of all it has yet to read. `None` if it reads nothing, or
+    /// How many records of one topic or of all it has yet to read. `None` without a commit, or
     /// if an end is unknown: part of a sum would look like progress.
     pub fn lag(&self, ends: &Offsets, topic: Option<&str>) -> Option<i64> {
         let counts = |key: &Key| topic.is_none_or(|topic| key.0.as_str() == topic);
         let queues = self.queues.iter().filter(|(key, _)| counts(key)).map(|(_, queue)| queue);
-        let mut lags = self.places.iter().filter(|(key, _)| counts(key)).map(|(key, committed)| {
-            let ends = *ends.get(key)?.as_ref().ok()?;
-            Some(ends.latest - first_unread(ends, *committed))
-        });
+        let commits = self.places.iter().filter_map(|(key, it)| Some((key, (*it)?)));
+        let mut lags = commits
+            .filter(|(key, _)| counts(key))
+            .map(|(key, committed)| Some(lag(*ends.get(key)?.as_ref().ok()?, committed)));
         match lags.next() {
             Some(first) => lags.try_fold(first?, |sum, lag| Some(sum.saturating_add(lag?))),
             None => sum(queues).map(|state| state.lag),
@@ -142,6 +149,7 @@ fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Resu
     for (id, commits) in commits_of(cluster, broker, &ids, false)? {
         let (Some(at), Ok(commits)) = (place(&id), commits) else { continue };
         let with = commits.offsets.into_iter().map(|(key, it)| (key, Some(it.offset)));
+        groups[at].assigned = owned[at].iter().cloned().collect();
         groups[at].places = owned[at].drain(..).map(|key| (key, None)).chain(with).collect();
     }
     Ok(())

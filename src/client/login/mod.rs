@@ -13,6 +13,7 @@ mod settings;
 mod tests;
 mod token;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 pub use exchange::Exchange;
@@ -34,6 +35,8 @@ use token::{Source, Tokens};
 pub struct Login {
     tls: Option<ClientTls>,
     credentials: Option<Credentials>,
+    /// Brokers whose names aren't looked up, with their addresses.
+    resolved: Vec<(Endpoint, IpAddr)>,
 }
 
 impl Login {
@@ -50,6 +53,18 @@ impl Login {
         Login { tls: Some(tls), ..self }
     }
 
+    /// Lets connections to a broker go to this address. Their TLS handshakes still have its name.
+    pub fn resolve(&mut self, broker: Endpoint, address: IpAddr) {
+        self.resolved.push((broker, address));
+    }
+
+    /// Where connections to a broker go.
+    pub(crate) fn address_of(&self, broker: &Endpoint) -> Endpoint {
+        let found = self.resolved.iter().find(|(named, _)| named == broker);
+        let host = found.map_or_else(|| broker.host.clone(), |(_, ip)| ip.to_string());
+        Endpoint { host, port: broker.port }
+    }
+
     /// A login in plain text. With OAUTHBEARER, `secret` is a token and `user` is ignored.
     pub fn of(mechanism: Mechanism, user: &str, secret: Secret) -> Login {
         let user = user.to_owned();
@@ -61,7 +76,7 @@ impl Login {
                 Credentials::Bearer(tokens.into())
             }
         };
-        Login { tls: None, credentials: Some(credentials) }
+        Login { credentials: Some(credentials), ..Login::default() }
     }
 
     /// The TLS client, if connections use TLS.

@@ -32,7 +32,11 @@ impl Settings {
     /// Checks that nothing is missing.
     pub(crate) fn into_login(self) -> Result<Login> {
         let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
-        Ok(Login { tls, credentials: self.sasl.map(SaslSettings::into_credentials).transpose()? })
+        Ok(Login {
+            tls,
+            credentials: self.sasl.map(SaslSettings::into_credentials).transpose()?,
+            ..Login::default()
+        })
     }
 }
 

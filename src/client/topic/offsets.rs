@@ -9,6 +9,7 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
 use super::super::cluster::Cluster;
 use crate::connection::error_name;
+use hutong_protocol::kafka::records_end;
 
 /// The timestamp that stands for the end of a partition.
 pub const LATEST: i64 = -1;
@@ -28,6 +29,8 @@ pub struct Ends {
     pub earliest: i64,
     /// The offset after the last one that can be read.
     pub latest: i64,
+    /// The same without the markers of transactions at the end, if the broker tells that.
+    pub records_end: i64,
 }
 
 /// Asks each leader for the ends of its partitions. If a leader can't be asked, the others' offsets
@@ -39,7 +42,11 @@ pub fn offsets(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> Offse
         let latest = ask(cluster, leader, &partitions, LATEST);
         for key in partitions {
             let ends = match (end(&earliest, &key), end(&latest, &key)) {
-                (Ok(earliest), Ok(latest)) => Ok(Ends { earliest, latest }),
+                (Ok(earliest), Ok(latest)) => Ok(Ends {
+                    earliest: earliest.offset,
+                    latest: latest.offset,
+                    records_end: records_end::of(latest),
+                }),
                 (Err(error), _) | (_, Err(error)) => Err(error),
             };
             found.insert(key, ends);
@@ -59,7 +66,7 @@ pub fn at_time(
     for (leader, partitions) in by_leader(topics) {
         let answers = ask(cluster, leader, &partitions, time);
         for key in partitions {
-            let offset = end(&answers, &key).map(|offset| (offset >= 0).then_some(offset));
+            let offset = end(&answers, &key).map(|it| (it.offset >= 0).then_some(it.offset));
             found.insert(key, offset);
         }
     }
@@ -132,6 +139,7 @@ pub fn list_offsets(
     let request = ListOffsetsRequest::default()
         .with_replica_id(NO_REPLICA)
         .with_isolation_level(i8::from(committed_only))
+        .with_unknown_tagged_field(records_end::TAG, bytes::Bytes::new())
         .with_timeout_ms(cluster.timeout_ms())
         .with_topics(topics.into_iter().map(topic).collect());
     let answer = cluster.broker(leader)?.send(&request)?;
@@ -142,9 +150,12 @@ pub fn list_offsets(
     Ok(answers.collect())
 }
 
-fn end(answers: &Answers, key: &(TopicName, i32)) -> Result<i64, String> {
+fn end<'a>(
+    answers: &'a Answers,
+    key: &(TopicName, i32),
+) -> Result<&'a ListOffsetsPartitionResponse, String> {
     match answers.as_ref().map_err(Clone::clone)?.get(key) {
-        Some(partition) if partition.error_code == 0 => Ok(partition.offset),
+        Some(partition) if partition.error_code == 0 => Ok(partition),
         Some(partition) => Err(error_name(partition.error_code)),
         None => Err("its leader left it out of its answer".to_owned()),
     }

@@ -38,6 +38,11 @@ impl Reach {
         self.advertise_host.contains(SHARD_IN_HOST)
     }
 
+    /// The name by which a TLS handshake asks for a shard, if all shards share one port.
+    pub fn name_of(&self, shard: u16) -> Option<String> {
+        self.has_one_port().then(|| self.advertise_host.replace(SHARD_IN_HOST, &shard.to_string()))
+    }
+
     /// How many ports it needs for this many shards.
     pub(crate) fn ports(&self, shards: u16) -> u16 {
         if self.has_one_port() { 1 } else { shards }

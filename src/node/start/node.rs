@@ -86,8 +86,7 @@ struct ShardStart {
 #[derive(Debug)]
 pub struct Started {
     pub facts: NodeFacts,
-    /// For each listener, the addresses to which shard 0 is bound. There are none if all shards
-    /// share one port.
+    /// For each listener, the addresses to which shard 0 is bound.
     pub bound: Vec<Vec<SocketAddr>>,
 }
 
@@ -140,10 +139,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     check_first_start(dir, config, &security.tls)?;
     let bound_sockets = bind_listeners(config)?;
     let first = bound_sockets[0].addresses[0];
-    let bound = config.listeners.iter().zip(&bound_sockets).map(|(listener, bound)| {
-        if listener.reach.has_one_port() { Vec::new() } else { bound.addresses.clone() }
-    });
-    let bound = bound.collect();
+    let bound = bound_sockets.iter().map(|bound| bound.addresses.clone()).collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");

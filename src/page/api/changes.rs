@@ -13,7 +13,6 @@ use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, Target};
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
 use hutong_client::records::retry::Patience;
-use hutong_client::settings::{Of, alter};
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::transaction::abort;
 use hutong_protocol::model::units;
@@ -24,10 +23,9 @@ pub const CHANGES: &str = "/api/change/";
 /// How long a record is sent again while its leader changes.
 const SEND_PATIENCE: Duration = Duration::from_secs(3);
 
-/// The handler of a change, and its words for the audit log. These name no record's contents.
-pub fn find(path: &str, form: &Form) -> Result<(Handler, String)> {
-    let (name, fields): (&str, &[&str]) = (&path[CHANGES.len()..], &["topic", "group", "id"]);
-    let (handler, details): (Handler, &[&str]) = match name {
+/// The handler of a change, and the fields that its line in the audit log has beside the names.
+pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
+    Ok(match &path[CHANGES.len()..] {
         "create-topic" => (create_topic, &["partitions", "settings"]),
         "alter-topic" => (alter_topic, &["partitions", "settings"]),
         "delete-topic" => (delete_topic, &[]),
@@ -35,10 +33,16 @@ pub fn find(path: &str, form: &Form) -> Result<(Handler, String)> {
         "reset-offsets" => (reset_offsets, &["to", "at"]),
         "abort-transaction" => (abort_transaction, &[]),
         _ => return Err(unknown()),
-    };
-    let given = fields.iter().chain(details).filter(|field| !form.text(field).is_empty());
+    })
+}
+
+/// A change in words for the audit log. These name no record's contents.
+pub fn in_words(path: &str, form: &Form) -> String {
+    let Ok((_, details)) = find(path) else { return "an unknown change".into() };
+    let given =
+        ["topic", "group", "id"].iter().chain(details).filter(|field| !form.text(field).is_empty());
     let words = given.map(|field| format!(", {field} {:.1024}", form.text(field)));
-    Ok((handler, name.replace('-', " ") + &words.collect::<String>()))
+    path[CHANGES.len()..].replace('-', " ") + &words.collect::<String>()
 }
 
 /// What destroys something must name it twice, as a visitor does who confirms it.
@@ -82,11 +86,8 @@ fn create_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (name, settings, count) =
         (confirmed(form, "topic")?, settings(form)?, form.optional("partitions")?);
-    if !settings.is_empty() {
-        let changes = settings.iter().map(|(name, value)| (*name, value.as_deref()));
-        alter(&mut visitor.cluster, Of::Topic(name), changes)?;
-    }
-    count.map(|count| change::add_partitions(&mut visitor.cluster, name, count)).transpose()?;
+    let changes = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_deref())));
+    change::alter(&mut visitor.cluster, name, &changes, count)?;
     Ok(Value::Null)
 }
 

@@ -13,7 +13,7 @@ use hutong_client::cluster::Key;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::committed;
 use hutong_client::group::list::{Filter, groups_of_all};
-use hutong_client::group::standing::{Standing, first_unread, standings};
+use hutong_client::group::standing::{Standing, first_unread, lag, standings};
 use hutong_client::queue::describe::{Queue, Queues, SHARE, queues, sum};
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_client::transaction::partitions::holders;
@@ -101,8 +101,11 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
     let standing = Standing { places, ..Standing::default() };
     let open = held_back(&mut visitor.cluster, &topics, &ends);
-    let held = standing.unread(&ends).filter(|(key, first, _)| open.get(key) == Some(first));
-    let held = BTreeSet::from_iter(held.map(|(key, ..)| key));
+    let is_held = |key: &&Key| match (standing.places.get(*key), ends.get(*key)) {
+        (Some(committed), Some(Ok(ends))) => first_unread(*ends, *committed) == open[*key],
+        _ => false,
+    };
+    let held = BTreeSet::from_iter(open.keys().filter(is_held));
     let holders = holders(&mut visitor.cluster, held.iter().copied());
     let mut owners: Vec<_> = owners.into_iter().collect();
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
@@ -114,7 +117,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "partition": key.1,
             "committed": committed,
             "latest": ends.map(|it| it.latest),
-            "lag": ends.map(|it| it.latest - first_unread(*it, committed.copied())),
+            "lag": ends.zip(committed).map(|(ends, committed)| lag(*ends, *committed)),
             "held": held.contains(key).then(|| holders.get(key).map_or("", String::as_str)),
             "member": member,
         })

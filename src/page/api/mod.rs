@@ -3,6 +3,7 @@
 mod access;
 pub mod changes;
 mod groups;
+mod lagging;
 mod nodes;
 mod records;
 mod seen;
@@ -24,6 +25,7 @@ use super::schemas::Schemas;
 use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
+use hutong_node::metrics::NodeFacts;
 use hutong_node::metrics::pulses::ByNode;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
@@ -49,7 +51,8 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/acls" => access::acls,
         "/api/quotas" => access::quotas,
         "/api/trouble" => trouble::of_nodes,
-        "/api/lagging" => trouble::lagging,
+        "/api/lagging" => lagging::list,
+        "/api/due" => lagging::due,
         _ => return Err(unknown()),
     })
 }
@@ -71,6 +74,7 @@ type AskPulses<'a> = &'a dyn Fn() -> anyhow::Result<ByNode>;
 pub struct Visitor<'a> {
     pub cluster: Cluster,
     described: DescribeClusterResponse,
+    facts: &'a NodeFacts,
     pulses: AskPulses<'a>,
     schemas: Option<&'a Schemas>,
     /// Times in answers count from here. The browser computes rates from them.
@@ -81,6 +85,7 @@ impl<'a> Visitor<'a> {
     /// Asks for the visitor's present rights on the cluster.
     pub fn new(
         mut cluster: Cluster,
+        facts: &'a NodeFacts,
         pulses: AskPulses<'a>,
         schemas: Option<&'a Schemas>,
         epoch: Instant,
@@ -89,7 +94,7 @@ impl<'a> Visitor<'a> {
             .with_include_fenced_brokers(true)
             .with_include_cluster_authorized_operations(true);
         let described = cluster.any().send(&request)?;
-        Ok(Visitor { cluster, described, pulses, schemas, epoch })
+        Ok(Visitor { cluster, described, facts, pulses, schemas, epoch })
     }
 
     /// Whether the visitor has a right on the cluster.

@@ -42,6 +42,12 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "problem": told.and_then(|it| it.as_ref().err()),
         }));
     }
+    // A broker may know no address of a node that has been down since its own start.
+    for node in visitor.facts.surroundings()?.down {
+        if rows.iter().all(|row| row["node"] != node.0) {
+            rows.push(json!({ "node": node.0, "address": "", "up": false }));
+        }
+    }
     Ok(json!({
         "cluster": visitor.described.cluster_id.as_str(),
         "mayDescribe": visitor.may_describe_cluster(),

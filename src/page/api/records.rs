@@ -13,9 +13,10 @@ use super::seen::{Seen, opened};
 use super::wanted::Wanted;
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::page::limits::{
-    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX, PAGE_PREVIEW_BYTES,
-    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX, PAGE_LATE_OFFSETS,
+    PAGE_PREVIEW_BYTES, PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
 };
+use crate::page::schemas::Decoder;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::records::{FetchOptions, Record, fetch};
@@ -24,9 +25,23 @@ use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
+/// The first fetch of a reader that gets every record.
+const ALL: FetchOptions = FetchOptions {
+    wait: Duration::ZERO,
+    bytes: PAGE_FETCH_BYTES_FIRST,
+    committed_only: false,
+    is_delayed: false,
+};
+/// That of a reader that only gets what every consumer does.
+pub const AS_CONSUMER: FetchOptions =
+    FetchOptions { committed_only: true, is_delayed: true, ..ALL };
+
 /// The number, first offset and end of each partition that has records. The query may name one
 /// `partition`, a `time` before which records don't count, and one `until` which they do.
 /// Partitions end before open transactions, unless `show` is `all`.
+///
+/// Producers choose timestamps, so a record from before `until` may lie anywhere behind newer ones.
+/// Few do, so those offsets are in `later`, to be searched last.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut topic = visitor.topic(form)?;
     if let Some(only) = form.optional("partition")? {
@@ -43,22 +58,26 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         Ok(time.map(|time| at_time(cluster, &topics, time.max(0))).unwrap_or_default())
     };
     let (mut starts, mut stops) = (at("time")?, at("until")?);
-    let mut ranges = Vec::new();
+    let (mut ranges, mut later) = (Vec::new(), Vec::new());
     let ends = offsets(cluster, &topics);
     let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
     for (key, ends) in ends {
         let range = ends.and_then(|ends| {
             let start = starts.remove(&key).unwrap_or(Ok(Some(ends.earliest)))?;
             let stop = stops.remove(&key).unwrap_or(Ok(None))?.unwrap_or(ends.latest);
-            Ok(start.unwrap_or(ends.latest)..held.get(&key).map_or(stop, |held| stop.min(*held)))
+            let end = held.get(&key).copied().unwrap_or(ends.latest);
+            let start = start.unwrap_or(end);
+            Ok((start, stop.saturating_add(PAGE_LATE_OFFSETS).max(start).min(end), end))
         });
         match range {
-            Ok(range) if range.is_empty() => {}
-            Ok(range) => ranges.push((key.1, range.start, range.end)),
+            Ok((start, stop, end)) => {
+                ranges.extend((start < stop).then_some((key.1, start, stop)));
+                later.extend((stop < end).then_some((key.1, stop, end)));
+            }
             Err(why) => problem = Some(format!("partition {} is left out: {why}", key.1)),
         }
     }
-    Ok(json!({ "ranges": ranges, "heldBack": held.len(), "problem": problem }))
+    Ok(json!({ "ranges": ranges, "later": later, "heldBack": held.len(), "problem": problem }))
 }
 
 fn committed_only(form: &Form) -> bool {
@@ -82,22 +101,24 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
     let topic = visitor.topic(form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
-    let (cluster, schemas, committed_only) =
-        (&mut visitor.cluster, visitor.schemas, committed_only(form));
+    let (cluster, decoder) = (&mut visitor.cluster, Decoder::new(visitor.schemas));
+    let options = FetchOptions { committed_only: committed_only(form), ..ALL };
     for (partition, from, to) in ranges {
-        let mut found = VecDeque::new();
-        let next = read(cluster, &topic, partition, from..to, committed_only, until, |record| {
-            let seen = Seen::new(record, schemas);
-            if seen.has(&wanted) {
+        let (mut found, mut undecoded) = (VecDeque::new(), false);
+        let next = read(cluster, &topic, partition, from..to, options, until, |record| {
+            let seen = Seen::new(record, &decoder);
+            if wanted.is_in(&seen) {
                 found.drain(..usize::from(found.len() == limit));
                 found.push_back(seen.shown(PAGE_PREVIEW_BYTES));
+            } else {
+                undecoded |= seen.is_undecoded();
             }
             // Decoding can take long, and so can the registry.
             (keeps_last || found.len() < limit) && !(seen.names_schema() && Instant::now() >= until)
         });
         parts.push(match next {
             Err(Problem::Unavailable(why)) => json!({ "records": found, "problem": why }),
-            next => json!({ "records": found, "next": next? }),
+            next => json!({ "records": found, "next": next?, "undecoded": undecoded }),
         });
         if Instant::now() >= until {
             break;
@@ -113,8 +134,8 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (topic, range) = (visitor.topic(form)?, offset..offset.saturating_add(1));
     let is_whole = !form.text("whole").is_empty();
     let mut found = Err(Problem::Missing("there is no record at this offset".into()));
-    read(&mut visitor.cluster, &topic, partition, range, false, Instant::now(), |record| {
-        found = opened(record, visitor.schemas, is_whole);
+    read(&mut visitor.cluster, &topic, partition, range, ALL, Instant::now(), |record| {
+        found = opened(record, &Decoder::new(visitor.schemas), is_whole);
         false
     })?;
     found
@@ -131,20 +152,18 @@ fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {
 
 /// Gives the records of a range to `take` while that returns true, and there is time. It fetches at
 /// least once. Returns the offset at which to go on.
-fn read(
+pub fn read(
     cluster: &mut Cluster,
     topic: &MetadataResponseTopic,
     partition: i32,
     mut range: Range<i64>,
-    committed_only: bool,
+    mut options: FetchOptions,
     until: Instant,
     mut take: impl FnMut(&Record<'_>) -> bool,
 ) -> Result<i64> {
     let leader = leader(topic, partition)?;
-    let (mut bytes, mut goes_on) = (PAGE_FETCH_BYTES_FIRST, true);
+    let mut goes_on = true;
     while goes_on && !range.is_empty() {
-        let options =
-            FetchOptions { wait: Duration::ZERO, bytes, committed_only, is_delayed: false };
         let from = [(partition, range.start)];
         let fetched = fetch(cluster.broker(leader)?, &name(topic), &from, options)?.pop();
         // A broker sends no partitions to a client that is over its quota.
@@ -164,7 +183,7 @@ fn read(
         };
         goes_on &= next > range.start && Instant::now() < until;
         range.start = next;
-        bytes = (2 * bytes).min(PAGE_FETCH_BYTES_MAX);
+        options.bytes = (2 * options.bytes).min(PAGE_FETCH_BYTES_MAX);
     }
     Ok(range.start.min(range.end))
 }

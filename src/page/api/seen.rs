@@ -1,16 +1,17 @@
 //! What a visitor sees of a record.
 
+use std::cell::OnceCell;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::wanted::Wanted;
 use super::{Problem, Result};
 use crate::page::limits::{
     PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RECORD_BYTES_MAX,
 };
-use crate::page::schemas::{Decoded, Schemas};
+use crate::page::schemas::{Decoded, Decoder, Part};
 use hutong_client::records::Record;
 
 /// The beginning of a key, a value or a header.
@@ -19,7 +20,7 @@ struct Field {
     base64: String,
     /// The size of the whole.
     size: usize,
-    /// What the schema that it names makes of it.
+    /// The field, decoded with its schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema: Option<Value>,
 }
@@ -41,40 +42,57 @@ impl Field {
     }
 }
 
-/// A record with its decoded key and value.
+/// A record whose key and value are decoded when they are needed.
 pub struct Seen<'a> {
-    record: &'a Record<'a>,
-    decoded: [Option<Decoded>; 2],
+    pub record: &'a Record<'a>,
+    decoder: &'a Decoder<'a>,
+    decoded: [OnceCell<Option<Decoded>>; 2],
 }
 
 impl<'a> Seen<'a> {
-    /// Asks the registry for schemas that aren't known yet.
-    pub fn new(record: &'a Record<'a>, schemas: Option<&Schemas>) -> Seen<'a> {
-        Seen { record, decoded: [record.key, record.value].map(|it| schemas?.decode(it?)) }
+    /// Decodes nothing yet.
+    pub fn new(record: &'a Record<'a>, decoder: &'a Decoder<'a>) -> Seen<'a> {
+        Seen { record, decoder, decoded: Default::default() }
     }
 
-    /// Whether the key or the value names a schema.
+    /// The key or the value as the record has it.
+    pub fn bytes(&self, part: Part) -> Option<&[u8]> {
+        [self.record.key, self.record.value][part as usize]
+    }
+
+    /// The key or the value as JSON, if a schema decodes it.
+    pub fn json(&self, part: Part) -> Option<&[u8]> {
+        Some(&self.decoded(part)?.json.as_ref().ok()?.1)
+    }
+
+    fn decoded(&self, part: Part) -> Option<&Decoded> {
+        let decode = || self.decoder.decode(part, self.bytes(part)?);
+        self.decoded[part as usize].get_or_init(decode).as_ref()
+    }
+
+    /// Whether a part that was needed names a schema.
     pub fn names_schema(&self) -> bool {
-        self.decoded.iter().any(Option::is_some)
+        self.decoded.iter().any(|it| matches!(it.get(), Some(Some(_))))
     }
 
-    /// Whether it has all that is wanted.
-    pub fn has(&self, wanted: &Wanted) -> bool {
-        let json = self.decoded.each_ref().map(|it| Some(&it.as_ref()?.json.as_ref().ok()?.1[..]));
-        wanted.is_in(self.record, json)
+    /// Whether such a part couldn't be decoded. One of eight bytes is taken for a number then.
+    pub fn is_undecoded(&self) -> bool {
+        Part::BOTH.into_iter().any(|part| {
+            matches!(self.decoded[part as usize].get(), Some(Some(Decoded { json: Err(_), .. })))
+                && self.bytes(part).is_some_and(|bytes| bytes.len() != size_of::<i64>())
+        })
     }
 
     /// The record without its headers, and with `max` bytes of each field.
     pub fn shown(&self, max: usize) -> Value {
-        let (record, [key, value]) = (self.record, self.decoded.each_ref().map(Option::as_ref));
-        let [key, value] = [(record.key, key), (record.value, value)]
-            .map(|(bytes, decoded)| Some(Field::decoded(bytes?, decoded, max)));
+        let field = |part| Some(Field::decoded(self.bytes(part)?, self.decoded(part), max));
+        let (record, [key, value]) = (self.record, Part::BOTH.map(field));
         json!({ "offset": record.offset, "time": record.timestamp, "key": key, "value": value })
     }
 }
 
 /// A record with its headers. If it `is_whole`, nothing of it is cut.
-pub fn opened(record: &Record<'_>, schemas: Option<&Schemas>, is_whole: bool) -> Result<Value> {
+pub fn opened(record: &Record<'_>, decoder: &Decoder<'_>, is_whole: bool) -> Result<Value> {
     let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
     let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
     let count = record.headers.count();
@@ -86,7 +104,7 @@ pub fn opened(record: &Record<'_>, schemas: Option<&Schemas>, is_whole: bool) ->
     let most = |usual| if is_whole { usize::MAX } else { usual };
     let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
     let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
-    let mut shown = Seen::new(record, schemas).shown(most(PAGE_FIELD_BYTES_MAX));
+    let mut shown = Seen::new(record, decoder).shown(most(PAGE_FIELD_BYTES_MAX));
     (shown["headers"], shown["headerCount"]) =
         (headers.take(PAGE_HEADERS_MAX).collect(), count.into());
     Ok(shown)

@@ -101,8 +101,10 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 
 /// The settings that are in effect for a topic, those that are set first.
 pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let topic = visitor.topic(form)?;
-    let told = topic_settings(&mut visitor.cluster, &[name(&topic)])?.into_values().next();
+    // This comes first: a broker without a majority closes the connection after Metadata.
+    let told = topic_settings(&mut visitor.cluster, &[form.text("topic").to_owned()]);
+    visitor.topic(form)?;
+    let told = told?.into_values().next();
     let mut all =
         told.unwrap_or(Some(Vec::new())).ok_or_else(|| lacks(Operation::DescribeConfigs))?;
     all.sort_by_key(|setting| !is_set(setting));

@@ -1,19 +1,15 @@
-//! What is wrong with the cluster, and which consumers may be standing still.
+//! What is wrong with the cluster's nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::TopicData;
 use kafka_protocol::messages::describe_quorum_response::PartitionData;
 use serde_json::{Value, json};
 
-use super::groups::Survey;
 use super::{Form, Result, Visitor};
-use crate::page::limits::PAGE_LAGGING_MAX;
 use hutong_client::cluster::topic;
-use hutong_client::group::standing::Standing;
-use hutong_client::topic::offsets::held_back;
-use hutong_client::transaction::partitions::holders;
+use hutong_client::connection::Connection;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
@@ -23,19 +19,16 @@ const GROUPS_TOPIC: &str = "__cluster_metadata";
 /// The nodes that are down or full, the journals without a leader, and the replicas that are being
 /// filled. All but the first need the right DESCRIBE on the cluster.
 pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
-    let brokers = visitor.described.brokers.iter();
-    let nodes =
-        BTreeMap::from_iter(brokers.map(|it| (*it.broker_id / BROKERS_PER_NODE, it.is_fenced)));
-    let down = Vec::from_iter(nodes.iter().filter(|(_, is_down)| **is_down).map(|(node, _)| node));
+    let around = visitor.facts.surroundings()?;
+    let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
+    let nodes = 1 + around.others.len() + down.len();
     let pulses = visitor.pulses().unwrap_or_default();
     let full = pulses.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.pulse.groups_full > 0));
-    let groups = if visitor.may_describe_cluster() && nodes.len() > 1 {
-        groups(visitor)?
-    } else {
-        [].into()
-    };
+    // A failure here must not hide that nodes are down.
+    let asked = (visitor.may_describe_cluster() && nodes > 1).then(|| groups(visitor, &down));
+    let groups = asked.and_then(Result::ok).unwrap_or_default();
     let mut filling = BTreeMap::<i32, [u64; 2]>::new();
-    for led in groups.values().flatten() {
+    for led in groups.values() {
         let snapshots = led.current_voters.iter().filter(|it| SnapshotProgress::of(it).is_some());
         for replica in snapshots.chain(&led.observers) {
             let [bytes, all] = filling.entry(*replica.replica_id / BROKERS_PER_NODE).or_default();
@@ -45,59 +38,40 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         }
     }
     Ok(json!({
-        "nodes": nodes.len(),
+        "nodes": nodes,
         "down": down,
         "full": full.map(|(node, _)| *node).collect::<Value>(),
         "journals": groups.len(),
-        "leaderless": groups.values().filter(|led| led.is_none()).count(),
+        "leaderless": groups.values().filter(|it| *it.leader_id < 0).count(),
         "filling": filling,
         "racks": pulses.values().flatten().find_map(|it| it.rack_warning.as_ref()),
     }))
 }
 
-/// Each Raft group, as its leader describes it. The first broker says who the others are.
-fn groups(visitor: &mut Visitor<'_>) -> Result<BTreeMap<i32, Option<PartitionData>>> {
-    visitor.cluster.metadata(Some(&[]))?;
+/// Each Raft group, as its leader describes it. A leader that runs but can't be asked counts.
+fn groups(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<BTreeMap<i32, PartitionData>> {
     let all = vec![TopicData::default().with_topic_name(topic(GROUPS_TOPIC))];
-    let (request, up) = (DescribeQuorumRequest::default().with_topics(all), visitor.brokers_up());
-    let mut answers = vec![visitor.cluster.any().send(&request)?];
-    let elsewhere =
-        answers[0].topics.iter().flat_map(|it| &it.partitions).filter(|it| it.error_code != 0);
-    for leader in BTreeSet::from_iter(elsewhere.map(|it| *it.leader_id)).intersection(&up) {
-        answers.extend(visitor.cluster.broker(*leader).ok().and_then(|it| it.send(&request).ok()));
-    }
-    let mut groups = BTreeMap::new();
-    for told in answers.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions) {
-        let group: &mut Option<_> = groups.entry(told.partition_index).or_default();
-        *group = group.take().or(Some(told).filter(|told| told.error_code == 0));
+    let request = DescribeQuorumRequest::default().with_topics(all);
+    let ask = |broker: &mut Connection| -> anyhow::Result<BTreeMap<_, _>> {
+        let told = broker.send(&request)?.topics.into_iter().flat_map(|it| it.partitions);
+        Ok(told.map(|it| (it.partition_index, it)).collect())
+    };
+    let mut groups = ask(visitor.cluster.any())?;
+    // This gets the addresses. A broker without a majority closes the connection after it.
+    visitor.cluster.metadata(Some(&[]))?;
+    let is_up = |broker: i32| broker >= 0 && !down.contains(&(broker / BROKERS_PER_NODE));
+    let mut answers = BTreeMap::new();
+    for (number, group) in groups.iter_mut().filter(|(_, it)| it.error_code != 0) {
+        let leader = *group.leader_id;
+        let ask = || visitor.cluster.broker(leader).and_then(ask).unwrap_or_default();
+        if is_up(leader)
+            && let Some(told) = answers.entry(leader).or_insert_with(ask).remove(number)
+        {
+            *group = told;
+        }
+        if !is_up(*group.leader_id) {
+            group.leader_id.0 = -1;
+        }
     }
     Ok(groups)
-}
-
-/// The consumer groups that run and have records to read. `at` changes whenever a group commits
-/// more, so the browser sees which of them stand still. Those that have read up to an open
-/// transaction have `held`, with its id if that is known.
-pub fn lagging(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
-    let Survey { groups, topics, ends, .. } =
-        Survey::ask(visitor, |it| it.group_state.as_str() != "Empty")?;
-    let is_behind = |group: &&Standing| group.unread(&ends).next().is_some();
-    let behind = Vec::from_iter(groups.iter().filter(is_behind).take(PAGE_LAGGING_MAX));
-    let open =
-        if behind.is_empty() { [].into() } else { held_back(&mut visitor.cluster, &topics, &ends) };
-    let held = |group: &Standing| {
-        let mut unread = group.unread(&ends);
-        unread.find(|(key, first, _)| open.get(key) == Some(first)).map(|(key, ..)| key.clone())
-    };
-    let places = BTreeSet::from_iter(behind.iter().filter_map(|group| held(group)));
-    let holders = holders(&mut visitor.cluster, places.iter());
-    let rows = behind.into_iter().map(|group| {
-        let committed = group.places.values().flatten().fold(0i64, |sum, it| sum.wrapping_add(*it));
-        json!({
-            "name": group.id,
-            "lag": group.lag(&ends, None),
-            "at": committed.to_string(),
-            "held": held(group).map(|key| holders.get(&key).map_or("", String::as_str)),
-        })
-    });
-    Ok(rows.collect())
 }

@@ -1,13 +1,23 @@
 //! What a search looks for in records.
 
+use std::borrow::Cow;
+
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::seen::Seen;
 use super::{Form, Problem, Result};
 use crate::page::limits::PAGE_PATTERN_BYTES_MAX;
-use hutong_client::records::Record;
+use crate::page::schemas::Part;
+
+/// JSON is often a string within other JSON, which escapes its escapes.
+const ESCAPED_TIMES_MAX: usize = 3;
 
 /// A record must have all of these.
 pub struct Wanted {
+    /// Its timestamp is this one or a later one.
+    time: Option<i64>,
+    /// Its timestamp is before this one.
+    until: Option<i64>,
     key: Option<Regex>,
     /// The key is this number: in 2, 4 or 8 bytes as Java writes them, or as text.
     number: Option<i64>,
@@ -20,25 +30,69 @@ impl Wanted {
     /// The fields `key`, `value` and `header` spell their bytes in hex.
     pub fn new(form: &Form) -> Result<Wanted> {
         let [key, value, header] = ["key", "value", "header"].map(|it| pattern(form.text(it)));
-        Ok(Wanted { key: key?, number: form.optional("number")?, value: value?, header: header? })
+        let (time, until) = (form.optional("time")?, form.optional("until")?);
+        let number = form.optional("number")?;
+        Ok(Wanted { time, until, key: key?, number, value: value?, header: header? })
     }
 
     /// Whether a record has all. A text may also be in what its key and its value are decoded to.
-    pub fn is_in(&self, record: &Record<'_>, [key, value]: [Option<&[u8]>; 2]) -> bool {
-        let has = |pattern: &Option<Regex>, fields: [Option<&[u8]>; 2]| {
-            pattern
-                .as_ref()
-                .is_none_or(|it| fields.iter().flatten().any(|field| it.is_match(field)))
+    pub fn is_in(&self, seen: &Seen<'_>) -> bool {
+        let record = seen.record;
+        let has = |pattern: &Regex, part| {
+            let is_in = |field| has_text(field, pattern);
+            seen.bytes(part).is_some_and(is_in) || seen.json(part).is_some_and(is_in)
         };
         let has_header = |pattern: &Regex| {
             let mut headers = record.headers;
-            headers.any(|(name, it)| pattern.is_match(&[name, b"=", it.unwrap_or(b"")].concat()))
+            headers.any(|(name, it)| has_text(&[name, b"=", it.unwrap_or(b"")].concat(), pattern))
         };
-        has(&self.key, [record.key, key])
+        self.time.is_none_or(|time| record.timestamp >= time)
+            && self.until.is_none_or(|until| record.timestamp < until)
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
-            && has(&self.value, [record.value, value])
             && self.header.as_ref().is_none_or(has_header)
+            && self.key.as_ref().is_none_or(|it| has(it, Part::Key))
+            && self.value.as_ref().is_none_or(|it| has(it, Part::Value))
     }
+}
+
+/// Whether a field has the text as it is, or with the escapes of JSON.
+fn has_text(field: &[u8], pattern: &Regex) -> bool {
+    let mut field = Cow::from(field);
+    for _ in 0..ESCAPED_TIMES_MAX {
+        if !field.contains(&b'\\') {
+            break;
+        }
+        if pattern.is_match(&field) {
+            return true;
+        }
+        field = unescaped(&field).into();
+    }
+    pattern.is_match(&field)
+}
+
+/// Replaces each escape by its character. The field needn't be JSON as a whole.
+fn unescaped(mut rest: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(rest.len());
+    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
+        let (letter, size) = escape(&rest[at..]).unwrap_or(('\\', 1));
+        plain.extend_from_slice(&rest[..at]);
+        plain.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        rest = &rest[at + size..];
+    }
+    plain.extend_from_slice(rest);
+    plain
+}
+
+/// The character of the escape with which a text begins, and the size of that escape.
+fn escape(text: &[u8]) -> Option<(char, usize)> {
+    if let Some(at) = br#""\/bfnrt"#.iter().position(|it| Some(it) == text.get(1)) {
+        return Some((b"\"\\/\x08\x0c\n\r\t"[at].into(), 2));
+    }
+    let units = text.chunks_exact(6).map_while(|escape| {
+        u16::from_str_radix(str::from_utf8(escape.strip_prefix(b"\\u")?).ok()?, 16).ok()
+    });
+    let letter = char::decode_utf16(units).next()?.ok()?;
+    Some((letter, 6 * letter.len_utf16()))
 }
 
 fn is_number(key: &[u8], number: i64) -> bool {

@@ -3,8 +3,9 @@
 
 mod avro;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use base64::Engine;
@@ -13,7 +14,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::limits::{
-    PAGE_REGISTRY_BACKOFF, PAGE_REGISTRY_TIMEOUT, PAGE_SCHEMA_BYTES_MAX,
+    PAGE_REGISTRY_BACKOFF, PAGE_REGISTRY_MISSES_MAX, PAGE_REGISTRY_TIMEOUT, PAGE_SCHEMA_BYTES_MAX,
     PAGE_SCHEMA_REFERENCES_MAX, PAGE_SCHEMAS_BYTES_MAX, PAGE_SCHEMAS_MAX,
 };
 use hutong_node::config::SchemaRegistry;
@@ -39,6 +40,12 @@ struct Known {
     at: Instant,
 }
 
+impl Known {
+    fn holds(&self) -> bool {
+        self.schema.is_ok() || self.at.elapsed() < PAGE_REGISTRY_BACKOFF
+    }
+}
+
 /// What a registry answers for a schema.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -54,24 +61,50 @@ struct Reference {
     version: i32,
 }
 
-/// A registry, and the schemas that it has given.
-pub struct Schemas {
-    registry: SchemaRegistry,
-    known: Mutex<BTreeMap<u32, Arc<Known>>>,
+/// A part of a record that may have a schema.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Key,
+    Value,
 }
 
-impl Schemas {
-    /// Nothing is asked before a record names a schema.
-    pub fn new(registry: SchemaRegistry) -> Schemas {
-        Schemas { registry, known: Mutex::default() }
+impl Part {
+    /// The key and the value.
+    pub const BOTH: [Part; 2] = [Part::Key, Part::Value];
+}
+
+/// Decodes the records of one request.
+///
+/// Binary numbers begin with a zero, too, and each seems to name another schema. But they all have
+/// one size. So the registry is asked no more about a size once it has failed a few times.
+pub struct Decoder<'a> {
+    schemas: Option<&'a Schemas>,
+    misses: RefCell<BTreeMap<(Part, usize), usize>>,
+}
+
+impl<'a> Decoder<'a> {
+    /// Without a registry, it decodes nothing.
+    pub fn new(schemas: Option<&'a Schemas>) -> Decoder<'a> {
+        Decoder { schemas, misses: RefCell::default() }
     }
 
     /// Returns `None` for a field that names no schema.
-    pub fn decode(&self, field: &[u8]) -> Option<Decoded> {
+    pub fn decode(&self, part: Part, field: &[u8]) -> Option<Decoded> {
+        let schemas = self.schemas?;
         let (id, content) = field.strip_prefix(&[0])?.split_first_chunk()?;
         // No schema has the id 0, and small numbers in eight bytes look like it.
         let id = Some(u32::from_be_bytes(*id)).filter(|id| *id > 0)?;
-        let json = match &self.find(id).schema {
+        let known = schemas.remembered(id).or_else(|| {
+            let mut misses = self.misses.borrow_mut();
+            let misses = misses.entry((part, field.len())).or_default();
+            let known = (*misses < PAGE_REGISTRY_MISSES_MAX).then(|| schemas.learn(id))?;
+            *misses += usize::from(known.schema.is_err());
+            Some(known)
+        });
+        let Some(known) = known else {
+            return Some(Decoded { id, json: Err("the registry wasn't asked".into()) });
+        };
+        let json = match &known.schema {
             Ok(Schema::Avro(schema)) => avro::to_json(schema, content).map(|json| ("Avro", json)),
             Ok(Schema::Json) => match serde_json::from_slice(content) {
                 Ok(IgnoredAny) => Ok(("JSON Schema", content.to_vec())),
@@ -81,17 +114,35 @@ impl Schemas {
         };
         Some(Decoded { id, json })
     }
+}
 
-    fn find(&self, id: u32) -> Arc<Known> {
-        let all = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let holds = |it: &Arc<Known>| it.schema.is_ok() || it.at.elapsed() < PAGE_REGISTRY_BACKOFF;
-        if let Some(known) = all().get(&id).cloned().filter(holds) {
-            return known;
-        }
+/// A registry, and the schemas that it has given.
+pub struct Schemas {
+    registry: SchemaRegistry,
+    agent: OnceLock<ureq::Agent>,
+    known: Mutex<BTreeMap<u32, Arc<Known>>>,
+}
+
+impl Schemas {
+    /// Nothing is asked before a record names a schema.
+    pub fn new(registry: SchemaRegistry) -> Schemas {
+        Schemas { registry, agent: OnceLock::new(), known: Mutex::default() }
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Known>>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn remembered(&self, id: u32) -> Option<Arc<Known>> {
+        self.all().get(&id).filter(|it| it.holds()).cloned()
+    }
+
+    fn learn(&self, id: u32) -> Arc<Known> {
         let mut bytes = 0;
         let schema = self.fetch(id, &mut bytes);
         let known = Arc::new(Known { schema, bytes, at: Instant::now() });
-        let mut all = all();
+        let mut all = self.all();
+        all.retain(|_, it| it.holds());
         let bytes = bytes + all.values().map(|it| it.bytes).sum::<usize>();
         if all.len() >= PAGE_SCHEMAS_MAX || bytes > PAGE_SCHEMAS_BYTES_MAX {
             all.clear();
@@ -139,7 +190,8 @@ impl Schemas {
         let basic =
             |it: &Secret| Secret::new(format!("Basic {}", BASE64_STANDARD.encode(it.expose())));
         let (login, timeout) = (login.as_ref().map(basic), until - Instant::now());
-        let answer = https::get(&format!("{url}/{path}"), login.as_ref(), *is_loopback, timeout)
+        let agent = self.agent.get_or_init(|| https::agent_for(url, *is_loopback, timeout));
+        let answer = https::get_by(agent, &format!("{url}/{path}"), login.as_ref(), timeout)
             .map_err(|why| format!("the registry at {url} doesn't give the schema: {why}"))?;
         serde_json::from_slice(&answer).map_err(|_| {
             format!("{url} answers, but not as a registry: check --page-schema-registry")

@@ -21,6 +21,14 @@ export async function jsonLine(topic, place, signal) {
   return `${JSON.stringify(all)}\n`;
 }
 
+/** The oldest records first, and those of one partition in the order of their offsets. */
+export function inWrittenOrder(records) {
+  const stacks = new Map(records.map((it) => [it.partition, []]));
+  for (const it of [...records].sort((a, b) => b.offset - a.offset))
+    stacks.get(it.partition).push(it);
+  return [...records].sort((a, b) => a.time - b.time).map((it) => stacks.get(it.partition).pop());
+}
+
 export function download(name, parts) {
   const url = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
   h("a", { href: url, download: name }).click();

@@ -60,14 +60,23 @@ export class Search {
   problem = "";
   /** How many partitions end early, before an open transaction. */
   heldBack = 0;
+  /** Whether a record was passed over that its schema didn't decode. */
+  hasUndecoded = false;
   #lanes;
+  #later;
+  #merges;
   #query;
   #sign;
 
-  /** `wanted` has what a record must have, as the node takes it. */
-  constructor(ranges, backward, wanted) {
-    this.#lanes = ranges.map((range) => (backward ? new BackwardLane(range) : new Lane(range)));
-    const share = Math.floor(RECORDS_MAX / Math.min(ranges.length, RANGES_MAX));
+  /**
+   * `wanted` has the texts that a record must have, as the node takes them. The ranges in `later`
+   * are read after all others.
+   */
+  constructor(ranges, backward, wanted, later = []) {
+    const lane = (range) => (backward ? new BackwardLane(range) : new Lane(range));
+    [this.#lanes, this.#later] = [ranges.map(lane), later.map(lane)];
+    const lanes = Math.max(ranges.length, later.length);
+    const share = Math.floor(RECORDS_MAX / Math.min(lanes, RANGES_MAX));
     this.#query = {
       ...wanted,
       keep: backward ? "last" : "first",
@@ -78,20 +87,26 @@ export class Search {
     // The order of time needs the next record of every partition. That takes too long if there are
     // thousands, or if most partitions don't have what is wanted.
     this.isOrdered = ranges.length <= (Object.values(wanted).some(Boolean) ? 1 : RANGES_MAX);
+    this.#merges = this.isOrdered;
   }
 
   /** How many offsets aren't read yet. */
   get left() {
-    return this.#lanes.reduce((sum, lane) => sum + Math.max(0, lane.to - lane.from), 0);
+    const lanes = [...this.#lanes, ...this.#later];
+    return lanes.reduce((sum, lane) => sum + Math.max(0, lane.to - lane.from), 0);
   }
 
   get isDone() {
+    return this.#areLanesDone && !this.#later.some((lane) => lane.isHungry);
+  }
+
+  get #areLanesDone() {
     return this.#lanes.every((lane) => !lane.isHungry && lane.ready.length === 0);
   }
 
   /** The next record, or null if that takes another step. */
   next() {
-    if (this.isOrdered && this.#lanes.some((lane) => lane.isHungry)) return null;
+    if (this.#merges && this.#lanes.some((lane) => lane.isHungry)) return null;
     const lanes = this.#lanes.filter((lane) => lane.ready.length > 0);
     if (lanes.length === 0) return null;
     const lane = lanes.reduce((a, b) =>
@@ -104,12 +119,14 @@ export class Search {
   async step(ask) {
     const { limit } = this.#query;
     let read = 0;
+    if (this.#areLanesDone) [this.#lanes, this.#later, this.#merges] = [this.#later, [], false];
     const lanes = this.#lanes.filter((lane) => lane.isHungry).slice(0, RANGES_MAX);
     const ranges = lanes.map((lane) => lane.range(limit));
     const parts = await ask({ ...this.#query, ranges: JSON.stringify(ranges) });
     parts.forEach((part, at) => {
       const lane = lanes[at];
       lane.take({ next: lane.to, ...part }, limit);
+      this.hasUndecoded ||= part.undecoded;
       if (part.problem) {
         this.problem = `the rest of partition ${lane.partition} is left out: ${part.problem}`;
         lane.from = lane.to;

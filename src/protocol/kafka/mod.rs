@@ -17,6 +17,7 @@
 //! - `control_batch`: the marker that ends a transaction
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
+//! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
 //! - `share`, `share_offsets`: the messages of share groups that are written by hand
@@ -49,6 +50,7 @@ pub mod record_batch;
 mod record_check;
 mod record_search;
 mod records;
+pub mod records_end;
 mod request_schemas;
 pub mod response_errors;
 pub mod share;

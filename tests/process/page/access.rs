@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::PAGE;
 use super::browser::{Browser, column, hutong};
-use crate::broker::{Broker, Scratch};
+use crate::broker::{Broker, Scratch, free_ports};
 use crate::network::Network;
 use crate::nodes::Nodes;
 use crate::tls::Ca;
@@ -74,6 +74,9 @@ fn acls_decide_what_a_visitor_sees() {
         paths.map(|path| bob.status(&format!("{path}&topic={topic}")))
     };
     assert_eq!(["open", "listed", "secret"].map(reads), [[200; 2], [403; 2], [403; 2]]);
+    let is_due =
+        |topic| bob.get(&format!("due?topic={topic}&partition=0&from=0&to=1"))["isDue"].take();
+    assert_eq!(["open", "listed"].map(is_due), [json!(true), json!(null)]);
 
     run("acl deny bob read --topic open");
     wait_until("the right is gone", PATIENCE, || reads("open") == [403; 2]);
@@ -81,6 +84,30 @@ fn acls_decide_what_a_visitor_sees() {
     wait_until("the session is gone", PATIENCE, || bob.status("topics") == 401);
     assert_eq!(admin.send("DELETE", "session", "").0, 200);
     assert_eq!(admin.status("topics"), 401);
+}
+
+#[test]
+fn an_open_listener_is_not_used_beside_one_with_a_login() {
+    let dir = Scratch::new();
+    let (flags, _, ca) = secured(&dir);
+    let both = format!("PLAINTEXT://127.0.0.1:{{port}},SASL_SSL://127.0.0.2:{}", free_ports(1));
+    let flags = flags.replace("SASL_SSL://127.0.0.1:{port}", &both)
+        + " --advertised-listeners SASL_SSL://s{shard}.node.invalid:443";
+    let mut broker = Broker::small(3, &with_page(&flags));
+    hutong(&broker, "topic create t -p 3");
+    let mut browser = Browser::at(&broker);
+    assert_eq!(browser.status("topics"), 401);
+    assert_eq!(browser.log_in("admin", "pw"), 200);
+    // Each shard is reached by its name, though no such host exists.
+    assert_eq!(column(&browser.get("partitions?topic=t")["rows"], "latest"), json!([0, 0, 0]));
+
+    broker.kill();
+    let file = dir.path.join("hutong.toml");
+    fs::write(&file, "[listener.name.sasl_ssl]\nssl-client-auth = 'required'").unwrap();
+    let flags = format!("{flags} --no-pin --ssl-ca {} --config {}", ca.path(), file.display());
+    broker.restart_with_flags(&with_page(&flags));
+    let (status, why) = Browser::at(&broker).insist("GET", "topics", "");
+    assert!(status == 403 && why.contains("client's certificate"), "{status} {why}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
+use kafka_protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 
 use super::access::{secured, with_page};
@@ -11,6 +12,8 @@ use super::browser::{Browser, column, hutong};
 use crate::broker::{Broker, Scratch};
 use crate::console::{consume, run};
 use crate::nodes::Nodes;
+use crate::program::ask;
+use crate::scrape::exchange;
 use crate::tls::assert_no_start;
 use crate::waiting::{PATIENCE, wait_until};
 use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls};
@@ -31,6 +34,8 @@ fn without_a_login_only_an_option_allows_changes() {
         ("create-topic", "topic=t", 400),
         ("create-topic", "topic=u&settings=retention.ms=soon", 400),
         ("alter-topic", "topic=t&confirm=t&partitions=3&settings=retention.ms=", 200),
+        ("alter-topic", "topic=t&confirm=t&partitions=3&settings=retention.ms=7", 400),
+        ("alter-topic", "topic=t&confirm=t&partitions=4&settings=retension.ms=7", 400),
         ("send-record", "topic=t&partition=2&key=k&value=a%0Ab&headers=x=1=2", 200),
         ("send-record", "topic=t&partition=2&tombstone=true", 200),
         ("send-record", "topic=missing&value=a", 404),
@@ -71,6 +76,8 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
     assert_eq!(bob.change("send-record", "topic=t&value=secret"), 200);
     assert_eq!(bob.change("delete-topic", "topic=t&confirm=t"), 403);
     assert_eq!(bob.change("reset-offsets", "group=g&confirm=g&topic=t&to=latest"), 403);
+    assert_eq!(bob.change("nothing", ""), 404);
+    exchange(&bob.address, b"POST /api/change/delete-topic HTTP/1.1\r\nHost: a.example\r\n\r\n");
 
     assert_eq!(["users", "acls", "quotas"].map(|path| bob.status(path)), [403; 3]);
     assert_eq!(column(&admin.get("users")["rows"], "name"), json!(["admin", "bob"]));
@@ -84,16 +91,68 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
         let lines = lines.filter(|line| line["listener"] == "page");
         Vec::from_iter(lines.map(|it| json!([it["principal"], it["action"], it["ok"]])))
     };
-    wait_until("the log has all", PATIENCE, || of_page().len() >= 4);
+    wait_until("the log has all", PATIENCE, || of_page().len() >= 7);
     assert_eq!(
         json!(of_page()),
         json!([
+            ["User:ANONYMOUS", "create topic, topic t", false],
             ["User:admin", "create topic, topic t", true],
             ["User:bob", "send record, topic t", true],
             ["User:bob", "delete topic, topic t", false],
             ["User:bob", "reset offsets, topic t, group g, to latest", false],
+            ["User:bob", "an unknown change", false],
+            ["User:ANONYMOUS", "delete topic", false],
         ])
     );
+    let stranger = Browser::at(&broker);
+    wait_until("many refusals are only counted", PATIENCE, || {
+        (0..101).for_each(|_| assert_eq!(stranger.send("POST", "change/send-record", "").0, 401));
+        std::thread::sleep(Duration::from_secs(2));
+        of_page().contains(&json!(["*", "change", false]))
+    });
+}
+
+#[test]
+fn a_command_makes_no_part_of_a_change_if_another_is_refused() {
+    let dir = Scratch::new();
+    let ((flags, as_admin, _), path) = (secured(&dir), dir.path.display());
+    let broker = Broker::small(1, &with_page(&flags));
+    let (at, as_bob) = (&broker.address(), as_admin.replace("--user admin", "--user bob"));
+    let admin = |line: &str| ask(at, &format!("{line} {as_admin}")).ok();
+    for line in [
+        "acl enable",
+        &format!("user create bob --new-password-file {path}/pw"),
+        "acl allow bob alter,describe-configs --cluster",
+        "acl allow bob read,delete,alter-configs --topic own --group own",
+        "acl allow bob alter --topic other",
+        "acl allow bob describe --group other",
+        &format!("produce own {path}/pw"),
+        "topic create other",
+        "group reset-offsets own --topic own --topic other --to-earliest --execute",
+        "group reset-offsets other --topic other --to-earliest --execute",
+    ] {
+        admin(line);
+    }
+    let state = || ["topic describe own other", "group describe own other", "user list"].map(admin);
+    let before = state();
+    for (line, words) in [
+        ("topic alter own -c retention.ms=1h -p 9", "TOPIC_AUTHORIZATION_FAILED"),
+        ("topic alter other -c retention.ms=1h -p 9", "TOPIC_AUTHORIZATION_FAILED"),
+        ("topic delete own other", "topic other, so none was deleted"),
+        ("group reset-offsets own --all-topics --to-latest --execute", "topic other"),
+        ("group delete own other", "group other, so none was deleted"),
+        (&format!("user create eve --super --new-password-file {path}/pw"), "super user eve"),
+    ] {
+        ask(at, &format!("{line} {as_bob}")).expect_line(1, words);
+    }
+    for line in ["topic delete own missing", "group delete own missing"] {
+        ask(at, &format!("{line} {as_admin}")).expect_line(1, "missing, so none was deleted");
+    }
+    assert_eq!(state(), before);
+    for kind in ["group", "topic"] {
+        let said = admin(&format!("{kind} delete own other missing --if-exists"));
+        assert_eq!(said.matches("deleted").count(), 2, "{said}");
+    }
 }
 
 #[test]
@@ -128,8 +187,15 @@ fn the_page_tells_of_a_lost_majority() {
         told["down"].as_array().unwrap().len() == down && (told["leaderless"] == 0) == has_leaders
     };
     wait_until("all is well", PATIENCE, || is_told(0, true));
+    hutong(&nodes.all[0], "topic create t");
     nodes.all[2].kill();
     wait_until("a node is down", PATIENCE, || is_told(1, true));
     nodes.all[1].kill();
     wait_until("the majority is lost", PATIENCE, || is_told(2, false));
+    wait_until("the node sends its clients away", PATIENCE, || {
+        let mut client = nodes.all[0].client();
+        (0..2).any(|_| client.try_call(1, &MetadataRequest::default()).is_err())
+    });
+    assert!(is_told(2, false));
+    assert_eq!(browser.status("settings?topic=t"), 200);
 }

@@ -3,6 +3,7 @@
 mod access;
 pub mod browser;
 mod changes;
+pub mod lag;
 mod schemas;
 
 use std::io::Write;
@@ -48,8 +49,6 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
     assert_eq!(column(&browser.get("partitions?topic=t")["rows"], "latest"), json!([10, 1]));
     let since = browser.get(&format!("ranges?topic=t&partition=0&time={}", began + 4));
     assert_eq!(since["ranges"], json!([[0, 4, 10]]));
-    let until = browser.get(&format!("ranges?topic=t&partition=0&until={}", began + 4));
-    assert_eq!(until["ranges"], json!([[0, 0, 4]]));
     for (query, offsets, next) in [
         ("[[0,3,10]]", json!([3, 4]), 5),
         ("[[0,0,10]]&key=ff01", json!([1, 4]), 5),
@@ -58,6 +57,7 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
         ("[[0,0,10]]&value=76&key=ff02", json!([2, 5]), 6),
         ("[[0,0,10]]&value=77", json!([]), 10),
         ("[[0,0,10]]&header=3d", json!([]), 10),
+        (&format!("[[0,0,10]]&time={}&until={}", began + 4, began + 5), json!([4]), 10),
         ("[[0,50,60]]", json!([]), 60),
     ] {
         let part = &browser.get(&format!("records?topic=t&limit=2&ranges={query}"))[0];
@@ -82,6 +82,24 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
         assert_eq!(browser.status(path), status, "{path}");
     }
     assert_eq!(column(&browser.get("topics")["rows"], "name"), json!(["t"]), "looking makes none");
+}
+
+#[test]
+fn a_text_is_found_however_json_escapes_it() {
+    let (broker, browser, _) = start(&[]);
+    let values = [
+        "Müller/😀",
+        r#"{"name":"M\u00fcller/\ud83d\ude00"}"#,
+        r#"["M\u00FCller\/😀"]"#,
+        r#"{"json":"{\"name\":\"M\\u00fcller/😀\"}"}"#,
+        r"M\u00f6ller/😀 \ud83d \u00 \",
+    ];
+    crate::console::produce(&broker.address(), "t -p 0", values.join("\n"));
+    for (text, offsets) in [("Müller/😀", json!([0, 1, 2, 3])), (r"\u00f6", json!([4]))] {
+        let hex = String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")));
+        let found = browser.get(&format!("records?topic=t&limit=9&ranges=[[0,0,5]]&value={hex}"));
+        assert_eq!(column(&found[0]["records"], "offset"), offsets, "{text}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::console::{Tool, consume, produce, run};
 use crate::group_members::PATIENCE;
 use crate::page::browser::{Browser, column};
+use crate::page::lag::assert_lag;
 use crate::program::hutong;
 use crate::records::member;
 use crate::scrape::{METRICS, Scrape, metrics_address};
@@ -133,9 +134,10 @@ fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
 
 #[test]
 fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
-    let (broker, at) = &start(&["--page", "127.0.0.1:0", "--page-changes"]);
+    let (broker, at) = &start(&["--page", "127.0.0.1:0", "--page-changes", METRICS[0], METRICS[1]]);
     let (browser, writer) = (Browser::at(broker), Writer::new(at, "stuck"));
     writer.begin("open");
+    run(at, "group reset-offsets readers --topic t:0 --to-earliest --execute");
     produce(at, "t -p 0", "behind\n".repeat(677));
     // This member has both partitions, and never commits.
     let member = member(at, GROUP);
@@ -144,17 +146,24 @@ fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
         member.poll(std::time::Duration::from_millis(50));
         member.assignment().unwrap().count() == 2
     });
-    let words = "lag 679, 2 partitions never committed, held back by transaction stuck";
+    let words = "lag 678, 1 partition never committed, held back by transaction stuck";
     assert_shows(&run(at, "group describe readers"), words);
-    assert_eq!(browser.get("groups")["rows"][0]["lag"], 679);
+    assert_lag(std::slice::from_ref(broker), GROUP, 678);
     let group = browser.get("group?group=readers");
     assert_eq!(column(&group["rows"], "held"), json!(["stuck", "stuck"]));
-    assert_eq!(column(&browser.get("lagging"), "held"), json!(["stuck"]));
+    let open = || column(&browser.get("lagging")[0]["partitions"], "open");
+    assert_eq!(open(), json!([0, 0]));
+    let due =
+        |partition| browser.get(&format!("due?topic=t&partition={partition}&from=0&to=2&open=0"));
+    assert_eq!(due(0), json!({ "isDue": false, "next": 0, "holder": "stuck" }));
     assert_eq!(column(&browser.get("transactions")["rows"], "name"), json!(["stuck"]));
 
     assert_eq!(browser.change("abort-transaction", "id=stuck&confirm=stuck"), 200);
     wait_until("it is over", PATIENCE, || browser.get("transactions")["rows"] == json!([]));
-    assert_eq!(column(&browser.get("lagging"), "held"), json!([null]));
+    assert_eq!(open(), json!([null, null]));
+    // Each partition ends in a marker, and the second one has only an aborted record.
+    assert_lag(std::slice::from_ref(broker), GROUP, 678);
+    assert_eq!([0, 1].map(|it| due(it)["isDue"].take()), [true, false]);
     assert_eq!(consume(at, "t"), "behind\n".repeat(677));
 }
 

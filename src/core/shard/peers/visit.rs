@@ -359,27 +359,37 @@ impl Joining {
 }
 
 impl EndsPart {
-    /// Its bytes. The partitions' log starts aren't sent.
-    pub fn encode(&self) -> Vec<u8> {
+    /// The first level of a cluster at which log starts are sent.
+    const STARTS_FROM: FeatureLevel = FeatureLevel(4);
+
+    /// Its bytes. A log start above 0 follows its partition's end, under the same key.
+    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
         for (key, ends) in &self.ends {
             out.extend(key.0.to_le_bytes());
             out.extend(ends.high_watermark.to_le_bytes());
+            if ends.log_start > 0 && level >= EndsPart::STARTS_FROM {
+                out.extend(key.0.to_le_bytes());
+                out.extend(ends.log_start.to_le_bytes());
+            }
         }
         out
     }
 
-    /// Reads the ends of partitions. Their log starts are 0.
+    /// Reads the ends of partitions.
     ///
     /// # Errors
     /// If the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Result<EndsPart, NotUnderstood> {
         let mut reader = PeerFields::new(bytes);
         let next = Some(reader.u32()?).filter(|next| *next != u32::MAX);
-        let mut ends = Vec::new();
+        let mut ends: Vec<(PartitionKey, PartitionEnds)> = Vec::new();
         while !reader.rest.is_empty() {
-            let key = PartitionKey(reader.u32()?);
-            ends.push((key, PartitionEnds { log_start: 0, high_watermark: reader.i64()? }));
+            let (key, offset) = (PartitionKey(reader.u32()?), reader.i64()?);
+            match ends.last_mut() {
+                Some((last, ends)) if *last == key => ends.log_start = offset,
+                _ => ends.push((key, PartitionEnds { log_start: 0, high_watermark: offset })),
+            }
         }
         Ok(EndsPart { ends, next })
     }
@@ -503,7 +513,10 @@ mod tests {
             let ends = |high_watermark| PartitionEnds { log_start: 0, high_watermark };
             let ends = vec![(PartitionKey(3), ends(17)), (PartitionKey(5), ends(0))];
             let part = EndsPart { ends, next };
-            assert_eq!(EndsPart::decode(&part.encode()), Ok(part));
+            let mut trimmed = part.clone();
+            trimmed.ends[0].1.log_start = 9;
+            assert_eq!(EndsPart::decode(&trimmed.encode(FeatureLevel(3))), Ok(part));
+            assert_eq!(EndsPart::decode(&trimmed.encode(FeatureLevel(4))), Ok(trimmed));
         }
         assert_eq!(EndsPart::decode(&[0; 5]), Err(NotUnderstood));
     }

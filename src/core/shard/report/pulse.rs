@@ -4,12 +4,15 @@ use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::peers::pulse::{Pulse, STAGES};
+use hutong_protocol::model::ids::NodeId;
 
 /// What a shard knows of its cluster.
 #[derive(Clone, Debug)]
 pub struct Surroundings {
     /// The other nodes that run.
     pub others: Vec<NodeAddress>,
+    /// The nodes that this one doesn't reach.
+    pub down: Vec<NodeId>,
     /// Whether a client's rights may depend on its address.
     pub acls_name_hosts: bool,
     /// What the loss of one rack would stop, if anything.
@@ -46,6 +49,7 @@ impl<P: Page> Shard<P> {
         let others = self.cluster.addresses().iter().filter(|it| it.node != self.config.node);
         self.control.has_catalog().then(|| Surroundings {
             others: others.filter(|it| self.cluster.is_up(it.node)).cloned().collect(),
+            down: self.cluster.down(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
             rack_warning: self.control.catalog.layout().rack_warning(),
         })

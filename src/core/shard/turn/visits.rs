@@ -41,8 +41,8 @@ impl<P: Page> Shard<P> {
                 None
             }
             Visit::Ends { group, from } => {
-                let part = self.ends(group, from);
-                Some(part.map(|part| part.encode()).map_err(|_| format!("no group {group} here")))
+                let part = self.ends(group, from).map(|it| it.encode(self.control.catalog.level()));
+                Some(part.map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
             Visit::Cut { hold_ms } => Some(Ok(self.cut(reply.connection, hold_ms, now))),

@@ -3,7 +3,7 @@
 import { get, poll, sleep } from "../api.js";
 import { hex } from "../bytes.js";
 import { alertBox, button, field, h, href, say, select } from "../dom.js";
-import { download, jsonLine } from "../export.js";
+import { download, inWrittenOrder, jsonLine } from "../export.js";
 import { count, plural, sentence, size, time } from "../format.js";
 import { PAGE_RECORDS, Search } from "../search.js";
 import { scroller } from "../table.js";
@@ -79,21 +79,28 @@ const wanted = (query) => ({
 });
 const millis = (local) => (local ? new Date(local).getTime() : "");
 
-function askRanges({ topic, partition = "", from, time, until, show = "" }, signal) {
-  const times = { time: millis(from === "time" && time), until: millis(until) };
-  return get("ranges", { topic, partition, show, ...times }, signal);
-}
+/** Which records count at all. */
+const scope = ({ topic, show = "", from, time, until }) => ({
+  topic,
+  show,
+  time: millis(from === "time" && time),
+  until: millis(from !== "live" && until),
+});
+
+const askRanges = (query, signal) =>
+  get("ranges", { ...scope(query), partition: query.partition ?? "" }, signal);
 
 async function begin(query, signal) {
   const { from = "newest" } = query;
-  const { ranges, ...notes } = await askRanges(query, signal);
-  if (from === "offset") for (const range of ranges) range[1] = Math.max(range[1], query.offset);
-  return Object.assign(new Search(ranges, from === "newest", wanted(query)), notes);
+  const { ranges, later, ...notes } = await askRanges(query, signal);
+  if (from === "offset")
+    for (const range of [...ranges, ...later]) range[1] = Math.max(range[1], query.offset);
+  return Object.assign(new Search(ranges, from === "newest", wanted(query), later), notes);
 }
 
 /** Calls `take` with up to a page of a search's records, as long as there is time. */
-async function findPage(search, { topic, show = "" }, signal, millis, take, tell) {
-  const ask = (step) => get("records", { topic, show, ...step }, signal);
+async function findPage(search, query, signal, millis, take, tell) {
+  const ask = (step) => get("records", { ...scope(query), ...step }, signal);
   const until = performance.now() + millis;
   for (let found = 0; found < PAGE_RECORDS && !search.isDone; ) {
     const record = search.next();
@@ -129,12 +136,15 @@ function row(record, open) {
 const progress = ({ all, left }) => `${count(all - left)} of ${plural(all, "offset")} read`;
 
 function summary(search, found) {
-  const end = search.isDone ? "That is all." : `${progress(search)} so far.`;
+  const gap = search.problem
+    ? "Some offsets couldn't be read."
+    : search.hasUndecoded && "Some records couldn't be decoded, so only their bytes were searched.";
+  const end = search.isDone ? gap || "That is all." : `${progress(search)} so far.`;
   const order = search.isOrdered || found < 2 ? "" : " They are in order within each partition.";
   const held = search.heldBack
     ? ` Open transactions hold back the newest records of ${plural(search.heldBack, "partition")}.`
     : "";
-  return found === 0 && search.isDone
+  return found === 0 && search.isDone && !gap
     ? `No records.${held}`
     : `${plural(found, "record")}. ${end}${order}${held}`;
 }
@@ -152,7 +162,8 @@ function listing(topic, signal, ...controls) {
 
   async function save() {
     const lines = [];
-    for (const it of [...body.children]) lines.push(await jsonLine(topic, places.get(it), signal));
+    const listed = Array.from(body.children, (it) => places.get(it));
+    for (const it of inWrittenOrder(listed)) lines.push(await jsonLine(topic, it, signal));
     download(`${topic}.jsonl`, lines);
   }
 

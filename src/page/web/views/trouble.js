@@ -2,33 +2,32 @@
 
 import { get, poll } from "../api.js";
 import { h, link, patch } from "../dom.js";
-import { count, plural, size, visible } from "../format.js";
+import { count, plural, sentence, size, visible } from "../format.js";
+import { sum } from "../history.js";
+import { stalls } from "../stalls.js";
 
 const NODES_PERIOD_MS = 2000;
 const GROUPS_PERIOD_MS = 5000;
-/** Clients commit every five seconds, and a rebalance takes about as long. */
-const STILL_MS = 30_000;
-/** Most transactions end within a moment. */
-const HELD_MS = 4000;
 const GROUPS_NAMED = 3;
 
 const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
 const named = (nodes) =>
   nodes.length === 1 ? `Node ${nodes} is` : `Nodes ${nodes.join(", ")} are`;
 
-function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }) {
-  const isLost = down.length > 0 && (leaderless > 0 || 2 * down.length >= nodes);
-  const stopped = leaderless
-    ? `${count(leaderless)} of ${plural(journals, "journal")}`
-    : "Journals";
+/** `before` is the last answer. A journal is without a leader for a moment in each election. */
+function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }, before) {
+  const isLost = 2 * down.length >= nodes;
+  const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
-    isLost &&
+    isLost && line("bad", `The majority is lost. ${named(down)} down, or cut off from this one.`),
+    !isLost && down.length > 0 && line("warn", `${named(down)} down. The others go on.`),
+    isStopped &&
       line(
         "bad",
-        `The majority is lost. ${named(down)} down. ${stopped} have no leader, so their partitions`,
-        " take no records. Start those nodes again.",
+        `There is no leader for ${count(leaderless)} of ${plural(journals, "journal")}, so their`,
+        " partitions take no records.",
+        down.length > 0 && " Start the nodes that are down.",
       ),
-    !isLost && down.length > 0 && line("warn", `${named(down)} down. The others go on.`),
     full.length > 0 &&
       line(
         "bad",
@@ -38,7 +37,7 @@ function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }) {
     racks && line("warn", `Mind the racks: ${visible(racks)}.`),
     ...Object.entries(filling).map(([node, [bytes, all]]) => {
       const far = all ? `: ${size(bytes)} of ${size(all)}` : "";
-      return line("warn", `Replicas on node ${node} are being filled${far}. They don't vote yet.`);
+      return line("warn", `Replicas on node ${node} aren't filled yet${far}. They don't vote.`);
     }),
   ].filter(Boolean);
 }
@@ -46,45 +45,59 @@ function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }) {
 export const transactionLink = (id) =>
   link(id ? `transaction ${visible(id)}` : "a transaction", "transactions");
 
-function ofGroup({ name, lag, held }) {
+const unread = (places) => sum(places, (it) => it.lag ?? it.end - it.next);
+
+/** The places of one group, which are all stuck or all held. */
+function ofGroup(places) {
+  const [{ group: name, topic, partition, next: offset, isHeld, isDue, holder }] = places;
   const group = ["Group ", link(visible(name), "group", { group: name })];
-  const records = plural(lag, "record");
-  return held == null
-    ? line("warn", group, ` stands still: it runs and has ${records} to read, but commits nothing.`)
-    : line("warn", group, " waits for ", transactionLink(held), `, with ${records} to read.`);
+  const records = `, with ${plural(unread(places), "record")} to read`;
+  if (isHeld) return line("warn", group, " waits for ", transactionLink(holder), records, ".");
+  const record = { topic, partition, from: "offset", offset };
+  return line(
+    "warn",
+    group,
+    isDue ? " stands still in " : " commits nothing in ",
+    link(`partition ${partition} of ${topic}`, "topic", record),
+    places.length > 1 && ` and ${count(places.length - 1)} more`,
+    records,
+    isDue
+      ? ": it runs, but commits nothing there."
+      : ". They may be delayed or aborted: to tell, the page needs the right READ on the topic.",
+  );
 }
 
-/** Returns a function that picks the groups whose offsets haven't moved for a while. */
-function stillGroups() {
-  let last = new Map();
-  return (rows) => {
-    const now = performance.now();
-    for (const row of rows) {
-      const before = last.get(row.name);
-      row.since = before?.at === row.at && before.held === row.held ? before.since : now;
-    }
-    last = new Map(rows.map((row) => [row.name, row]));
-    return rows.filter((row) => now - row.since >= (row.held == null ? STILL_MS : HELD_MS));
-  };
+function ofGroups(places) {
+  const groups = new Map();
+  for (const place of places) {
+    const key = `${place.isHeld} ${place.group}`;
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(place);
+  }
+  const worst = [...groups.values()].sort((a, b) => unread(b) - unread(a));
+  const lines = worst.splice(0, GROUPS_NAMED).map(ofGroup);
+  return worst.length ? [...lines, line("warn", `So do ${count(worst.length)} more.`)] : lines;
 }
 
-/** The views tell if the node doesn't answer, so these requests fail in silence. */
+/** Silence would say that all is well. */
+const unknown = (what, error) => [line("warn", sentence(`${what} is unknown: ${error.message}`))];
+
 export function trouble(signal) {
-  const [nodes, groups, still] = [h("div"), h("div"), stillGroups()];
+  const [nodes, groups, stalled] = [h("div"), h("div"), stalls(signal)];
+  let before = null;
 
   async function askNodes() {
-    patch(nodes, await get("trouble", {}, signal).then(ofNodes, () => []));
+    try {
+      const answer = await get("trouble", {}, signal);
+      patch(nodes, ofNodes(answer, before));
+      before = answer;
+    } catch (error) {
+      patch(nodes, unknown("the state of the cluster", error));
+    }
   }
 
   async function askGroups() {
-    const found = still(await get("lagging", {}, signal).catch(() => []));
-    const more = found.length - GROUPS_NAMED;
-    const lines = found
-      .sort((a, b) => b.lag - a.lag)
-      .slice(0, GROUPS_NAMED)
-      .map(ofGroup);
-    if (more > 0) lines.push(line("warn", `So do ${count(more)} more.`));
-    patch(groups, lines);
+    patch(groups, await stalled().then(ofGroups, (why) => unknown("the state of consumers", why)));
   }
 
   poll(signal, askNodes, NODES_PERIOD_MS);

@@ -29,7 +29,7 @@ use crate::shard::clients::fetch::progress::{FetchPartition, readable_end};
 use crate::shard::clients::fetch::reader::Goal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
-use hutong_protocol::kafka::record_batch;
+use hutong_protocol::kafka::{record_batch, records_end};
 use hutong_protocol::limits::LOOKUP_BYTES_MAX;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Time;
@@ -72,6 +72,8 @@ enum Found {
     /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
     /// epoch of the next one.
     Offset(Offset, Term),
+    /// The same for the latest offset, and where the records end.
+    Latest(Offset, Term, Offset),
     Lookup(Wanted, Goal, Range<Offset>),
     Nothing,
     Error(ErrorCode),
@@ -105,6 +107,13 @@ pub(crate) fn on_list_offsets<P: Page>(
                 Found::Offset(offset, epoch) => {
                     answer.offset = offset.0;
                     name_epoch(&mut answer, ticket.version(), epoch.0 as i32);
+                }
+                Found::Latest(offset, epoch, end) => {
+                    answer.offset = offset.0;
+                    name_epoch(&mut answer, ticket.version(), epoch.0 as i32);
+                    if request.unknown_tagged_fields.contains_key(&records_end::TAG) {
+                        records_end::add_to(&mut answer, end.0);
+                    }
                 }
                 Found::Nothing => {}
                 Found::Error(error) => answer.error_code = error.code(),
@@ -170,7 +179,7 @@ fn find_in(
     end: Offset,
 ) -> Found {
     match timestamp {
-        LATEST => Found::Offset(end, current),
+        LATEST => Found::Latest(end, current, partition.records_end()),
         EARLIEST | EARLIEST_LOCAL => {
             Found::Offset(partition.log_start(), partition.first_epoch().unwrap_or(current))
         }

@@ -1,0 +1,42 @@
+//! Tests that the page, the commands and the metrics count the same lag.
+
+use serde_json::{Value, json};
+
+use super::PAGE;
+use super::browser::{Browser, hutong};
+use crate::broker::Broker;
+use crate::console::{produce, run};
+use crate::nodes::Nodes;
+use crate::scrape::{METRICS, Scrape};
+use crate::waiting::{PATIENCE, wait_until};
+
+/// All say that the only group has this lag.
+#[track_caller]
+pub fn assert_lag(nodes: &[Broker], group: &str, lag: i64) {
+    wait_until("the metrics have the lag", PATIENCE, || {
+        let each = nodes
+            .iter()
+            .map(|node| Scrape::of(node).sum("hutong_consumer_group_total_lag_records", &[]));
+        each.sum::<f64>() == lag as f64
+    });
+    let (at, browser) = (&nodes[0].address(), Browser::at(&nodes[0]));
+    let described = run(at, &format!("group describe {group}"));
+    assert!(
+        [",", "\n"].iter().any(|end| described.contains(&format!(" lag {lag}{end}"))),
+        "{described}"
+    );
+    let listed: Value = serde_json::from_str(&run(at, "group list --json")).unwrap();
+    let (all, one) = (browser.get("groups"), browser.get(&format!("group?group={group}")));
+    assert_eq!([&listed[0], &all["rows"][0], &one].map(|it| &it["lag"]), [&json!(lag); 3]);
+}
+
+#[test]
+fn deleted_records_are_no_lag_on_whichever_node_they_were() {
+    let nodes = Nodes::start(3, &[PAGE, METRICS].concat());
+    let node = &nodes.all[0];
+    hutong(node, "topic create t -p 3 -r 1");
+    (0..3).for_each(|it| drop(produce(&node.address(), &format!("t -p {it}"), "a\nb\nc\n")));
+    hutong(node, "group reset-offsets g --topic t --to-earliest --execute");
+    hutong(node, "topic trim t --before 2 --execute");
+    assert_lag(&nodes.all, "g", 3);
+}
