@@ -340,6 +340,16 @@ pub const CONSUMER_GROUP_NAME_BYTES_MAX: usize = 1024;
 /// How many consumer groups may have settings of their own.
 pub const CONFIGURED_GROUPS_MAX: usize = 10_000;
 
+/// How many promoted topics a cluster remembers. Beyond that it forgets the oldest.
+pub const PROMOTED_TOPICS_MAX: usize = 100_000;
+
+/// How many ACLs and quotas a cluster remembers as copied by mirrors.
+pub const MIRROR_RECEIPTS_MAX: usize = 2 * ACLS_MAX;
+
+/// The largest state of a queue that a mirror copies, which is about 100,000 ranges of unfinished
+/// records. Of a larger one it only copies the start offset.
+pub const QUEUE_IMAGE_BYTES_MAX: usize = 3 << 20;
+
 /// How many share groups a cluster may have.
 pub const SHARE_GROUPS_MAX: usize = 10_000;
 
@@ -693,6 +703,7 @@ const _: () = {
     assert!(window < PEER_UNSENT_BYTES_MAX as u64 && window < PEER_QUEUE_BYTES_MAX as u64);
     assert!(READ_CHUNK_BYTES.is_multiple_of(ENTRY_ALIGN_BYTES));
     assert!(SMALL_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
+    assert!(QUEUE_IMAGE_BYTES_MAX + SMALL_FRAME_BYTES_MAX <= PARTITIONS_FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < LONG_POLL_PARTITIONS_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < FETCH_SESSION_PARTITIONS_MAX);

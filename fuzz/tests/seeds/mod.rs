@@ -216,6 +216,7 @@ pub fn groups() -> Vec<Vec<u8>> {
         metadata: "here".to_owned(),
         committed_at: 1000,
         expires_at: Some(2000),
+        copied: None,
     };
     let member = ClassicMember { id: "classic".to_owned(), ..ClassicMember::default() };
     let id: Rc<str> = Rc::from("member");

@@ -90,6 +90,7 @@ fn queue_records(data: &[u8]) -> Vec<Value> {
     let records = queues::Record::decode_all(data).flatten().map(|record| {
         let (id, what) = match record {
             queues::Record::Begin { id, offset, .. } => (id, format!("begins at offset {offset}")),
+            queues::Record::Copied(id, _) => (id, "is copied by a mirror".to_owned()),
             queues::Record::Drop(id) => (id, "is deleted".to_owned()),
             queues::Record::Change(id, edits) => (id, format!("changes in {} places", edits.len())),
         };
@@ -108,7 +109,10 @@ fn name(command: &Command) -> String {
         Command::AlterGroupConfig { .. } => "alter group config",
         Command::ChangeShareGroup { id, change } => return format!("{change} {id}"),
         Command::AddPartitionIn { .. } => "add partition for dead letters",
-        Command::AllocateProducerIds { .. } => "allocate producer ids",
+        Command::AllocateProducerIds { .. } | Command::AllocateOwnProducerIds { .. } => {
+            "allocate producer ids"
+        }
+        Command::ChangeReceipts(_) => "change receipts of a mirror",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
         Command::SetTransactionVersion(_) => "set transaction version",

@@ -13,7 +13,8 @@
 //! 5 offsets expired    list of: partition key u32 | committed at i64
 //! 6 members changed    a batch, as `modern/record` draws it
 //! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
-//! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | ? expires at i64
+//! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | flags u8 |
+//!           with flag 1: expires at i64 | with flag 2, from level 4 on: copied offset i64
 //! state     generation i32 | protocol type string | ? protocol string | ? leader string |
 //!           changed at i64 | list of members
 //! member    id string | ? instance id string | client id string | client host string |
@@ -106,6 +107,8 @@ pub struct CommittedOffset {
     pub committed_at: i64,
     /// When the offset expires, if the consumer has set that, in milliseconds since 1970.
     pub expires_at: Option<i64>,
+    /// The offset that a mirror has copied last. In a record, only a mirror's commit has it.
+    pub copied: Option<i64>,
 }
 
 /// The state of a classic group when its last generation was synced, or when it became empty.
@@ -292,17 +295,19 @@ impl CommittedOffset {
         out.extend(self.leader_epoch.to_le_bytes());
         put_bytes(out, self.metadata.as_bytes());
         out.extend(self.committed_at.to_le_bytes());
-        put_option(out, self.expires_at, |out, at| out.extend(at.to_le_bytes()));
+        out.push(u8::from(self.expires_at.is_some()) | u8::from(self.copied.is_some()) << 1);
+        self.expires_at.iter().chain(&self.copied).for_each(|it| out.extend(it.to_le_bytes()));
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<CommittedOffset, DecodeError> {
-        Ok(CommittedOffset {
-            offset: reader.i64()?,
-            leader_epoch: reader.i32()?,
-            metadata: string(reader)?,
-            committed_at: reader.i64()?,
-            expires_at: reader.option(Reader::i64)?,
-        })
+        let (offset, leader_epoch, metadata) = (reader.i64()?, reader.i32()?, string(reader)?);
+        let (committed_at, flags) = (reader.i64()?, reader.u8()?);
+        if flags > 3 {
+            return Err(DecodeError::UnknownTag { what: "flags of an offset", tag: flags });
+        }
+        let mut flagged = |flag: u8| (flags & flag != 0).then(|| reader.i64()).transpose();
+        let (expires_at, copied) = (flagged(1)?, flagged(2)?);
+        Ok(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at, copied })
     }
 }
 

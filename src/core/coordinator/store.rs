@@ -106,7 +106,8 @@ impl Store {
         match record {
             Record::OffsetsCommitted { group, offsets } => {
                 self.unstage(&group, offsets.iter().map(|(key, _)| *key));
-                self.groups.entry(group).or_default().offsets.extend(offsets);
+                let stored = &mut self.groups.entry(group).or_default().offsets;
+                offsets.into_iter().for_each(|(key, offset)| commit(stored, key, offset));
             }
             Record::OffsetsStaged { group, producer_id, offsets, .. } => {
                 self.stage(&group, producer_id, offsets);
@@ -252,6 +253,19 @@ impl replicated::Store for Store {
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         Store::decode(bytes).map(|store| *self = store)
+    }
+}
+
+fn commit(
+    all: &mut BTreeMap<PartitionKey, CommittedOffset>,
+    key: PartitionKey,
+    new: CommittedOffset,
+) {
+    let Some(old) = all.get_mut(&key) else { return drop(all.insert(key, new)) };
+    // A mirror that only renews an offset must not undo a commit that has overtaken it.
+    let is_overtaken = new.copied.is_some() && new.copied == old.copied && new.offset != old.offset;
+    if !is_overtaken {
+        *old = CommittedOffset { copied: new.copied.or(old.copied), ..new };
     }
 }
 

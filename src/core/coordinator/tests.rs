@@ -188,5 +188,12 @@ pub fn subscribing<'a>(member_id: &'a str, member_epoch: i32, topic: &'a str) ->
 
 pub fn committed(offset: i64) -> CommittedOffset {
     let metadata = String::new();
-    CommittedOffset { offset, leader_epoch: -1, metadata, committed_at: 0, expires_at: None }
+    CommittedOffset {
+        offset,
+        leader_epoch: -1,
+        metadata,
+        committed_at: 0,
+        expires_at: None,
+        copied: None,
+    }
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
-use super::command::{Command, Down, PRODUCER_IDS_PER_BLOCK_MAX};
+use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::placement::place;
@@ -54,7 +54,9 @@ impl Catalog {
             Command::AddPartitionIn { id, group } => {
                 self.checked_partition_in(id, *group).map(drop)
             }
-            Command::AllocateProducerIds { count } => self.checked_producer_ids(*count).map(drop),
+            Command::AllocateProducerIds { count }
+            | Command::AllocateOwnProducerIds { count, .. } => self.checked_producer_ids(*count),
+            Command::ChangeReceipts(change) => self.checked_receipts(change),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
             Command::Access(change) => self.access.check(change, self.level),
@@ -104,11 +106,11 @@ impl Catalog {
                 let added = self.give_keys(vec![*group]);
                 Ok(self.grow(id, first, added))
             }
-            Command::AllocateProducerIds { count } => {
-                let next = self.checked_producer_ids(*count)?;
-                let first = std::mem::replace(&mut self.next_producer_id, next);
-                Ok(Applied::ProducerIds { first, count: *count })
+            Command::AllocateProducerIds { count } => self.allocate(*count, None),
+            Command::AllocateOwnProducerIds { count, random } => {
+                self.allocate(*count, Some(*random))
             }
+            Command::ChangeReceipts(change) => self.change_receipts(change),
             Command::SetLayout { layout } => {
                 self.checked_layout(layout)?;
                 self.set_layout(Layout::clone(layout));
@@ -132,10 +134,23 @@ impl Catalog {
         }
     }
 
+    fn allocate(&mut self, count: u32, random: Option<u64>) -> Result<Applied, CatalogError> {
+        self.checked_producer_ids(count)?;
+        let (own, mut first) = (OWN_PRODUCER_IDS, self.next_producer_id);
+        if let Some(random) = random.filter(|_| first < own.start) {
+            first = own.start + (random % (own.end - own.start) as u64) as i64;
+        }
+        self.next_producer_id = first + i64::from(count);
+        Ok(Applied::ProducerIds { first, count })
+    }
+
     fn create_topic(&mut self, name: &str, id: TopicId, new: NewTopic) -> Applied {
         let NewTopic { count, copies, layout, candidates, config } = new;
         if let Some(layout) = layout {
             self.set_layout(layout);
+        }
+        if config.is_mirror {
+            self.mirrored.forget(name);
         }
         let groups = place(&self.loads, &candidates, &[], count);
         let partitions = self.give_keys(groups);
@@ -378,14 +393,13 @@ impl Catalog {
         Ok(self.group_configs.changed(id, changes, replace_all, all)?)
     }
 
-    /// Returns the first producer id after a block of `count`.
-    fn checked_producer_ids(&self, count: u32) -> Result<i64, CatalogError> {
+    fn checked_producer_ids(&self, count: u32) -> Result<(), CatalogError> {
         if !(1..=PRODUCER_IDS_PER_BLOCK_MAX).contains(&count) {
             return Err(CatalogError::InvalidProducerIds(format!(
                 "A block has 1 to {PRODUCER_IDS_PER_BLOCK_MAX} producer ids, not {count}."
             )));
         }
-        self.next_producer_id.checked_add(i64::from(count)).ok_or_else(|| {
+        self.next_producer_id.checked_add(i64::from(count)).map(drop).ok_or_else(|| {
             CatalogError::InvalidProducerIds("All producer ids have been given.".to_owned())
         })
     }

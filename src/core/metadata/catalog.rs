@@ -13,6 +13,7 @@ use super::access::Access;
 use super::broker_config::{BrokerConfig, ConsumerGroupConfig};
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
+use super::mirrored::Mirrored;
 use super::name::collision_form;
 use super::placement::coordinator_of;
 use super::share_groups::ShareGroups;
@@ -68,6 +69,7 @@ pub struct Catalog {
     pub(super) group_configs: GroupConfigs,
     pub(super) share_groups: ShareGroups,
     pub(super) access: Access,
+    pub(super) mirrored: Mirrored,
     slots: Vec<Option<Topic>>,
     free_slots: Vec<u32>,
     /// Topics in the order of their names, for lists.
@@ -97,6 +99,7 @@ impl Catalog {
             group_configs: GroupConfigs::default(),
             share_groups: ShareGroups::default(),
             access: Access::default(),
+            mirrored: Mirrored::default(),
             slots: Vec::new(),
             free_slots: Vec::new(),
             by_name: BTreeMap::new(),
@@ -291,6 +294,11 @@ impl Catalog {
     pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
         let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
         if let Some(Some(topic)) = slot {
+            if let Some(mark) = topic.config.mirror_source().filter(|_| !config.is_mirror)
+                && self.level >= FeatureLevel::MOVES
+            {
+                self.mirrored.promote(&topic.name, mark, self.version);
+            }
             topic.config = config;
         }
     }
@@ -323,6 +331,7 @@ impl PartialEq for Catalog {
             && self.group_configs == other.group_configs
             && self.share_groups == other.share_groups
             && self.access == other.access
+            && self.mirrored == other.mirrored
             && self.topics().eq(other.topics())
     }
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::layout::Layout;
+use super::mirrored::ReceiptChange;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
 use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX};
@@ -26,6 +27,10 @@ const FORMAT_VERSION: u8 = 1;
 
 /// How many producer ids one command may allocate.
 pub(crate) const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
+
+/// From level 4 on, a cluster's producer ids begin at a random one of these. Kafka and earlier
+/// levels count from 0, and never come that far. JSON's numbers are exact up to twice the end.
+pub(crate) const OWN_PRODUCER_IDS: std::ops::Range<i64> = 1 << 40..1 << 52;
 
 /// The nodes that were unreachable when the command was made. New partitions avoid groups that need
 /// these nodes.
@@ -111,6 +116,15 @@ pub enum Command {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
     },
+    /// The same, from level 4 on.
+    AllocateOwnProducerIds {
+        /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
+        count: u32,
+        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin, unless they are there.
+        random: u64,
+    },
+    /// Notes which ACLs or quotas a mirror has copied.
+    ChangeReceipts(ReceiptChange),
     /// Replaces the layout: the nodes, and the groups that they hold.
     SetLayout {
         /// The new layout. Its epoch must follow that of the current one.
@@ -169,6 +183,11 @@ impl Command {
                 out.extend_from_slice(&group.0.to_le_bytes());
             }
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
+            Command::AllocateOwnProducerIds { count, random } => {
+                out.extend_from_slice(&count.to_le_bytes());
+                out.extend_from_slice(&random.to_le_bytes());
+            }
+            Command::ChangeReceipts(change) => change.encode(out),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
             Command::SetTransactionVersion(to) => out.extend_from_slice(&to.to_le_bytes()),
@@ -211,6 +230,8 @@ impl Command {
             Command::AlterGroupConfig { .. } => 13,
             Command::ChangeShareGroup { .. } => 14,
             Command::AddPartitionIn { .. } => 15,
+            Command::AllocateOwnProducerIds { .. } => 16,
+            Command::ChangeReceipts(_) => 17,
         }
     }
 
@@ -257,6 +278,8 @@ impl Command {
                 id: reader.topic_id()?,
                 group: RaftGroupId(reader.u32()?),
             },
+            16 => Command::AllocateOwnProducerIds { count: reader.u32()?, random: reader.u64()? },
+            17 => Command::ChangeReceipts(ReceiptChange::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

@@ -36,6 +36,7 @@
 //! - `first_settings`: the settings of the cluster that a node is started with
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
+//! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
 //! - `words`: commands in words, for the audit log
 
 pub mod access;
@@ -49,6 +50,7 @@ mod error;
 pub mod first_settings;
 mod group_config;
 pub mod layout;
+mod mirrored;
 pub mod name;
 mod other_names;
 pub mod placement;
@@ -72,6 +74,7 @@ pub use command::Command;
 pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;
+pub use mirrored::ReceiptChange;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use share_config::{Reset, ShareConfig};
 pub use share_groups::{NO_QUEUES, ShareChange, ShareGroup, ShareGroups, Subscription};

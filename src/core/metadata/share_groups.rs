@@ -227,7 +227,7 @@ impl Catalog {
 
 impl ShareChange {
     /// The topics that it names, each once.
-    pub(super) fn topics(&self) -> Vec<TopicId> {
+    pub(crate) fn topics(&self) -> Vec<TopicId> {
         let mut topics = match self {
             ShareChange::Subscribe(topics) | ShareChange::DeleteOffsets(topics) => topics.clone(),
             ShareChange::AlterOffsets(starts) => starts.iter().map(|(topic, ..)| *topic).collect(),

@@ -16,12 +16,19 @@
 //! 6 u8 | groups u32, in the order of their ids, each: id string | settings map
 //! ```
 //!
-//! If there are share groups, this comes first of all:
+//! If there are share groups, this comes before that:
 //!
 //! ```text
 //! 7 u8 | groups u32, in the order of their ids, each: id string | since u64 | subscriptions u32,
 //!     each: topic id 16 bytes | key u64 | partitions i32 | altered starts u32,
 //!         each: partition i32 | number u64 | offset i64
+//! ```
+//!
+//! If it remembers anything of mirrors, this comes first of all:
+//!
+//! ```text
+//! 8 u8 | promoted topics u32, in name order, each: name string | version u64 | origin string
+//! receipts u32, in order, each: list u64 | receipt u64
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -38,6 +45,7 @@ use super::catalog::{Catalog, PartitionPlacement, Topic};
 use super::codec::{put_settings, read_settings};
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
+use super::mirrored::Mirrored;
 use super::name;
 use super::setting::ConfigError;
 use super::share_groups::ShareGroups;
@@ -58,6 +66,8 @@ const WITH_FEATURES: u8 = 5;
 const WITH_GROUPS: u8 = 6;
 /// Share groups, and behind them a catalog of another format.
 const WITH_SHARES: u8 = 7;
+/// What it remembers of mirrors, and behind that a catalog of another format.
+const WITH_MIRRORED: u8 = 8;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -65,6 +75,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if !self.mirrored.is_empty() {
+            out.push(WITH_MIRRORED);
+            self.mirrored.encode(out);
+        }
         if !self.share_groups.is_empty() {
             out.push(WITH_SHARES);
             self.share_groups.encode(out);
@@ -107,6 +121,19 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        let [WITH_MIRRORED, bytes @ ..] = bytes else { return Catalog::decode_shares(bytes) };
+        let mut reader = Reader::new(bytes);
+        let mirrored = Mirrored::decode(&mut reader)?;
+        let mut catalog = Catalog::decode_shares(reader.rest)?;
+        if mirrored.is_empty() || catalog.level < FeatureLevel::MOVES {
+            return inconsistent("it has a place for mirrors, but can remember none".to_owned());
+        }
+        catalog.mirrored = mirrored;
+        Ok(catalog)
+    }
+
+    /// Reads the share groups and all behind them.
+    fn decode_shares(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_SHARES, bytes @ ..] = bytes else { return Catalog::decode_settings(bytes) };
         let mut reader = Reader::new(bytes);
         let share_groups = ShareGroups::decode(&mut reader)?;

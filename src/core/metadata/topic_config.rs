@@ -198,8 +198,9 @@ impl TopicConfig {
         let policy = all.value(&config.raw, CLEANUP_POLICY).unwrap_or(DELETE);
         let has = |wanted| list_items(policy).any(|item| item == wanted);
         config.compaction = has(COMPACT).then(|| Compaction::read(&config.raw, all));
-        if !has(DELETE) {
-            config.is_only_compacted = has(COMPACT);
+        config.is_only_compacted = has(COMPACT) && !has(DELETE);
+        // A source may serve records long after their retention. Its mirror moves the log start.
+        if !has(DELETE) || config.is_mirror {
             (config.retention_ms, config.retention_bytes) = (None, None);
         }
         Ok(config)

@@ -77,8 +77,9 @@ pub(super) const OF_LEVEL_3: &[Setting] = &[
          partition beside each partition that they read.",
     ),
     text(MIRROR_SOURCE, "", Rule::Any).about(
-        "The topic that this one is a copy of. While it is set, only a mirror can write here. \
-         'hutong mirror run' sets it, and 'hutong mirror promote' removes it.",
+        "The topic that this one is a copy of. While it is set, only a mirror can write here, \
+         and retention deletes nothing. 'hutong mirror run' sets it, and 'hutong mirror promote' \
+         removes it.",
     ),
 ];
 

@@ -36,7 +36,13 @@ impl Catalog {
             Command::AddPartitionIn { id, group } => {
                 format!("give topic {} a partition in group {group}", topic(id))
             }
-            Command::AllocateProducerIds { count } => format!("allocate {count} producer ids"),
+            Command::AllocateProducerIds { count }
+            | Command::AllocateOwnProducerIds { count, .. } => {
+                format!("allocate {count} producer ids")
+            }
+            Command::ChangeReceipts(change) => {
+                format!("change {} receipts of a mirror", change.receipts.len())
+            }
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),
             Command::Access(change) => change.to_string(),

@@ -74,16 +74,38 @@ impl Leader {
         id: QueueId,
         (number, lanes, offset): (u64, u8, i64),
     ) -> bool {
+        let record = Record::Begin { id, number, lanes, offset };
+        self.replace(store, id, &Queue::new(number, lanes, offset), |out| record.encode(out))
+    }
+
+    /// Replaces a queue by a mirror's. Returns false if the Raft group has no room for it.
+    pub(crate) fn import(&mut self, store: &Store, id: QueueId, queue: &Queue) -> bool {
+        let (all, old, new) = (store.places(), store.places_of(id), queue.places());
+        // As with deliveries, a queue may pass the bound once.
+        let fits = |all, old, new| new <= old || all - old < self.bounds.places;
+        fits(all.0, old.0, new.0)
+            && fits(all.1, old.1, new.1)
+            && self.replace(store, id, queue, |out| queue.encode(id, out))
+    }
+
+    fn replace(
+        &mut self,
+        store: &Store,
+        id: QueueId,
+        queue: &Queue,
+        record: impl FnOnce(&mut Vec<u8>),
+    ) -> bool {
         let count = store.iter().len().max(self.queues.len());
         if count >= QUEUES_MAX && self.number(store, id).is_none() {
             return false;
         }
         self.forget(id);
         let batch = self.outbox.batch();
-        Record::Begin { id, number, lanes, offset }.encode(&mut batch.records);
-        let mut live = Live::of(&Queue::new(number, lanes, offset));
+        record(&mut batch.records);
+        let mut live = Live::of(queue);
         (live.begun_in, self.append_at) = (batch.number, Time(0));
         self.queues.insert(id, live);
+        self.dying.extend(queue.has_dying().then_some(id));
         true
     }
 

@@ -12,10 +12,12 @@
 //! - `acknowledge`: the ends of deliveries
 //! - `sift`: sorts records by priority, filter and due time
 //! - `letters`: dead letters
+//! - `image`: a queue on its way to another cluster
 //! - `members`: the members of share groups, and their partitions
 //! - `message`: the question for a queue's state, from a coordinator to a partition's leader
 
 mod acknowledge;
+mod image;
 mod lane;
 mod leader;
 mod letters;
@@ -34,5 +36,5 @@ pub use acknowledge::{Acknowledgement, Refusal, acknowledgements};
 pub use leader::Leader;
 pub use letters::{Letters, Origin};
 pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};
-pub use record::{Edit, QueueId, Record};
+pub use record::{Copied, Edit, QueueId, Record};
 pub use store::{Queue, Store};

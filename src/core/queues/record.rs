@@ -57,16 +57,29 @@ pub enum Edit {
     Stretch(i64, Option<Stretch>),
 }
 
+/// What a queue remembers of the last state that a mirror has given it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Copied {
+    /// That state's fingerprint at the source.
+    pub print: u64,
+    /// The queue's number at that time. A reset gives it a higher one.
+    pub number: u64,
+    /// Whether it has delivered a record since.
+    pub has_run: bool,
+}
+
 /// A record about a queue. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The queue begins at an offset, and forgets all that it had. `number` is that of the
+    /// The queue begins at an offset, and forgets all its records. `number` is that of the
     /// subscription or the altered start offset that it follows.
     Begin { id: QueueId, number: u64, lanes: u8, offset: i64 },
     /// The queue is deleted.
     Drop(QueueId),
     /// Edits that belong together, each with its lane.
     Change(QueueId, Vec<(u8, Edit)>),
+    /// The records before this one came from a mirror. From level 4 on.
+    Copied(QueueId, Copied),
 }
 
 impl QueueId {
@@ -98,10 +111,13 @@ impl Record {
             Record::Change(id, edits) => {
                 out.push(3);
                 id.encode(out);
-                put_list(out, edits, |out, (lane, edit)| {
-                    out.push(*lane);
-                    edit.encode(out);
-                });
+                put_edits(out, edits);
+            }
+            Record::Copied(id, Copied { print, number, has_run }) => {
+                out.push(4);
+                id.encode(out);
+                out.extend([*print, *number].map(u64::to_le_bytes).as_flattened());
+                out.push(u8::from(*has_run));
             }
         }
     }
@@ -110,18 +126,32 @@ impl Record {
     pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
         read_all(bytes, |reader| {
             let (tag, id) = (reader.u8()?, QueueId::decode(reader)?);
-            let edit = |it: &mut Reader<'_>| Ok((it.u8()?, Edit::decode(it)?));
             match tag {
                 1 => {
                     let (number, lanes) = (reader.u64()?, reader.u8()?);
                     Ok(Record::Begin { id, number, lanes, offset: offset(reader)? })
                 }
                 2 => Ok(Record::Drop(id)),
-                3 => Ok(Record::Change(id, read_list(reader, usize::MAX, edit)?)),
+                3 => Ok(Record::Change(id, read_edits(reader)?)),
+                4 => {
+                    let (print, number) = (reader.u64()?, reader.u64()?);
+                    Ok(Record::Copied(id, Copied { print, number, has_run: reader.boolean()? }))
+                }
                 tag => Err(DecodeError::UnknownTag { what: "record about a queue", tag }),
             }
         })
     }
+}
+
+pub(super) fn put_edits(out: &mut Vec<u8>, edits: &[(u8, Edit)]) {
+    put_list(out, edits, |out, (lane, edit)| {
+        out.push(*lane);
+        edit.encode(out);
+    });
+}
+
+pub(super) fn read_edits(reader: &mut Reader<'_>) -> Result<Vec<(u8, Edit)>, DecodeError> {
+    read_list(reader, usize::MAX, |it| Ok((it.u8()?, Edit::decode(it)?)))
 }
 
 impl Edit {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::ranges::Ranges;
-use super::record::{Edit, QueueId, Record, Span, Stretch};
+use super::record::{Copied, Edit, QueueId, Record, Span, Stretch};
 use hutong_protocol::model::codec::DecodeError;
 
 /// The committed state of a queue.
@@ -14,6 +14,8 @@ pub struct Queue {
     pub number: u64,
     /// From the lowest priority up. There is at least one.
     pub(super) lanes: Vec<StoredLane>,
+    /// It outlasts a reset.
+    pub copied: Option<Copied>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +36,7 @@ pub struct Store {
 impl Queue {
     pub(super) fn new(number: u64, lanes: u8, next: i64) -> Queue {
         let lane = StoredLane { next, ..StoredLane::default() };
-        Queue { number, lanes: vec![lane; lanes.max(1).into()] }
+        Queue { number, lanes: vec![lane; lanes.max(1).into()], copied: None }
     }
 
     /// The offset before which all records are finished.
@@ -50,11 +52,16 @@ impl Queue {
     /// counts.
     pub fn lag(&self, end: i64) -> i64 {
         let unseen = self.lanes.iter().map(|lane| end - lane.next).fold(0, i64::max);
+        (unseen + self.listed()).min(end - self.start()).max(0)
+    }
+
+    /// How many records wait in its spans and stretches.
+    pub(super) fn listed(&self) -> i64 {
         let listed = self.lanes.iter().map(|lane| {
             let delayed: u64 = lane.stretches.values().map(|it| u64::from(it.count)).sum();
             (lane.spans.offsets() + delayed) as i64
         });
-        (unseen + listed.sum::<i64>()).min(end - self.start()).max(0)
+        listed.sum()
     }
 
     pub(super) fn has_dying(&self) -> bool {
@@ -62,19 +69,41 @@ impl Queue {
         spans.any(|(_, span)| matches!(span, Span::Dying { .. }))
     }
 
-    fn places(&self) -> (usize, usize) {
+    /// The edits that lead from an empty queue to this one.
+    pub(super) fn edits(&self) -> Vec<(u8, Edit)> {
+        let edits = self.lanes.iter().zip(0..).flat_map(|(lane, index)| {
+            let spans = lane.spans.iter().map(|(offsets, it)| Edit::Span(offsets, Some(it)));
+            let stretches = lane.stretches.iter().map(|(at, it)| Edit::Stretch(*at, Some(*it)));
+            let all = spans.chain(stretches).chain([Edit::Next(lane.next)]);
+            all.map(move |edit| (index, edit))
+        });
+        edits.collect()
+    }
+
+    /// Appends the records that lead to this state.
+    pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
+        let (number, lanes) = (self.number, self.lanes.len() as u8);
+        Record::Begin { id, number, lanes, offset: 0 }.encode(out);
+        Record::Change(id, self.edits()).encode(out);
+        self.copied.into_iter().for_each(|copied| Record::Copied(id, copied).encode(out));
+    }
+
+    pub(super) fn places(&self) -> (usize, usize) {
         let add = |(spans, stretches), lane: &StoredLane| {
             (spans + lane.spans.count(), stretches + lane.stretches.len())
         };
         self.lanes.iter().fold((0, 0), add)
     }
 
-    fn edit(&mut self, (lane, edit): (u8, Edit)) -> Result<(), DecodeError> {
+    pub(super) fn edit(&mut self, (lane, edit): (u8, Edit)) -> Result<(), DecodeError> {
         let unknown = || DecodeError::Inconsistent(format!("a queue has no lane {lane}"));
         let lane = self.lanes.get_mut(usize::from(lane)).ok_or_else(unknown)?;
         match edit {
             Edit::Next(next) => lane.next = next,
             Edit::Span(offsets, span) => {
+                if let Some(copied) = &mut self.copied {
+                    copied.has_run |= matches!(span, Some(Span::Open { deliveries: 1.., .. }));
+                }
                 lane.spans.take(offsets.clone());
                 span.into_iter().for_each(|span| lane.spans.put(offsets.clone(), span));
             }
@@ -115,16 +144,23 @@ impl Store {
     }
 
     fn apply(&mut self, record: Record) -> Result<(), DecodeError> {
-        let (Record::Begin { id, .. } | Record::Drop(id) | Record::Change(id, _)) = record;
+        let (Record::Begin { id, .. }
+        | Record::Drop(id)
+        | Record::Change(id, _)
+        | Record::Copied(id, _)) = record;
         let before = self.places_of(id);
         let mut applied = Ok(());
+        let unknown = || DecodeError::Inconsistent("a queue has never begun".into());
         match record {
             Record::Begin { number, lanes, offset, .. } => {
-                self.queues.insert(id, Queue::new(number, lanes, offset));
+                let copied = self.get(id).and_then(|old| old.copied);
+                self.queues.insert(id, Queue { copied, ..Queue::new(number, lanes, offset) });
+            }
+            Record::Copied(_, copied) => {
+                self.queues.get_mut(&id).ok_or_else(unknown)?.copied = Some(copied);
             }
             Record::Drop(_) => drop(self.queues.remove(&id)),
             Record::Change(_, edits) => {
-                let unknown = || DecodeError::Inconsistent("a queue has never begun".into());
                 let queue = self.queues.get_mut(&id).ok_or_else(unknown)?;
                 applied = edits.into_iter().try_for_each(|edit| queue.edit(edit));
             }
@@ -134,7 +170,7 @@ impl Store {
         applied
     }
 
-    fn places_of(&self, id: QueueId) -> (usize, usize) {
+    pub(super) fn places_of(&self, id: QueueId) -> (usize, usize) {
         self.get(id).map_or((0, 0), Queue::places)
     }
 
@@ -145,7 +181,10 @@ impl Store {
         for id in lost.collect::<Vec<_>>() {
             self.apply(Record::Drop(id)).expect("a queue can always be dropped");
         }
-        self.queues.values_mut().for_each(|queue| queue.number = queue.number.min(version));
+        for queue in self.queues.values_mut() {
+            queue.number = queue.number.min(version);
+            queue.copied.iter_mut().for_each(|it| it.number = it.number.min(version));
+        }
     }
 }
 
@@ -155,16 +194,7 @@ impl crate::replicated::Store for Store {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        for (id, Queue { number, lanes }) in self.iter() {
-            Record::Begin { id, number: *number, lanes: lanes.len() as u8, offset: 0 }.encode(out);
-            let edits = lanes.iter().zip(0..).flat_map(|(lane, index)| {
-                let spans = lane.spans.iter().map(|(offsets, it)| Edit::Span(offsets, Some(it)));
-                let stretches = lane.stretches.iter().map(|(at, it)| Edit::Stretch(*at, Some(*it)));
-                let all = spans.chain(stretches).chain([Edit::Next(lane.next)]);
-                all.map(move |edit| (index, edit))
-            });
-            Record::Change(id, edits.collect()).encode(out);
-        }
+        self.iter().for_each(|(id, queue)| queue.encode(id, out));
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {

@@ -170,7 +170,7 @@ impl<P: Page> Shard<P> {
             repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
             settling: BTreeMap::new(),
             admin_requests: AdminRequests::default(),
-            producer_ids: ProducerIds::default(),
+            producer_ids: ProducerIds::new(config.seed),
             consumer_groups: ConsumerGroups::default(),
             transactions: Transactions::default(),
             shares: Shares::new(),

@@ -16,6 +16,7 @@
 //!   tools
 //! - `control_batch`: the marker that ends a transaction
 //! - `mirror`: batches that keep the offsets of another cluster
+//! - `mirror_fields`: the tagged fields by which a mirror copies and compares all else
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -40,6 +41,7 @@ pub mod frame;
 pub mod header;
 pub mod leader_hint;
 pub mod mirror;
+pub mod mirror_fields;
 pub mod partition_group;
 pub mod partitioner;
 pub mod produce;

@@ -6,9 +6,10 @@
 
 use super::error_code::ErrorCode;
 use super::header::RequestHeader;
+use super::mirror_fields::{Images, MIRROR_TAG};
 use super::share::{LAG_FROM, put_told};
 use super::varint::put_unsigned;
-use super::wire::{begin_frame, end_frame, put_count, put_string};
+use super::wire::{KafkaFields, begin_frame, end_frame, put_count, put_string};
 use crate::model::codec::{DecodeError, Reader};
 use crate::model::ids::TopicId;
 
@@ -125,6 +126,50 @@ pub fn offsets_response(
     out.push(0);
     end_frame(out, 0, 0);
     frame
+}
+
+/// The frame that answers a mirror's request.
+pub fn images_response(header: &RequestHeader, throttle_ms: i32, images: &Images) -> Vec<u8> {
+    let (mut frame, field) = (Vec::new(), images.encode());
+    begin_frame(&mut frame, header.correlation_id, true);
+    frame.extend(throttle_ms.to_be_bytes());
+    put_count(&mut frame, true, 0);
+    for number in [1, MIRROR_TAG as u32, field.len() as u32] {
+        put_unsigned(&mut frame, number);
+    }
+    frame.extend(field);
+    end_frame(&mut frame, 0, 0);
+    frame
+}
+
+/// The body of a response of version 1 as version 0 has it, and the lags that were taken out.
+pub fn without_lags(body: &[u8]) -> Result<(Vec<u8>, Vec<i64>), super::decode_error::DecodeError> {
+    let (mut reader, mut kept, mut lags) = (KafkaFields::new(body, 4), Vec::new(), Vec::new());
+    let mut from = 0;
+    let skip_error = |it: &mut KafkaFields<'_>| {
+        it.i16()?;
+        it.nullable_string(true)?;
+        it.skip_tagged_fields()
+    };
+    for _group in 0..reader.count(true)? {
+        reader.nullable_string(true)?;
+        for _topic in 0..reader.count(true)? {
+            reader.nullable_string(true)?;
+            reader.take(size_of::<TopicId>())?;
+            for _partition in 0..reader.count(true)? {
+                // Its number, its start offset and its leader's epoch.
+                reader.take(4 + 8 + 4)?;
+                kept.extend(&body[from..reader.at()]);
+                lags.extend(reader.take(8)?.first_chunk().map(|it| i64::from_be_bytes(*it)));
+                from = reader.at();
+                skip_error(&mut reader)?;
+            }
+            reader.skip_tagged_fields()?;
+        }
+        skip_error(&mut reader)?;
+    }
+    kept.extend(&body[from..]);
+    Ok((kept, lags))
 }
 
 fn put_partition(out: &mut Vec<u8>, version: i16, found: Result<Option<QueueState>, ErrorCode>) {

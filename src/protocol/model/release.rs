@@ -30,6 +30,9 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The first level with share groups, and with the settings of queues.
     pub const QUEUES: FeatureLevel = FeatureLevel(3);
+    /// The first level at which a cluster remembers what mirrors have copied and promoted, and has
+    /// producer ids of its own.
+    pub const MOVES: FeatureLevel = FeatureLevel(4);
     /// The first level with racks, one port for all shards, backups of a whole cluster, and a group
     /// 0 that is kept free of records.
     pub const ZONES: FeatureLevel = FeatureLevel(3);

@@ -318,3 +318,45 @@ fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
         assert_eq!((is_denied, end_of(&mut node, "copy")), (end == 0, end));
     }
 }
+
+#[test]
+fn the_fields_of_a_mirror_need_their_rights() {
+    use hutong_protocol::kafka::error_code::ErrorCode;
+    use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, MIRROR_TAG, Wanted};
+    use hutong_protocol::model::{MIRROR_SOURCE, ids::TopicId};
+    use kafka_protocol::messages::{self as kafka, alter_share_group_offsets_request as alter};
+    let mut node = Node::guarded();
+    let made = node.must(&create_topic("copy", 1, 1, &[(MIRROR_SOURCE, "elsewhere")]));
+    let partition = (TopicId(*made.topics[0].topic_id.as_bytes()), 0);
+    let topic = alter::AlterShareGroupOffsetsRequestTopic::default().with_topic_name(text("copy"));
+    let start = kafka::AlterShareGroupOffsetsRequest::default().with_group_id(text("g"));
+    node.must(&start.with_topics(vec![topic.with_partitions(vec![Default::default()])]));
+    let field = |bytes: Vec<u8>| [(MIRROR_TAG, bytes.into())].into();
+    let wanted = field(Wanted { group: "g".into(), partitions: vec![partition] }.encode());
+    let read =
+        kafka::DescribeShareGroupOffsetsRequest::default().with_unknown_tagged_fields(wanted);
+    let imports =
+        Import::encode_all(&[Import { partition, replaces: Some(0), image: Image::at(0) }]);
+    let write = kafka::ShareAcknowledgeRequest::default().with_group_id(Some(text("g")));
+    let (write, ann) = (write.with_unknown_tagged_fields(field(imports)), node.client("ann"));
+    let (group, topic) =
+        (ErrorCode::GROUP_AUTHORIZATION_FAILED, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    for (right, on, expected) in [
+        (WRITE, Topic("other"), (Some(group), group)),
+        (READ, Group("g"), (Some(topic), topic)),
+        (READ, Topic("copy"), (None, topic)),
+        (ALTER_CONFIGS, Topic("copy"), (None, ErrorCode::NONE)),
+    ] {
+        node.grant(&[allow("ann", right, on)]);
+        let mut images =
+            Images::decode(&node.ask(ann, 0, &read).unknown_tagged_fields[&MIRROR_TAG]).unwrap();
+        let told = node.ask(ann, 1, &write);
+        let code = told.responses.first().map_or(told.error_code, |it| it.partitions[0].error_code);
+        assert_eq!((images.0.remove(0).err(), ErrorCode(code)), expected);
+    }
+    let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.code();
+    let read = kafka::DescribeAclsRequest::default().with_unknown_tagged_fields(field(vec![0; 8]));
+    let write = kafka::CreateAclsRequest::default().with_unknown_tagged_fields(field(vec![0; 12]));
+    assert_eq!(node.ask(ann, 3, &read).error_code, denied);
+    assert_eq!(node.ask(ann, 3, &write).results[0].error_code, denied);
+}

@@ -3,12 +3,13 @@
 use crate::cluster::settled::bring_back;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::record_batch::{
     self, Producer, build_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::requests::{fetch_from, produce};
+use hutong_testkit::requests::{commit, committed, fetch_from, produce};
 use hutong_testkit::{Cluster, Outcome};
 
 const FIRST: i64 = 9_000_000_000;
@@ -148,4 +149,16 @@ fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     // This is how a new leader sees it whose catalog is behind.
     cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     assert_eq!(send(&mut cluster, excerpt(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+}
+
+#[test]
+fn a_mirror_that_renews_an_offset_undoes_no_commit_that_was_quicker() {
+    let mut cluster = cluster(1);
+    for (is_mirror, offset, kept) in [(true, 5, 5), (false, 8, 8), (true, 5, 8), (true, 9, 9)] {
+        let mut request = commit("g", &["t"], offset);
+        request.unknown_tagged_fields.extend(is_mirror.then(|| (MIRROR_TAG, "".into())));
+        cluster.call_within(0, 8, &request, 5000);
+        let told = cluster.call_within(0, 8, &committed(8, "g", None), 5000);
+        assert_eq!(told.groups[0].topics[0].partitions[0].committed_offset, kept);
+    }
 }

@@ -11,13 +11,14 @@ use super::*;
 use hutong_protocol::model::ids::TopicId;
 
 fn offset() -> impl Strategy<Value = CommittedOffset> {
-    (any::<i64>(), any::<i32>(), "[a-z]{0,9}", any::<i64>(), any::<Option<i64>>()).prop_map(
-        |(offset, leader_epoch, metadata, committed_at, expires_at)| CommittedOffset {
+    (any::<i64>(), any::<i32>(), "[a-z]{0,9}", any::<i64>(), any::<[Option<i64>; 2]>()).prop_map(
+        |(offset, leader_epoch, metadata, committed_at, [expires_at, copied])| CommittedOffset {
             offset,
             leader_epoch,
             metadata,
             committed_at,
             expires_at,
+            copied,
         },
     )
 }

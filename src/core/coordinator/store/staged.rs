@@ -115,7 +115,7 @@ impl Store {
                 for staged in list.drain(first..=at) {
                     self.index.remove(&id, key, &staged);
                     if commit && staged.0 == producer_id {
-                        group.offsets.insert(key, staged.1);
+                        super::commit(&mut group.offsets, key, staged.1);
                     }
                 }
                 if list.is_empty() {

@@ -8,8 +8,14 @@ const GROUPS: [&str; 2] = ["g", "other"];
 
 fn offsets(key: u32, offset: i64) -> Vec<(PartitionKey, CommittedOffset)> {
     let metadata = "m".repeat(offset as usize % 3);
-    let offset =
-        CommittedOffset { offset, leader_epoch: 0, metadata, committed_at: 0, expires_at: None };
+    let offset = CommittedOffset {
+        offset,
+        leader_epoch: 0,
+        metadata,
+        committed_at: 0,
+        expires_at: None,
+        copied: None,
+    };
     vec![(PartitionKey(key), offset)]
 }
 

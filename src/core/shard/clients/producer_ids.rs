@@ -3,6 +3,10 @@
 //!
 //! Each shard takes blocks of ids from the catalog and gives them to producers. If the node
 //! restarts, the rest of a block is never used.
+//!
+//! From level 4 on, a cluster's ids begin at a random high number. A producer that comes from
+//! another cluster keeps its id. If a producer here had the same, the batches of one would count as
+//! repetitions of the other's.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,16 +14,19 @@ use std::time::Duration;
 use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 
 use crate::journal::page::Page;
+use crate::metadata::command::OWN_PRODUCER_IDS;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
+use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::PRODUCER_IDS_PER_BLOCK;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long a producer waits for the next block of ids. An election takes less time. After that the
@@ -36,9 +43,15 @@ pub(crate) struct ProducerIds {
     asked: bool,
     /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
+    /// Chooses the cluster's ids, if this shard is the first to ask for some.
+    random: u64,
 }
 
 impl ProducerIds {
+    pub(crate) fn new(seed: u64) -> ProducerIds {
+        ProducerIds { random: Random::new(seed).next_u64(), ..ProducerIds::default() }
+    }
+
     /// Whether an id is at hand.
     pub(crate) fn has_one(&self) -> bool {
         self.left > 0
@@ -91,6 +104,12 @@ impl ProducerIds {
         connections: &mut Connections<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
+        let has_own = control.catalog.level() >= FeatureLevel::MOVES;
+        if self.has_one() && self.next < OWN_PRODUCER_IDS.start && has_own {
+            // The block is from before the level rose.
+            self.left = 0;
+            self.want_block();
+        }
         while self.has_one()
             && let Some((_, ticket)) = self.waiting.pop_front()
             && let Some(id) = self.take()
@@ -102,7 +121,11 @@ impl ProducerIds {
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
             (self.asked, self.wanted) = (true, false);
-            let command = Command::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK };
+            let count = PRODUCER_IDS_PER_BLOCK;
+            let command = match has_own {
+                true => Command::AllocateOwnProducerIds { count, random: self.random },
+                false => Command::AllocateProducerIds { count },
+            };
             control.propose(command, CommandWaiter::ProducerIds, cluster, groups, outputs);
         }
     }

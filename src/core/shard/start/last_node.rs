@@ -448,7 +448,14 @@ mod tests {
 
     fn committed(offset: i64) -> CommittedOffset {
         let metadata = "kept".into();
-        CommittedOffset { offset, leader_epoch: 3, metadata, committed_at: 9, expires_at: None }
+        CommittedOffset {
+            offset,
+            leader_epoch: 3,
+            metadata,
+            committed_at: 9,
+            expires_at: None,
+            copied: None,
+        }
     }
 
     #[test]

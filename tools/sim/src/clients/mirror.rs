@@ -41,7 +41,7 @@ impl Owner {
     fn create(&mut self, world: &mut World, link: &mut Link) {
         let Some(id) = link.roam(world, 50) else { return };
         let shard = link.place(world).and_then(|it| world.running(it));
-        if shard.is_none_or(|it| it.shard.catalog().level() < FeatureLevel::NEWEST) {
+        if shard.is_none_or(|it| it.shard.catalog().level() < FeatureLevel::QUEUES) {
             return;
         }
         let name = format!("mirror-{}", world.topics.by_name.len());
@@ -49,7 +49,8 @@ impl Owner {
         let settings = [
             (MIRROR_SOURCE, "made up"),
             ("cleanup.policy", if may_compact { "compact" } else { "delete" }),
-            ("retention.ms", "-1"),
+            // It must delete nothing before the promotion, which takes it away.
+            ("retention.ms", "1000"),
             ("delete.retention.ms", "3000"),
             ("segment.ms", "1000"),
         ];
@@ -116,7 +117,7 @@ impl Behaviour for Owner {
         let Some(id) = link.follow_leader(world, &partition) else { return again };
         if world.now > self.promotes_at && world.random.chance(10) {
             world.checks.mirror.may_be_promoted = true;
-            let request = alter(TOPIC, &name, &[(MIRROR_SOURCE, "")]);
+            let request = alter(TOPIC, &name, &[(MIRROR_SOURCE, ""), ("retention.ms", "-1")]);
             world.ask(id, 1, What::ChangePolicy, None, &request);
         } else if world.random.chance(20) {
             let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };

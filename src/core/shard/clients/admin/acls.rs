@@ -16,12 +16,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::journal::page::Page;
-use crate::metadata::Command;
 use crate::metadata::access::AccessChange;
+use crate::metadata::{Command, ReceiptChange};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Response, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
+use hutong_protocol::model::codec::Reader;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{
     Acl, AclFilter, Operation, Pattern, Permission, ResourceKind,
@@ -33,6 +35,7 @@ type Refusal = (ErrorCode, &'static str);
 const UNKNOWN_CODE: Refusal =
     (ErrorCode::INVALID_REQUEST, "The type, pattern, operation or permission is unknown.");
 const TOO_MANY: Refusal = (ErrorCode::INVALID_REQUEST, "Too many ACLs for one request: split it.");
+const BAD_FIELD: Refusal = (ErrorCode::INVALID_REQUEST, "The field of a mirror can't be read.");
 const PENDING: i16 = ErrorCode::REQUEST_TIMED_OUT.code();
 
 /// The filter in a message. Two messages have the same fields for it.
@@ -57,6 +60,10 @@ impl<P: Page> Admin<'_, P> {
         if !self.control.catalog.access().authorizer {
             return Err((ErrorCode::SECURITY_DISABLED, "ACLs are off: 'hutong acl enable'"));
         }
+        self.has_right()
+    }
+
+    fn has_right(&self) -> Result<(), Refusal> {
         let why = "This needs a right on the CLUSTER: DESCRIBE to list ACLs, ALTER to change them.";
         self.rights().cluster().map_err(|code| (code, why))
     }
@@ -64,6 +71,18 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeAcls request.
     pub(crate) fn describe_acls(&mut self, ticket: Ticket, request: &DescribeAclsRequest) {
         let mut response = DescribeAclsResponse::default().with_error_message(None);
+        if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
+            let catalog = &self.control.catalog;
+            match self.has_right().and(Reader::new(field).u64().or(Err(BAD_FIELD))) {
+                Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
+                Ok(_) if catalog.level() < FeatureLevel::MOVES => {}
+                Ok(list) => {
+                    let receipts = catalog.mirrored().receipts(list).flat_map(u64::to_le_bytes);
+                    response.unknown_tagged_fields.insert(MIRROR_TAG, receipts.collect());
+                }
+            }
+            return self.connections.respond(ticket, &response);
+        }
         match self.may_use_acls().and(filter_of!(request)) {
             Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
             Ok(filter) => {
@@ -76,6 +95,9 @@ impl<P: Page> Admin<'_, P> {
 
     /// Handles a CreateAcls request. All its valid ACLs are one command.
     pub fn create_acls(&mut self, ticket: Ticket, request: &CreateAclsRequest) {
+        if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
+            return self.change_receipts(ticket, field);
+        }
         let allowed = self.may_use_acls();
         let (mut acls, level) = (Vec::new(), self.control.catalog.level());
         let results = request.creations.iter().map(|creation| {
@@ -90,6 +112,18 @@ impl<P: Page> Admin<'_, P> {
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::CreateAcls(acls)));
         let response = Response::CreateAcls(response);
         self.run(ticket, self.config_deadline(), response, vec![command], false);
+    }
+
+    fn change_receipts(&mut self, ticket: Ticket, field: &[u8]) {
+        let change = ReceiptChange::decode(&mut Reader::new(field)).or(Err(BAD_FIELD));
+        let command = self.has_right().and(change).map(Command::ChangeReceipts);
+        let mut result = AclCreationResult::default().with_error_code(PENDING);
+        if let Err(refusal) = command {
+            (result.error_code, result.error_message) = refused(refusal);
+        }
+        let response =
+            Response::CreateAcls(CreateAclsResponse::default().with_results(vec![result]));
+        self.run(ticket, self.config_deadline(), response, vec![command.ok()], false);
     }
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.

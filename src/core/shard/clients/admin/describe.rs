@@ -30,6 +30,7 @@ use hutong_protocol::kafka::authorized_operations::{
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
+use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
 use hutong_protocol::model::time::Time;
@@ -128,7 +129,7 @@ impl<P: Page> Admin<'_, P> {
                 .with_port(broker.port)
                 .with_rack(broker.rack.map(text))
         });
-        let response = MetadataResponse::default()
+        let mut response = MetadataResponse::default()
             .with_brokers(brokers.collect())
             .with_cluster_id(Some(text(self.cluster.id())))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
@@ -136,7 +137,18 @@ impl<P: Page> Admin<'_, P> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             )
             .with_topics(topics);
+        if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
+            let memory = self.memory(named.is_none());
+            response.unknown_tagged_fields.insert(MIRROR_TAG, memory.encode().into());
+        }
         self.connections.respond(ticket, &response);
+    }
+
+    fn memory(&self, with_topics: bool) -> Memory {
+        let all = self.control.catalog.mirrored().promoted().take_while(|_| with_topics);
+        let visible = all.filter(|(name, _)| self.rights().sees_topic(name));
+        let promoted = visible.map(|(name, origin)| (name.into(), origin.into())).collect();
+        Memory { level: self.control.catalog.level(), promoted }
     }
 
     fn add_mirror_source(&self, told: &mut MetadataResponseTopic) {

@@ -17,6 +17,7 @@ use crate::shard::clients::admin::{Admin, Refusal, Response, split};
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::shares::check_empty;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 
 impl<P: Page> Admin<'_, P> {
     /// Handles an AlterShareGroupOffsets request. It creates a group that doesn't exist.
@@ -52,7 +53,11 @@ impl<P: Page> Admin<'_, P> {
                     .with_partitions(partitions.collect()),
             );
         }
-        let change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
+        let mut change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
+        if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
+            // The queues follow as images. An altered offset would count as an operator's reset.
+            change = change.map(|it| ShareChange::Subscribe(it.topics()));
+        }
         let (command, code, message) =
             split(checked.map(|_| command_of(&request.group_id, change)));
         let response = response.with_error_code(code.code()).with_error_message(message);

@@ -18,6 +18,7 @@ use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -42,7 +43,13 @@ impl<P: Page> Coordination<'_, P> {
                     Ok(stored) => {
                         let asked = group.topics.as_deref();
                         let stable = request.require_stable;
-                        answer.with_topics(self.topics(by_id, stable, stored, asked))
+                        let mut topics = self.topics(by_id, stable, stored, asked);
+                        if let Some(stored) = stored
+                            && request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
+                        {
+                            topics.iter_mut().for_each(|topic| self.add_copied(stored, topic));
+                        }
+                        answer.with_topics(topics)
                     }
                     Err(code) => answer.with_error_code(code.code()),
                 }
@@ -53,6 +60,16 @@ impl<P: Page> Coordination<'_, P> {
         };
         self.rights = other;
         self.connections.respond(ticket, &response);
+    }
+
+    /// Tells a mirror the offsets that were copied last.
+    fn add_copied(&self, stored: &StoredGroup, topic: &mut OffsetFetchResponseTopics) {
+        for told in &mut topic.partitions {
+            let key = self.key_of(&topic.name, told.partition_index).ok();
+            if let Some(copied) = key.and_then(|key| stored.offsets.get(&key)?.copied) {
+                told.unknown_tagged_fields.insert(MIRROR_TAG, copied.to_le_bytes().to_vec().into());
+            }
+        }
     }
 
     /// The response to older versions. They use other types for the same content.

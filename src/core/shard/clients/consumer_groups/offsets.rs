@@ -28,17 +28,21 @@ use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::limits::{
     COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
 };
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 impl<P: Page> Coordination<'_, P> {
     /// Handles an OffsetCommit request.
     pub(crate) fn commit_offsets(&mut self, ticket: Ticket, request: &OffsetCommitRequest) {
         let by_id = ticket.version() >= TOPIC_IDS_FROM;
         let allowed = self.rights.group(&request.group_id);
+        let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
+            && self.catalog.level() >= FeatureLevel::MOVES;
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
@@ -50,7 +54,8 @@ impl<P: Page> Coordination<'_, P> {
                 let offset = self.to_offset(request.retention_time_ms, partition);
                 let code = match (key, offset) {
                     (Ok(key), Ok(offset)) => {
-                        offsets.push((key, offset));
+                        let copied = is_copy.then_some(offset.offset);
+                        offsets.push((key, CommittedOffset { copied, ..offset }));
                         ErrorCode::NONE
                     }
                     (Err(code), _) | (_, Err(code)) => code,
@@ -142,6 +147,7 @@ impl<P: Page> Coordination<'_, P> {
             metadata: checked_metadata(partition.committed_metadata.as_deref())?,
             committed_at: now,
             expires_at: (retention_ms >= 0).then(|| now.saturating_add(retention_ms)),
+            copied: None,
         })
     }
 

@@ -109,6 +109,7 @@ impl<P: Page> Coordination<'_, P> {
                         metadata: checked_metadata(partition.committed_metadata.as_deref())?,
                         committed_at: self.now.wallclock.0,
                         expires_at: None,
+                        copied: None,
                     };
                     offsets.push((key, offset));
                     Ok(())

@@ -13,6 +13,7 @@
 //! - `ages`: looks at the oldest record of each queue
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
+//! - `images`: gives queues to a mirror, and takes them from one
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -46,6 +47,7 @@ use upkeep::Upkeep;
 mod ages;
 mod calls;
 mod gather;
+mod images;
 mod letters;
 mod lines;
 mod members;

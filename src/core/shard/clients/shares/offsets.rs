@@ -21,6 +21,7 @@ use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::share_offsets::{
     GroupOffsets, QueueState, TopicOffsets, offsets_response,
 };
@@ -77,6 +78,9 @@ impl<P: Page> Sharing<'_, P> {
         ticket: Ticket,
         request: &DescribeShareGroupOffsetsRequest,
     ) {
+        if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
+            return self.tell_images(ticket, field);
+        }
         let (groups, open) = Default::default();
         let mut question =
             Question { ticket, from: RaftGroupId(0), groups, open, ask_at: Time(0), asks: 0 };

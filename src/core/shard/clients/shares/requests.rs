@@ -17,6 +17,7 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::share::{CLOSING_EPOCH, Flags, OPENING_EPOCH};
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
@@ -92,6 +93,9 @@ impl<P: Page> Sharing<'_, P> {
         request: &ShareAcknowledgeRequest,
     ) {
         let (caller, mut call) = self.begin_call(ticket, &request.group_id);
+        if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
+            return self.import_all(caller, call, field);
+        }
         let session =
             self.check_names(&request.group_id, &request.member_id).and_then(|names| match request
                 .share_session_epoch
@@ -190,7 +194,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// A partition of a call, with the reason why this shard can't serve it, if there is one.
-    fn part_of(&mut self, named: Named) -> Part<P> {
+    pub(super) fn part_of(&mut self, named: Named) -> Part<P> {
         let topic = self.catalog.topic_by_id(&named.0).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         let found = topic.and_then(|topic| {
             self.rights().topic(&topic.name)?;

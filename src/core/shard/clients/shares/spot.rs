@@ -70,6 +70,11 @@ impl<'a> Spot<'a> {
         self.subscription.starts.get(&self.partition).copied()
     }
 
+    /// Whether the partition is younger than the subscription, and so is read from its start.
+    pub(super) fn is_added(&self) -> bool {
+        self.partition >= self.subscription.partitions
+    }
+
     /// The number with which the queue must have begun.
     pub(super) fn number(&self) -> u64 {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
@@ -89,7 +94,7 @@ impl<'a> Spot<'a> {
             (Some(number), ..) if number > self.version => Start::Ahead,
             (Some(number), ..) if number >= self.number() => Start::Begun,
             (_, Some((_, offset)), _) => Start::At(within(partition, offset)),
-            _ if self.partition >= self.subscription.partitions => Start::At(first),
+            _ if self.is_added() => Start::At(first),
             (.., Reset::Earliest) => Start::At(first),
             (.., Reset::Latest) => Start::At(end),
             (.., Reset::Ago(ms)) => {

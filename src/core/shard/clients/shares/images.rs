@@ -1,0 +1,127 @@
+//! Gives queues to a mirror, and takes them from one. It asks the leaders of the partitions.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::ApiKey;
+
+use super::Sharing;
+use super::calls::Call;
+use super::spot::{Named, Spot, Start};
+use crate::journal::page::Page;
+use crate::queues::{Queue, Refusal};
+use crate::replicated::Caller;
+use crate::shard::boundary::output::ResponseSlice;
+use crate::shard::boundary::request_ids::Ticket;
+use hutong_protocol::kafka::api::api_index;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, Wanted};
+use hutong_protocol::kafka::share_offsets::images_response;
+use hutong_protocol::limits::QUEUE_IMAGE_BYTES_MAX;
+use hutong_protocol::model::release::FeatureLevel;
+
+const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
+const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
+
+impl<P: Page> Sharing<'_, P> {
+    /// Answers a mirror's DescribeShareGroupOffsets request. A malformed one gets no image.
+    pub(super) fn tell_images(&mut self, ticket: Ticket, field: &[u8]) {
+        let (mut images, mut bytes) = (Images::default(), 0);
+        if let Ok(Wanted { group, partitions }) = Wanted::decode(field) {
+            for named in partitions {
+                let found = self.rights().group(&group);
+                let found = found.and_then(|()| self.image(&self.spot(&group, named)?));
+                // One that was too large has cost as much time as the largest.
+                bytes += found.iter().flatten().next().map_or(0, |it| match it.lanes.len() {
+                    0 if it.seen > it.start => QUEUE_IMAGE_BYTES_MAX,
+                    bytes => bytes,
+                });
+                images.0.push(found);
+                if bytes >= QUEUE_IMAGE_BYTES_MAX {
+                    break;
+                }
+            }
+        }
+        let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
+        let throttle_ms = self.connections.throttle_ms(ticket.connection());
+        let frame = images_response(&ticket.header, throttle_ms, &images);
+        self.connections.answer_with(api, ticket.id, vec![ResponseSlice::Bytes(frame.into())]);
+    }
+
+    fn spot<'s>(&'s self, group: &'s str, named: Named) -> Result<Spot<'s>, ErrorCode> {
+        let spot = Spot::find(self.catalog, group, named).ok_or(NOT_YET.0)?;
+        self.rights().topic(&spot.topic.name).map(|()| spot)
+    }
+
+    fn image(&self, spot: &Spot<'_>) -> Result<Option<Image>, ErrorCode> {
+        let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        let log = &self.groups.get(spot.place.group).ok_or(elsewhere)?.log;
+        let leader = log.leaders.queues.leader.as_ref().ok_or(elsewhere)?;
+        let stored = log.stores.queues.get(spot.id);
+        let (image, has_begun) = match (spot.start(log, self.now).ok_or(elsewhere)?, stored) {
+            (Start::Begun, Some(queue)) if !leader.is_beginning(spot.id) => (queue.image(), true),
+            (Start::Begun | Start::Ahead, _) => return Err(NOT_YET.0),
+            (Start::At(offset), _) if spot.altered().is_some() || spot.is_added() => {
+                (Image::at(offset), false)
+            }
+            _ => return Ok(None),
+        };
+        let copied = stored.and_then(|queue| queue.copied);
+        Ok(Some(Image {
+            copied: copied.map(|it| it.print),
+            has_run: copied.map_or(has_begun, |it| it.has_run),
+            is_reset: copied.is_some_and(|it| it.number < spot.number()),
+            ..image
+        }))
+    }
+
+    /// Handles a mirror's ShareAcknowledge request.
+    pub(super) fn import_all(&mut self, caller: Caller, mut call: Box<Call<P>>, field: &[u8]) {
+        let allowed = self.rights().group(&call.group);
+        let allowed = allowed.map_err(|code| (code, "This needs Read on the group."));
+        let mut all = match allowed.and_then(|()| Import::decode_all(field).or(Err(INVALID))) {
+            Ok(all) => all,
+            Err(refusal) => return self.refuse(caller, call, refusal, false),
+        };
+        all.sort_by_key(|it| it.partition);
+        all.dedup_by_key(|it| it.partition);
+        let mut recorded = BTreeSet::new();
+        for import in &all {
+            let mut part = self.part_of(import.partition);
+            let result = match part.error {
+                ErrorCode::NONE => self.import(&call.group, import),
+                code => Err((code, "")),
+            };
+            recorded.extend(part.raft_group.filter(|_| result.is_ok()));
+            part.acknowledged = Some(result);
+            call.parts.push(part);
+        }
+        recorded.into_iter().for_each(|raft_group| self.confirm(caller, &mut call, raft_group));
+        self.start(caller, call);
+    }
+
+    fn import(&mut self, group: &str, import: &Import) -> Result<(), Refusal> {
+        let spot = Spot::find(self.catalog, group, import.partition).ok_or(NOT_YET)?;
+        let allowed = self.rights().for_api(ApiKey::AlterConfigs).topic(&spot.topic.name);
+        allowed.map_err(|code| (code, "A mirror needs ALTER_CONFIGS on the topic."))?;
+        if !spot.topic.config.is_mirror || self.catalog.level() < FeatureLevel::MOVES {
+            return Err((ErrorCode::POLICY_VIOLATION, "Only a copy at level 4 takes a queue."));
+        }
+        let print = self.image(&spot).or(Err(NOT_YET))?.map(|it| it.print);
+        if print != import.replaces || self.state.lines.get_mut(spot.named(), group).is_some() {
+            return Err((ErrorCode::INVALID_RECORD_STATE, "Somebody else works on the queue."));
+        }
+        let log = &mut self.groups.get_mut(spot.place.group).ok_or(NOT_YET)?.log;
+        if log.refuses_records(import.image.lanes.len()) {
+            return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
+        }
+        let end = log.partitions.by_key(spot.place.key).ok_or(NOT_YET)?.high_watermark().0;
+        let queue =
+            Queue::of_image(&import.image, spot.number(), spot.topic.config.priorities, end);
+        let leader = log.leaders.queues.leader.as_mut().filter(|it| !it.is_far_ahead());
+        if !leader.ok_or(NOT_YET)?.import(&log.stores.queues, spot.id, &queue.ok_or(INVALID)?) {
+            let why = "The Raft group has too many queues or unfinished records.";
+            return Err((ErrorCode::POLICY_VIOLATION, why));
+        }
+        Ok(())
+    }
+}
