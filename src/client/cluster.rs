@@ -117,8 +117,16 @@ impl Cluster {
         topics: Option<&[String]>,
         create: bool,
     ) -> anyhow::Result<MetadataResponse> {
+        self.send_metadata(&metadata_request(topics, create))
+    }
+
+    /// The same for a request with tagged fields.
+    pub(crate) fn send_metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> anyhow::Result<MetadataResponse> {
         self.replace_broken_seed()?;
-        let answer = self.seed.send(&metadata_request(topics, create))?;
+        let answer = self.seed.send(request)?;
         if answer.error_code != 0 {
             bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
         }

@@ -1,5 +1,7 @@
 //! Tests `hutong mirror` between real nodes. `tests/interop/mirror` has Kafka as the source.
 
+mod promotion;
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::ops::Range;
@@ -22,7 +24,11 @@ struct Sites {
 impl Sites {
     /// The source has these topics, each with the numbers up to 9.
     fn with(topics: &[&str]) -> Sites {
-        let sites = Sites { source: Broker::small(1, &[]), target: Broker::small(2, &[]) };
+        Sites::with_flags(topics, &[])
+    }
+
+    fn with_flags(topics: &[&str], flags: &[&str]) -> Sites {
+        let sites = Sites { source: Broker::small(1, flags), target: Broker::small(2, flags) };
         for topic in topics {
             sites.source.with_topic(topic, 1, &[]);
             write(&sites.source, topic, 0..10);
@@ -305,7 +311,8 @@ fn mistakes_get_a_sentence() {
         ("run --per-second 50", 2, "write it with a unit"),
         ("run --from-config /nowhere", 2, "/nowhere"),
         ("promote tken", 1, "taken"),
-        ("promote taken", 0, "no copy is left"),
+        ("promote taken", 1, "ends at offset 0 of 10"),
+        ("promote --all --exclude taken", 0, "no copy is left"),
         ("move-group nobody", 1, "the source has no group nobody"),
     ] {
         sites.ask(line).expect_line(code, words);

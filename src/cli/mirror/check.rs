@@ -6,17 +6,18 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::brokers::of_brokers;
 use super::choice::Choice;
+use super::compare::{LOW_LEVEL, audit_patiently};
 use super::status::{Row, rows};
 use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
 use hutong_client::access::users;
 use hutong_client::cluster::Cluster;
 use hutong_client::mirror::access::{Copied, copy_acls, copy_quotas};
-use hutong_client::mirror::survey::{Pair, State, Topic};
+use hutong_client::mirror::survey::{DELETED, Pair, State, Topic, remembers};
 use hutong_client::mirror::{groups, settings};
 use hutong_client::queue::describe::SHARE;
-use hutong_client::settings::{Described, Of, describe, is_set, value_of};
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::model::text::printable;
 
@@ -44,21 +45,15 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     let unmatched = args.choice.unmatched(topics.iter().map(|it| it.name.as_str())).join(", ");
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
     let new = Vec::from_iter(topics.iter().filter(|it| it.state == State::New));
-    let tried = settings::follow(pair, &new, true)?;
-    let mut rows = rows(pair, &topics, &[State::New, State::Mirrored]);
-    for Row { topic, troubles, .. } in &mut rows {
-        let taken =
-            "the target has it already, and not as a copy: delete it there, or --exclude it";
-        let (name, taken) = (topic.name.as_str(), (topic.state == State::Open).then_some(taken));
-        let why = tried.failed.get(name).map(String::as_str).or(taken);
-        troubles.extend(why.map(|why| format!("topic {name}: {why}")));
-    }
+    let tried = settings::follow(pair, &new, "", true)?;
+    let rows = audited(pair, &topics, &tried.failed);
     let sizes = sizes(&mut pair.source, &args.choice)?;
     let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
     let good = || rows.iter().filter(|it| it.troubles.is_empty());
     let bytes = good().try_fold(0u64, |sum, it| sum.checked_add(size(it)?));
     let mut notes = tried.notes;
-    let others = [of_groups(pair, &topics), copy_acls(pair, true), copy_quotas(pair, true)];
+    let others =
+        [of_groups(pair, &topics), copy_acls(pair, &topics, true), copy_quotas(pair, true)];
     let [groups, acls, quotas] = others.map(|copied| {
         let (count, own) = copied.unwrap_or_else(|why| (0, vec![format!("{why:#}")]));
         notes.extend(own);
@@ -67,6 +62,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     for found in [of_users(pair), of_brokers(pair)] {
         notes.extend(found.unwrap_or_else(|why| vec![format!("{why:#}")]));
     }
+    notes.extend((!remembers(&mut pair.target)?).then(|| LOW_LEVEL.into()));
     let json = || {
         let topics = rows.iter().map(|it| {
             json!({
@@ -99,6 +95,28 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     Ok(())
 }
 
+/// The rows of all topics. The target has `refused` to create some.
+fn audited<'a>(
+    pair: &mut Pair,
+    topics: &'a [Topic],
+    refused: &BTreeMap<String, String>,
+) -> Vec<Row<'a>> {
+    let states = [State::New, State::Mirrored];
+    let parts = topics.iter().filter(|it| states.contains(&it.state)).flat_map(|it| &it.parts);
+    let mut rows = rows(topics, &states, audit_patiently(pair, &Vec::from_iter(parts), false));
+    let taken = "the target has it already, and not as a copy: delete it there, or --exclude it";
+    for Row { topic, troubles, .. } in &mut rows {
+        let name = topic.name.as_str();
+        let why = match topic.state {
+            State::Open | State::Promoted => Some(taken),
+            State::Deleted => Some(DELETED),
+            _ => refused.get(name).map(String::as_str),
+        };
+        troubles.extend(why.map(|why| format!("topic {name}: {why}")));
+    }
+    rows
+}
+
 fn section(heading: &str, lines: &str) -> String {
     let indented = String::from_iter(lines.lines().map(|line| format!("  {line}\n")));
     if lines.is_empty() { indented } else { format!("\n{heading}:\n{indented}") }
@@ -114,15 +132,16 @@ fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>>
 
 fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
     let mut all = groups::read(&mut pair.source, &|_| true).context("groups are left behind")?;
+    let takes_queues = remembers(&mut pair.target)?;
     let hidden = groups::hidden(&all);
     let names = BTreeSet::from_iter(topics.iter().map(|it| &it.name));
-    all.retain(|_, it| it.commits.offsets.keys().any(|(topic, _)| names.contains(topic)));
+    all.retain(|_, it| it.topics.iter().any(|topic| names.contains(topic)));
     let notes = all.iter().filter_map(|(id, group)| match group.kind.as_str() {
         "streams" => Some(format!(
             "group {id} is a streams group: its offsets are copied, but its program needs \
              group.protocol=classic here"
         )),
-        SHARE => Some(format!(
+        SHARE if !takes_queues || group.lags.is_some() => Some(format!(
             "share group {id} keeps only its start offsets: later records that it has finished \
              are delivered again"
         )),
@@ -138,34 +157,4 @@ fn of_users(pair: &mut Pair) -> Result<Vec<String>> {
     let lacking = lacking.filter(|name| !here.contains_key(name));
     let note = |name| format!("the password of {name}: run 'hutong user create' for that user");
     Ok(lacking.map(note).collect())
-}
-
-/// The settings of the source's brokers that clients would miss.
-fn of_brokers(pair: &mut Pair) -> Result<Vec<String>> {
-    let of = |cluster: &mut Cluster| -> Result<Vec<Described>> {
-        let id = cluster.controller_id()?.to_string();
-        describe(cluster, &[Of::Broker(&id)])?.pop().context("the answer is empty")?.1
-    };
-    let failed = |side| format!("the settings of the {side}'s brokers can't be compared");
-    let source = of(&mut pair.source).with_context(|| failed("source"))?;
-    let mut target = of(&mut pair.target).with_context(|| failed("target"))?;
-    target.retain(|it| !it.read_only);
-    let notes = source.iter().filter(|it| is_set(it)).filter_map(|it| {
-        let (name, value) = (it.name.as_str(), it.value.as_deref().unwrap_or_default());
-        let is_login = name.ends_with("sasl.enabled.mechanisms");
-        let why = match name {
-            _ if is_login && value.contains("GSSAPI") => "Hutong has no Kerberos".into(),
-            _ if is_login && value.contains("PLAIN") => "create the users of PLAIN here".into(),
-            "delegation.token.secret.key" => "Hutong has no delegation tokens".into(),
-            "transaction.two.phase.commit.enable" if value == "true" => "Hutong lacks it".into(),
-            "super.users" => "name them with 'hutong user super'".into(),
-            "allow.everyone.if.no.acl.found" => "set it with 'hutong cluster config'".into(),
-            _ => {
-                let here = value_of(&target, name).filter(|here| *here != value)?;
-                format!("it is {value}, and {here} here, which 'hutong cluster config set' changes")
-            }
-        };
-        Some(format!("{name} of the brokers: {why}"))
-    });
-    Ok(notes.collect())
 }

@@ -1,12 +1,13 @@
-//! The options that choose topics.
+//! The options that choose what is copied and compared.
 
 use clap::Args;
 use regex::RegexSet;
+use serde_json::{Value, json};
 
 use crate::cli::patterns::whole_names;
 
 // This is no doc comment, because clap would show it instead of the command's own description.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Choice {
     /// Names of topics, or patterns for whole names such as 'shop[.].*' [default: all that don't
     /// begin with two underscores]
@@ -17,12 +18,85 @@ pub struct Choice {
     exclude: Vec<RegexSet>,
 }
 
+// This is no doc comment either.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Scope {
+    #[command(flatten)]
+    pub choice: Choice,
+    /// Leave out the offsets and settings of groups
+    #[arg(long)]
+    pub no_groups: bool,
+    /// Leave out the groups with these ids or patterns
+    #[arg(long, value_name = "GROUP,...", value_parser = names_or_patterns)]
+    exclude_groups: Vec<RegexSet>,
+    /// Leave out ACLs
+    #[arg(long)]
+    pub no_acls: bool,
+    /// Leave out quotas
+    #[arg(long)]
+    pub no_quotas: bool,
+}
+
+impl Scope {
+    /// Whether a group is chosen.
+    pub fn has_group(&self, id: &str) -> bool {
+        !is_in(&self.exclude_groups, id)
+    }
+
+    /// What a new copy notes, so that later commands know what was left out on purpose.
+    pub fn to_note(&self) -> String {
+        let Choice { topics, exclude } = &self.choice;
+        let lists =
+            [("topics", topics), ("exclude", exclude), ("exclude-groups", &self.exclude_groups)];
+        let mut all = Value::Null;
+        for (name, sets) in lists.into_iter().filter(|(_, sets)| !sets.is_empty()) {
+            all[name] = sets.iter().flat_map(RegexSet::patterns).map(|it| bare(it)).collect();
+        }
+        let flags = [("no-acls", self.no_acls), ("no-quotas", self.no_quotas)];
+        flags.into_iter().filter(|it| it.1).for_each(|(name, _)| all[name] = json!(true));
+        if all.is_null() { String::new() } else { all.to_string().replace('@', "\\u0040") }
+    }
+
+    /// Reads such a note. What can't be read leaves nothing out.
+    pub fn of_note(note: &str) -> Scope {
+        let all: Value = serde_json::from_str(note).unwrap_or_default();
+        let sets = |name: &str| {
+            let patterns = serde_json::from_value::<Vec<String>>(all[name].clone()).ok();
+            Vec::from_iter(patterns.and_then(|it| whole_names(it.into_iter()).ok()))
+        };
+        Scope {
+            choice: Choice { topics: sets("topics"), exclude: sets("exclude") },
+            no_groups: false,
+            exclude_groups: sets("exclude-groups"),
+            no_acls: all["no-acls"] == true,
+            no_quotas: all["no-quotas"] == true,
+        }
+    }
+}
+
+fn is_in(sets: &[RegexSet], name: &str) -> bool {
+    sets.iter().any(|set| set.is_match(name))
+}
+
+/// A pattern without the anchors that `whole_names` has added.
+fn bare(pattern: &str) -> &str {
+    &pattern["^(?:".len()..pattern.len() - ")$".len()]
+}
+
 impl Choice {
     /// Whether a topic is chosen.
     pub fn has(&self, name: &str) -> bool {
-        let is_in = |sets: &[RegexSet]| sets.iter().any(|set| set.is_match(name));
-        let is_usual = self.topics.is_empty() && !name.starts_with("__");
-        (is_usual || is_in(&self.topics)) && !is_in(&self.exclude)
+        self.allows(name) && (self.has_names() || !name.starts_with("__"))
+    }
+
+    /// Whether no option leaves a topic out.
+    pub fn allows(&self, name: &str) -> bool {
+        (!self.has_names() || is_in(&self.topics, name)) && !is_in(&self.exclude, name)
+    }
+
+    /// Whether `--topics` is given.
+    pub fn has_names(&self) -> bool {
+        !self.topics.is_empty()
     }
 
     /// The names and patterns that none of these topics has.
@@ -32,7 +106,7 @@ impl Choice {
             names.clone().flat_map(|name| set.matches(name)).for_each(|at| left[at] = None);
             left.into_iter().flatten()
         });
-        of_set.map(|it| it["^(?:".len()..it.len() - ")$".len()].replace("\\.", ".")).collect()
+        of_set.map(|it| bare(it).replace("\\.", ".")).collect()
     }
 }
 
@@ -47,7 +121,7 @@ fn names_or_patterns(list: &str) -> Result<RegexSet, String> {
     let patterns = items.map(str::trim).filter(|it| !it.is_empty());
     let patterns = patterns.map(|it| if is_name(it) { it.replace('.', "\\.") } else { it.into() });
     let set = whole_names(patterns).map_err(|why| why.0)?;
-    if set.is_empty() { Err("it names no topic".into()) } else { Ok(set) }
+    if set.is_empty() { Err("it names nothing".into()) } else { Ok(set) }
 }
 
 #[cfg(test)]

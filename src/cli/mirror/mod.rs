@@ -1,9 +1,13 @@
 //! The `hutong mirror` command: copies topics from another cluster, with their offsets.
 
+mod brokers;
 mod check;
 mod choice;
+mod compare;
+mod differences;
 mod metrics;
 mod move_group;
+mod places;
 mod promote;
 mod run;
 mod status;

@@ -1,15 +1,16 @@
 //! The `hutong mirror move-group` command.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use super::differences::{Differences, Effect};
+use super::places::{self, AllEnds};
 use super::wait::{Hopeless, WaitArgs, audited_ends, behind, check_topic};
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
-use hutong_client::cluster::Key;
-use hutong_client::mirror::groups::{self, Copied, Groups};
+use hutong_client::mirror::groups::{Groups, Sides};
 use hutong_client::mirror::survey::{Pair, State, mirrored};
 use hutong_protocol::model::text::printable;
 
@@ -33,43 +34,27 @@ pub struct MoveGroupArgs {
 /// Copies the offsets once they stand still.
 pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
     let is_named = |id: &str| args.groups.iter().any(|it| it == id);
-    let (all, ends) = args.wait.until(|| {
-        let all = groups::read(&mut pair.source, &is_named)?;
+    let (all, ends, found) = args.wait.until(|| {
+        let (sides, mut found) = (Sides::read(pair, &is_named)?, Differences::default());
         for id in &args.groups {
             let missing = || Hopeless(format!("the source has no group {id}"));
-            let group = all.get(id).with_context(missing)?;
+            let group = sides.source.get(id).with_context(missing)?;
             ensure!(!group.has_members, "group {id} has members at the source: stop them");
-            ensure!(group.commits.unstable.is_empty(), "group {id} is in an open transaction");
         }
-        let ends = reached_ends(pair, &all)?;
-        for (id, copied) in groups::copy(&mut pair.target, &all, &ends)? {
-            match copied {
-                Copied::Done => {}
-                Copied::InUse => bail!("group {id} has members at the target: stop them"),
-                Copied::Failed(error) => return Err(error),
-            }
-        }
-        Ok((all, ends))
+        let ends = reached_ends(pair, &sides.source)?;
+        places::compare(&mut pair.target, &sides, &ends, &mut found)?;
+        found.refuse(Effect::Blocks).and(found.refuse(Effect::Waits))?;
+        places::copy(pair, &sides, &ends, &mut found)?;
+        Ok((sides.source, ends, found))
     })?;
-    groups::copy_settings(pair, &all)?
-        .iter()
-        .chain(&groups::hidden(&all))
-        .for_each(|note| complain(note));
-    let here = groups::read(&mut pair.target, &is_named)?;
+    found.tell_notes();
     for (id, group) in &all {
         let (copied, left): (Vec<_>, Vec<_>) =
-            group.commits.offsets.iter().partition(|(key, _)| ends.contains_key(key));
+            group.places.iter().partition(|(key, _)| ends.contains_key(key));
         for topic in BTreeSet::from_iter(left.iter().map(|(key, _)| key.0.as_str())) {
             complain(&format!("group {id} also reads topic {topic}, which isn't mirrored"));
         }
         ensure!(!copied.is_empty(), "group {id} has no offset in a mirrored topic");
-        let offset = |key| Some(here.get(id)?.commits.offsets.get(key)?.offset);
-        if copied.iter().any(|(key, it)| offset(*key) > Some(it.offset)) {
-            complain(&format!(
-                "group {id} keeps later offsets at the target: 'hutong group reset-offsets' sets \
-                 them back"
-            ));
-        }
         let partitions = plural(copied.len(), "partition");
         print(&format!("group {} can go on at the target, in {partitions}\n", printable(id)))?;
     }
@@ -77,19 +62,18 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
 }
 
 /// The ends of the copies that these groups read, once they have reached the groups' offsets.
-fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<BTreeMap<Key, i64>> {
-    let offsets = || all.values().map(|it| &it.commits.offsets);
-    let names = BTreeSet::from_iter(offsets().flatten().map(|(key, _)| key.0.as_str()));
+fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<AllEnds> {
+    let names = BTreeSet::from_iter(all.values().flat_map(|it| &it.topics).map(|it| it.as_str()));
     let topics = pair.survey(&|name| names.contains(name))?;
     let is_new = !topics.is_empty() && topics.iter().all(|it| it.state == State::New);
     ensure!(!is_new, "their topics have no copies: 'hutong mirror run' must be running");
     topics.iter().try_for_each(check_topic)?;
     let parts = mirrored(&topics);
     let each = parts.iter().zip(audited_ends(pair, &parts)?).map(|(part, ends)| {
-        let goal = offsets().filter_map(|it| Some(it.get(&part.key)?.offset)).max();
+        let goal = all.values().filter_map(|it| Some(it.places.get(&part.key)?.seen)).max();
         let goal = goal.unwrap_or(0).min(ends.source_end);
         ensure!(ends.end >= goal, behind(part, ends.end, goal));
-        Ok((part.key.clone(), ends.end))
+        Ok((part.key.clone(), ends))
     });
     each.collect()
 }

@@ -6,13 +6,17 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use super::wait::{Hopeless, WaitArgs, audited_ends, behind, check_topic};
+use super::choice::Scope;
+use super::compare::{Comparison, LOW_LEVEL, Question};
+use super::differences::Effect;
+use super::places::AllEnds;
+use super::wait::{Hopeless, WaitArgs};
 use crate::cli::output::{human_count, or_dash, plural, print, table};
 use crate::cli::{complain, nearest};
-use hutong_client::cluster::{Cluster, Key, metadata_request};
+use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::patiently;
-use hutong_client::mirror::groups::{self, Copied, Groups};
-use hutong_client::mirror::survey::{Pair, State, Topic, mirrored};
+use hutong_client::group::reset::topic_names;
+use hutong_client::mirror::survey::{Pair, mirrored, remembers};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
@@ -30,12 +34,13 @@ Groups go on at the offsets that were copied last, so they may read records agai
 #[command(
     about = "End the copy of topics, and open them to producers",
     long_about = "End the copy of topics, and open them to producers. It first waits until the \
-                  source's ends stand still and the copies have reached them, and copies the \
-                  offsets of groups once more. Stop the source's producers before, and start them \
+                  source's ends stand still and the copies have reached them. It compares the \
+                  topics, their groups and the ACLs of both sides, and copies what is missing or \
+                  fails with its name. Stop the source's producers before, and start them \
                   anew at the target afterwards. A promoted topic can't become a copy again.\n\n\
                   Examples:\n\n  \
                   hutong mirror promote --from kafka:9092 orders payments\n  \
-                  hutong mirror promote --from kafka:9092 --all\n  \
+                  hutong mirror promote --from kafka:9092 --all --exclude 'test-.*'\n  \
                   hutong mirror promote --all --force"
 )]
 pub struct PromoteArgs {
@@ -48,16 +53,15 @@ pub struct PromoteArgs {
     /// Promote at once, for a source that is gone: what isn't copied yet is lost
     #[arg(long)]
     pub force: bool,
-    /// Don't copy the offsets of groups
-    #[arg(long)]
-    no_groups: bool,
+    #[command(flatten)]
+    scope: Scope,
     #[command(flatten)]
     wait: WaitArgs,
 }
 
 impl PromoteArgs {
     fn has(&self, name: &str) -> bool {
-        self.all || self.names.iter().any(|it| it == name)
+        (self.all || self.names.iter().any(|it| it == name)) && self.scope.choice.allows(name)
     }
 
     /// The chosen topics of the target that aren't promoted yet.
@@ -72,25 +76,19 @@ impl PromoteArgs {
     }
 }
 
-/// Promotes once nothing is left to copy.
+/// Promotes once both sides agree.
 pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
-    let copies = args.copies(&mut pair.target)?;
-    if copies.is_empty() {
+    let (copies, mut ends) = (args.copies(&mut pair.target)?, BTreeMap::new());
+    let found = args.wait.until(|| finish(pair, args, &copies, &mut ends));
+    let Comparison { topics, differences, .. } = found.context("nothing was promoted")?;
+    differences.tell_notes();
+    let parts = mirrored(&topics);
+    if parts.is_empty() {
         return print("no copy is left to promote\n");
     }
-    let mut ends = BTreeMap::new();
-    let topics = args.wait.until(|| finish(pair, args, &copies, &mut ends));
-    let topics = topics.context("nothing was promoted")?;
-    let named = |state| topics.iter().filter(move |it| it.state == state).map(|it| &*it.name.0);
-    let left = Vec::from_iter(named(State::New).filter(|name| !name.starts_with("__")));
-    if let Some(first) = left.first() {
-        let topics = plural(left.len(), "topic");
-        complain(&format!("the source has {topics} without a copy, such as {first}"));
-    }
-    open(&mut pair.target, &Vec::from_iter(named(State::Mirrored).map(str::to_owned)), args)?;
-    let parts = mirrored(&topics);
+    open(&mut pair.target, &topic_names(ends.keys()), args)?;
     for (part, now) in parts.iter().zip(pair.ends(&parts)) {
-        let end = ends[&part.key];
+        let end = ends[&part.key].source_end;
         ensure!(
             now.map_or(end, |it| it.source_end) == end,
             "a producer has written to {part} at the source meanwhile: stop it, and look for the \
@@ -100,59 +98,35 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     Ok(())
 }
 
-/// Copies the last offsets of groups, if all records are copied and the source still has the `ends`
-/// of the last look.
+/// Mends the last differences, if all records are copied and the source still has the `ends` of the
+/// last look.
 fn finish(
     pair: &mut Pair,
     args: &PromoteArgs,
     copies: &[MetadataResponseTopic],
-    ends: &mut BTreeMap<Key, i64>,
-) -> Result<Vec<Topic>> {
-    let groups = (!args.no_groups).then(|| groups::read(&mut pair.source, &|_| true));
-    let groups = groups.transpose().context("can't read the groups of the source")?;
-    let topics = pair.survey(&|name| args.has(name))?;
-    topics.iter().try_for_each(check_topic)?;
-    let parts = mirrored(&topics);
+    ends: &mut AllEnds,
+) -> Result<Comparison> {
+    let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
+    // A running mirror may have been told to skip what is lost. If not, its copy stays behind.
+    let asked = Question { scope, has: &|name| args.has(name), has_names, skips_lost: true };
+    let mut found = Comparison::of(pair, &asked)?;
+    found.differences.refuse(Effect::Blocks)?;
+    let (topics, parts) = (&found.topics, mirrored(&found.topics));
     let is_known = |name: &str| topics.binary_search_by(|it| it.name.as_str().cmp(name)).is_ok();
     if let Some(name) = copies.iter().map(name).find(|name| !is_known(name))
         && (!args.all || parts.is_empty())
     {
         bail!(Hopeless(format!("topic {name} is the copy of another source: name that by --from")));
     }
-    let all = Vec::from_iter(parts.iter().copied().zip(audited_ends(pair, &parts)?));
-    let newest = all.iter().map(|(part, it)| (part.key.clone(), it.source_end)).collect();
-    let before = std::mem::replace(ends, newest);
-    trim(&mut pair.target, all.iter().copied())?;
-    for (part, now) in &all {
-        let end = *before.get(&part.key).context("the source's ends must stand still")?;
+    let before = std::mem::replace(ends, found.ends.clone());
+    let known = || parts.iter().filter_map(|part| Some((*part, *ends.get(&part.key)?)));
+    trim(&mut pair.target, known())?;
+    for (part, now) in known() {
+        let end = before.get(&part.key).context("the source's ends must stand still")?.source_end;
         ensure!(end == now.source_end, "{part} still gets records: stop its producers");
-        ensure!(now.end == end, behind(part, now.end, end));
-        ensure!(now.start >= now.source_start, "{part} has records that its source has deleted");
     }
-    groups.map_or(Ok(()), |groups| copy_groups(pair, groups, ends)).map(|()| topics)
-}
-
-fn copy_groups(pair: &mut Pair, mut all: Groups, ends: &BTreeMap<Key, i64>) -> Result<()> {
-    for (id, group) in &all {
-        let is_open = group.commits.unstable.iter().any(|key| ends.contains_key(key));
-        ensure!(!is_open, "group {id} is in an open transaction");
-    }
-    let mut notes = groups::hidden(&all);
-    all.retain(|_, it| it.commits.offsets.keys().any(|key| ends.contains_key(key)));
-    notes.extend(groups::copy_settings(pair, &all)?);
-    for (id, copied) in groups::copy(&mut pair.target, &all, ends)? {
-        let note = match copied {
-            Copied::Failed(error) => return Err(error),
-            Copied::InUse => "has members at the target, and keeps its earlier offsets there",
-            Copied::Done if all[id].has_members => {
-                "still has members at the source: their later commits aren't copied"
-            }
-            Copied::Done => continue,
-        };
-        notes.push(format!("group {id} {note}"));
-    }
-    notes.iter().for_each(|note| complain(note));
-    Ok(())
+    found.differences.refuse(Effect::Waits)?;
+    found.mend(pair).map(|()| found)
 }
 
 /// Promotes at once, and says what may be lost.
@@ -162,7 +136,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
         let mut pair = Pair { source, target };
         // The source may answer, and still be too broken to tell anything.
         if let Ok(topics) = pair.survey(&|name| args.has(name)) {
-            let own = topics.iter().filter(|it| !matches!(it.state, State::New | State::Open));
+            let own = topics.iter().filter(|it| it.state.is_copy());
             let own = BTreeSet::from_iter(own.map(|it| it.name.to_string()));
             copies.retain(|it| !args.all || own.is_empty() || own.contains(&name(it)));
             let parts = mirrored(&topics);
@@ -180,6 +154,9 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     });
     let rows = table(0, &["TOPIC", "PARTITION", "END", "LOST"], rows);
     open(&mut target, &Vec::from_iter(copies.iter().map(name)), args)?;
+    if matches!(remembers(&mut target), Ok(false)) {
+        complain(LOW_LEVEL);
+    }
     print(&(rows + MAY_BE_LOST))
 }
 

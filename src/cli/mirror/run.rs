@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 
-use super::choice::Choice;
+use super::choice::{Choice, Scope};
 use super::metrics::Metrics;
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, human_count, plural, print};
@@ -15,7 +15,8 @@ use crate::cli::progress::Progress;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::run::{Mirror, Options};
-use hutong_client::mirror::survey::Pair;
+use hutong_client::mirror::settings::follow;
+use hutong_client::mirror::survey::{Pair, State};
 use hutong_client::records::retry::Patience;
 use hutong_protocol::model::units::size;
 
@@ -38,7 +39,7 @@ const TICK: Duration = Duration::from_millis(200);
 )]
 pub struct RunArgs {
     #[command(flatten)]
-    choice: Choice,
+    scope: Scope,
     /// Read no more than this in a second [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     per_second: Option<u64>,
@@ -48,15 +49,9 @@ pub struct RunArgs {
     /// Go on where the source has deleted records or tombstones before they were copied
     #[arg(long)]
     skip_lost: bool,
-    /// Don't copy the offsets and settings of groups
+    /// At the start, copy the topics again that were promoted and then deleted
     #[arg(long)]
-    no_groups: bool,
-    /// Don't copy ACLs
-    #[arg(long)]
-    no_acls: bool,
-    /// Don't copy quotas
-    #[arg(long)]
-    no_quotas: bool,
+    anew: bool,
 }
 
 fn rate(text: &str) -> Result<u64, String> {
@@ -68,7 +63,11 @@ fn rate(text: &str) -> Result<u64, String> {
 
 /// Copies until a signal comes, or all topics are promoted.
 pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
-    let (pair, choice) = (wait_for_both(connect, &args.choice)?, args.choice.clone());
+    let (scope, choice) = (args.scope.clone(), args.scope.choice.clone());
+    let mut pair = wait_for_both(connect, &choice)?;
+    if args.anew {
+        copy_anew(&mut pair, &scope)?;
+    }
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_signal(stop.clone())?;
     let metrics = args.metrics.as_ref().map(Metrics::serve).transpose()?;
@@ -76,15 +75,17 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
         is_wanted: Box::new(move |name| choice.has(name)),
         bytes_per_second: args.per_second,
         skips_lost: args.skip_lost,
-        groups: !args.no_groups,
-        acls: !args.no_acls,
-        quotas: !args.no_quotas,
+        groups: !scope.no_groups,
+        acls: !scope.no_acls,
+        quotas: !scope.no_quotas,
+        noted: scope.to_note(),
+        has_group: Box::new(move |id| scope.has_group(id)),
     };
     let (mut mirror, mut line) = (Mirror::new(pair, options, complain), Progress::new());
     let (mut last, mut per_second) = ((Instant::now(), 0), 0);
     while !stop.load(Ordering::Relaxed) && !mirror.is_done {
         let has_worked = mirror.step()?;
-        metrics.iter().for_each(|it| it.update(&mirror, has_worked, !args.no_groups));
+        metrics.iter().for_each(|it| it.update(&mirror, has_worked, !args.scope.no_groups));
         let (seconds, bytes) = (last.0.elapsed().as_secs_f64(), mirror.written_bytes());
         if seconds >= 1.0 {
             per_second = ((bytes - last.1) as f64 / seconds) as u64;
@@ -113,6 +114,15 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<
         complain(&format!("the source has no topic {name} yet; waiting for it"));
     }
     Ok(pair)
+}
+
+fn copy_anew(pair: &mut Pair, scope: &Scope) -> Result<()> {
+    let topics = pair.survey(&|name| scope.choice.has(name))?;
+    let deleted = Vec::from_iter(topics.iter().filter(|it| it.state == State::Deleted));
+    match follow(pair, &deleted, &scope.to_note(), false)?.failed.pop_first() {
+        Some((name, why)) => bail!("topic {name}: {why}"),
+        None => Ok(()),
+    }
 }
 
 fn summary(mirror: &Mirror) -> String {

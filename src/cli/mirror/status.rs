@@ -1,37 +1,41 @@
 //! The `hutong mirror status` command.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::choice::Choice;
+use super::choice::Scope;
+use super::compare::{Comparison, Question};
+use super::differences::Difference;
 use crate::cli::FoundBad;
 use crate::cli::output::{human_age, human_count, or_dash, print_as, table};
-use hutong_client::mirror::audit::{Finding, Trouble, audit};
-use hutong_client::mirror::survey::{Pair, Part, State, Topic};
+use hutong_client::mirror::audit::{Finding, Trouble};
+use hutong_client::mirror::survey::{Pair, State, Topic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;
 
 /// The number of troubles that are printed for a topic. The JSON has all.
 const TROUBLES_SHOWN: usize = 3;
-/// Shorter trouble, such as a log start that has just moved, isn't reported.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The number of differences that are printed besides.
+const DIFFERENCES_SHOWN: usize = 50;
 
 #[derive(Debug, Args)]
 #[command(
     about = "Show how far each copy is behind its source",
     long_about = "Show how far each copy is behind its source: LAG in records, and BEHIND as the \
-                  age of the oldest one that is left to copy. It asks both clusters, and not the \
-                  running mirror. The exit code is 1 if a copy can't go on.\n\n\
+                  age of the oldest one that is left to copy. Below that stands all that \
+                  'promote' would fail on, wait for, note or copy. It asks both clusters, and not \
+                  the running mirror. The exit code is 1 if a topic can't be copied.\n\n\
                   Examples:\n\n  \
                   hutong mirror status --from kafka:9092\n  \
                   hutong mirror status --from kafka:9092 --json | jq 'map(.lag) | add'"
 )]
 pub struct StatusArgs {
     #[command(flatten)]
-    choice: Choice,
+    scope: Scope,
     /// Print JSON: an array with an object for each topic
     #[arg(long)]
     json: bool,
@@ -45,27 +49,14 @@ pub struct Row<'a> {
     pub lag: Option<i64>,
     behind_ms: Option<i64>,
     pub troubles: Vec<String>,
+    differences: Vec<&'a Difference>,
 }
 
-/// Audits the topics in these states.
-pub fn rows<'a>(pair: &mut Pair, topics: &'a [Topic], states: &[State]) -> Vec<Row<'a>> {
-    let parts = |it: &'a Topic| it.parts.iter().filter(|_| states.contains(&it.state));
-    let mut all = audit_patiently(pair, &Vec::from_iter(topics.iter().flat_map(parts))).into_iter();
-    topics.iter().map(|it| Row::new(it, all.by_ref().take(parts(it).count()).collect())).collect()
-}
-
-fn audit_patiently(pair: &mut Pair, parts: &[&Part]) -> Vec<Finding> {
-    let (mut all, began) = (audit(pair, parts, false), Instant::now());
-    loop {
-        let waiting =
-            parts.iter().zip(&mut all).filter(|(_, it)| matches!(it, Err(Trouble::Waits(_))));
-        let (again, places): (Vec<&Part>, Vec<_>) = waiting.unzip();
-        if again.is_empty() || began.elapsed() >= PATIENCE {
-            return all;
-        }
-        std::thread::sleep(PATIENCE / 10);
-        places.into_iter().zip(audit(pair, &again, false)).for_each(|(old, new)| *old = new);
-    }
+/// The rows of these topics. The partitions of those in these states have the `findings`.
+pub fn rows<'a>(topics: &'a [Topic], states: &[State], findings: Vec<Finding>) -> Vec<Row<'a>> {
+    let count = |it: &Topic| if states.contains(&it.state) { it.parts.len() } else { 0 };
+    let mut all = findings.into_iter();
+    topics.iter().map(|it| Row::new(it, all.by_ref().take(count(it)).collect())).collect()
 }
 
 impl<'a> Row<'a> {
@@ -74,7 +65,8 @@ impl<'a> Row<'a> {
         let mut state = match topic.state {
             State::New => "not copied",
             State::Mirrored => "mirrored",
-            State::Open => "open",
+            State::Open | State::Promoted => "open",
+            State::Deleted => "deleted",
             State::Stopped(why) => {
                 troubles.push(format!("topic {}: {why}", topic.name.as_str()));
                 "stopped"
@@ -96,7 +88,7 @@ impl<'a> Row<'a> {
         }
         let lag = (troubles.is_empty() && findings.len() == topic.partitions).then_some(lag);
         let behind_ms = oldest.map(|at| (now_ms() - at).max(0)).or(lag.filter(|lag| *lag == 0));
-        Row { topic, state, lag, behind_ms, troubles }
+        Row { topic, state, lag, behind_ms, troubles, differences: Vec::new() }
     }
 
     /// Its first troubles, as lines.
@@ -108,6 +100,10 @@ impl<'a> Row<'a> {
     }
 
     fn to_json(&self) -> Value {
+        let differences = self
+            .differences
+            .iter()
+            .map(|it| json!({ "effect": it.effect.name(), "text": it.text }));
         json!({
             "topic": self.topic.name.as_str(),
             "state": self.state,
@@ -115,22 +111,54 @@ impl<'a> Row<'a> {
             "lag": self.lag,
             "lag_seconds": self.behind_ms.map(|ms| ms as f64 / 1e3),
             "troubles": self.troubles,
+            "differences": differences.collect::<Value>(),
         })
     }
 }
 
+/// Gives each row its differences. Returns the lines for those that are no troubles of a topic.
+fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
+    let mut rows = BTreeMap::from_iter(rows.iter_mut().map(|it| (it.topic.name.as_str(), it)));
+    let mut lines = Vec::new();
+    for it in all {
+        if let Some(row) = it.topic.as_ref().and_then(|name| rows.get_mut(name.as_str())) {
+            row.differences.push(it);
+            row.troubles.extend((row.topic.state == State::Open).then(|| it.text.clone()));
+            if row.troubles.contains(&it.text) {
+                continue;
+            }
+        } else {
+            let copies = rows.values_mut().filter(|row| row.topic.state.is_copy());
+            copies.for_each(|row| row.differences.push(it));
+        }
+        lines.push(format!("{}: {}\n", it.effect.name(), printable(&it.text)));
+    }
+    if let more @ 1.. = lines.len().saturating_sub(DIFFERENCES_SHOWN) {
+        lines.truncate(DIFFERENCES_SHOWN);
+        lines.push(format!("and {more} more, which --json shows\n"));
+    }
+    lines.concat()
+}
+
 /// Prints a row for each topic.
 pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
-    let topics = pair.survey(&|name| args.choice.has(name))?;
+    let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
+    let asked =
+        Question { scope, has: &|name| scope.choice.has(name), has_names, skips_lost: false };
+    let Comparison { topics, findings, mut differences, .. } = Comparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");
-    let rows = rows(pair, &topics, &[State::Mirrored]);
+    differences.0.sort();
+    let mut rows = rows(&topics, &[State::Mirrored], findings);
+    let others = hand_out(&differences.0, &mut rows);
     let cells = rows.iter().map(|it| {
         let lag = or_dash(it.lag.map(|lag| human_count(lag as u64)));
         let behind = or_dash(it.behind_ms.map(|ms| human_age(Duration::from_millis(ms as u64))));
         [printable(&it.topic.name), it.state.into(), it.topic.partitions.to_string(), lag, behind]
     });
     let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
-    let text = || table(0, &["TOPIC", "STATE", "PARTITIONS", "LAG", "BEHIND"], cells) + &troubles;
+    let text = || {
+        table(0, &["TOPIC", "STATE", "PARTITIONS", "LAG", "BEHIND"], cells) + &troubles + &others
+    };
     print_as(args.json, || rows.iter().map(Row::to_json).collect(), text)?;
     ensure!(troubles.is_empty(), FoundBad);
     Ok(())

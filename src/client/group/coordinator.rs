@@ -14,6 +14,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use super::super::cluster::{Cluster, Key, text, topic};
 use crate::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::model::text::printable;
 
 /// The first version of FindCoordinator that names many groups. For OffsetFetch that is version 8.
@@ -158,12 +159,14 @@ pub struct Commit {
     pub offset: i64,
     /// Kafka Streams keeps its time here.
     pub metadata: StrBytes,
+    /// The offset that a mirror has copied last.
+    pub copied: Option<i64>,
 }
 
 impl Commit {
     /// A commit without metadata.
     pub fn at(offset: i64) -> Commit {
-        Commit { offset, metadata: StrBytes::new() }
+        Commit { offset, metadata: StrBytes::new(), copied: None }
     }
 }
 
@@ -198,6 +201,7 @@ fn offsets_request(version: i16, ids: &[String], stable: bool) -> OffsetFetchReq
     }
     let all = OffsetFetchRequestGroup::default().with_topics(None);
     let groups = ids.iter().map(|id| all.clone().with_group_id(group_id(id))).collect();
+    let request = request.with_unknown_tagged_field(MIRROR_TAG, bytes::Bytes::new());
     request.with_groups(groups).with_topics(Some(Vec::new()))
 }
 
@@ -215,7 +219,11 @@ fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::
                     if ErrorCode(it.error_code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
                         all.unstable.push(key);
                     } else if it.committed_offset >= 0 {
-                        all.offsets.insert(key, Commit { offset: it.committed_offset, metadata });
+                        let field = it.unknown_tagged_fields.get(&MIRROR_TAG);
+                        let copied = field.and_then(|it| it.first_chunk().copied());
+                        let copied = copied.map(i64::from_le_bytes);
+                        let offset = it.committed_offset;
+                        all.offsets.insert(key, Commit { offset, metadata, copied });
                     }
                 }
             }

@@ -14,6 +14,7 @@ use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
 use crate::topic::offsets::{Offsets, at_time, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::model::text::printable;
 
 /// Where the offsets go. One that lies outside its partition is moved to the nearer end.
@@ -110,7 +111,8 @@ pub(crate) fn commit_all(
     new: Vec<(&Key, Commit)>,
 ) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), Commit { offset, metadata }) in new {
+    let tag = new.iter().any(|(_, it)| it.copied.is_some()).then_some(MIRROR_TAG);
+    for ((topic, partition), Commit { offset, metadata, .. }) in new {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(*partition)
             .with_committed_offset(offset)
@@ -124,6 +126,7 @@ pub(crate) fn commit_all(
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
+        .with_unknown_tagged_fields(tag.map(|it| (it, bytes::Bytes::new())).into_iter().collect())
         .with_topics(topics.collect());
     let codes = |answer: &kafka_protocol::messages::OffsetCommitResponse| -> Vec<i16> {
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);

@@ -77,6 +77,44 @@ pub fn audit(pair: &mut Pair, parts: &[&Part], skips_lost: bool) -> Vec<Finding>
     all
 }
 
+/// Finds out whether partitions that are open to producers were whole copies once. It compares the
+/// ends, and the first record that both sides have.
+pub fn audit_open(pair: &mut Pair, parts: &[&Part]) -> Vec<Result<(), Trouble>> {
+    let (mut all, mut wanted, mut firsts) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let ends = pair.ends(parts);
+    for (at, (part, ends)) in parts.iter().zip(&ends).enumerate() {
+        all.push(ends.clone().map_err(Trouble::Waits).and_then(|ends| {
+            let Ends { source_start, start, end, source_end } = ends;
+            let from = start.max(source_start);
+            if end < source_end && source_start < source_end {
+                return Err(Trouble::Stopped(format!("ends at offset {end} of {source_end}")));
+            }
+            wanted.extend(
+                part.copy.filter(|_| from < source_end).map(|it| (at, (&part.key, it, from))),
+            );
+            Ok(())
+        }));
+    }
+    let first = |at: usize, fetched: Result<&Fetched, String>| {
+        let (end, mut first) = (ends[at].as_ref().map_or(0, |it| it.source_end), None);
+        read_until(fetched.map_err(Trouble::Waits)?, end, |it| _ = first.get_or_insert(it))?;
+        Ok(first)
+    };
+    peek(&mut pair.target, wanted, &mut |at, fetched| {
+        all[at] = first(at, fetched).map(|print| firsts.extend(print.map(|it| (at, it))));
+    });
+    let wanted = firsts.iter().map(|(&at, it)| (at, (&parts[at].key, parts[at].source, it.offset)));
+    peek(&mut pair.source, wanted.collect(), &mut |at, fetched| {
+        all[at] = first(at, fetched).and_then(|print| match print {
+            Some(it) if it.offset == firsts[&at].offset && it != firsts[&at] => {
+                Err(Trouble::Stopped(format!("has another record at offset {}", it.offset)))
+            }
+            _ => Ok(()),
+        });
+    });
+    all
+}
+
 /// The `delete.retention.ms` of each topic, if it is compacted.
 fn tombstones<'a>(
     source: &mut Cluster,

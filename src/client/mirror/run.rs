@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::groups::{self, Copied, Groups};
+use super::groups::{self, Bounds, Sides};
 use super::notes::Notes;
 use super::partitions::Partitions;
 use super::stream::Flow;
-use super::survey::{Ends, Pair, Part, State, Topic, mirrored};
+use super::survey::{DELETED, Ends, Pair, Part, State, Topic, mirrored};
+use super::verdict::Verdict;
 use super::{access, settings, writer};
 use crate::cluster::Key;
 use crate::command_line::UsageError;
@@ -19,8 +20,11 @@ use crate::records::now_ms;
 /// The pause between two rounds, and after a cluster couldn't be asked.
 const ROUND: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause between two copies of ACLs and quotas, and of the settings of groups.
+/// The pause between two copies of ACLs and quotas, of the settings of groups, and of offsets that
+/// haven't changed.
 const RARE: Duration = Duration::from_secs(30);
+/// With many groups, that pause is so many times as long as their copy took.
+const RARE_SHARE: u32 = 20;
 /// The number of topics whose settings are compared in a round.
 const TOPICS_PER_ROUND: usize = 200;
 
@@ -30,8 +34,11 @@ pub struct Options {
     pub bytes_per_second: Option<u64>,
     pub skips_lost: bool,
     pub groups: bool,
+    pub has_group: Box<dyn Fn(&str) -> bool>,
     pub acls: bool,
     pub quotas: bool,
+    /// These choices as each new copy notes them.
+    pub noted: String,
 }
 
 /// How far a topic had come in the last round.
@@ -50,20 +57,20 @@ pub struct Progress {
 
 /// Offsets that wait until the copies have reached these ends.
 struct Pending {
-    groups: Groups,
+    groups: Sides,
     ends: BTreeMap<Key, i64>,
     read_at_ms: i64,
 }
 
 impl Pending {
-    /// The highest offset that may be committed for each partition that goes on. `None` until the
+    /// The offsets that may be committed for each partition that goes on. `None` until the
     /// copies have reached all of them.
-    fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<BTreeMap<Key, i64>> {
+    fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<Bounds> {
         let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
         let each = going.map(|(key, goal, ends)| {
             // The source may have lost records that weren't copied.
             let goal = goal.min(ends.source_end);
-            (ends.end >= goal).then(|| (key.clone(), goal))
+            (ends.end >= goal).then(|| (key.clone(), ends.source_start.min(goal)..goal))
         });
         each.collect()
     }
@@ -79,7 +86,7 @@ pub struct Mirror {
     not_before: Instant,
     next_round: Instant,
     next_access: Instant,
-    next_group_settings: Instant,
+    next_renewal: Instant,
     /// The place among the topics from which settings are compared next.
     next_topic: usize,
     started_ms: i64,
@@ -104,7 +111,7 @@ impl Mirror {
             not_before: now,
             next_round: now,
             next_access: now,
-            next_group_settings: now,
+            next_renewal: now,
             next_topic: 0,
             started_ms: now_ms(),
             progress: Vec::new(),
@@ -154,10 +161,9 @@ impl Mirror {
 
     fn round(&mut self) -> Result<()> {
         let (began_ms, wants_groups) = (now_ms(), self.options.groups && self.pending.is_none());
-        let groups = wants_groups.then(|| groups::read(&mut self.pair.source, &|_| true));
+        let groups = wants_groups.then(|| Sides::read(&mut self.pair, &self.options.has_group));
         let topics = self.look()?;
-        let groups = groups.transpose().context("can't read the groups of the source");
-        let groups = self.notes.bear(groups).flatten();
+        let groups = self.notes.bear(groups.transpose()).flatten();
         if self.follow_settings(&topics)? {
             // The new partitions must be among those that the offsets wait for.
             return Ok(());
@@ -165,10 +171,12 @@ impl Mirror {
         let parts = mirrored(&topics);
         let ends = self.measure(&parts, began_ms);
         self.copy_groups(&parts, &ends, groups, began_ms);
-        if Instant::now() >= self.next_access {
+        // After the last promotion, the rights are the target's own matter.
+        if !parts.is_empty() && Instant::now() >= self.next_access {
             self.next_access = Instant::now() + RARE;
             if self.options.acls {
-                self.notes.tell_all(access::copy_acls(&mut self.pair, false).map(|it| it.1));
+                self.notes
+                    .tell_all(access::copy_acls(&mut self.pair, &topics, false).map(|it| it.1));
             }
             if self.options.quotas {
                 self.notes.tell_all(access::copy_quotas(&mut self.pair, false).map(|it| it.1));
@@ -187,10 +195,10 @@ impl Mirror {
         let due = topics.iter().enumerate().filter(|(at, it)| match it.state {
             State::New => it.partitions > 0,
             State::Mirrored => turn.contains(at) || it.parts.len() < it.partitions,
-            State::Open | State::Stopped(_) => false,
+            _ => false,
         });
         let due = Vec::from_iter(due.map(|(_, topic)| topic));
-        let followed = settings::follow(&mut self.pair, &due, false)?;
+        let followed = settings::follow(&mut self.pair, &due, &self.options.noted, false)?;
         let failed = followed.failed.iter().map(|(name, why)| format!("topic {name}: {why}"));
         failed.chain(followed.notes).for_each(|line| self.notes.tell(line));
         Ok(followed.has_grown)
@@ -213,7 +221,7 @@ impl Mirror {
         &mut self,
         parts: &[&Part],
         ends: &[Option<Ends>],
-        read: Option<Groups>,
+        read: Option<Sides>,
         read_at_ms: i64,
     ) {
         // A stopped partition would hold back the offsets of all others for good.
@@ -221,24 +229,32 @@ impl Mirror {
         let going = parts.iter().zip(ends).filter(|(part, _)| !slots[&part.key].is_stopped());
         let known = going.map(|(part, ends)| Some((&part.key, (*ends)?)));
         let Some(known): Option<BTreeMap<_, _>> = known.collect() else { return };
-        if let Some(mut groups) = read {
-            groups::hidden(&groups).into_iter().for_each(|line| self.notes.tell(line));
-            groups.retain(|_, it| it.commits.offsets.keys().any(|key| known.contains_key(key)));
+        if let Some(groups) = read {
+            groups::hidden(&groups.source).into_iter().for_each(|line| self.notes.tell(line));
             let ends = known.iter().map(|(key, ends)| ((*key).clone(), ends.source_end)).collect();
             self.pending = Some(Pending { groups, ends, read_at_ms });
         }
         let Some(ends) = self.pending.as_ref().and_then(|it| it.reached(&known)) else { return };
         let Some(Pending { groups, read_at_ms, .. }) = self.pending.take() else { return };
-        if !groups.is_empty() && Instant::now() >= self.next_group_settings {
-            self.next_group_settings = Instant::now() + RARE;
-            self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups));
+        let began = Instant::now();
+        let renews = began >= self.next_renewal && groups.source.values().any(|it| it.reads(&ends));
+        if renews {
+            self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups, &ends));
         }
-        let failures = groups::copy(&mut self.pair.target, &groups, &ends).map(|all| {
-            Vec::from_iter(all.into_iter().filter_map(|(_, copied)| match copied {
-                Copied::Failed(error) => Some(format!("{error:#}")),
-                Copied::Done | Copied::InUse => None,
-            }))
+        let is_disputed = |id: &str| {
+            groups.compare(id, &ends).iter().any(|it| it.verdict >= Verdict::Unexplained)
+        };
+        let failures = groups.copy(&mut self.pair.target, &ends, renews).map(|all| {
+            for (id, _) in all.iter().filter(|(id, it)| matches!(it, Ok(false)) && is_disputed(id))
+            {
+                self.notes
+                    .tell(format!("group {id} isn't copied: 'hutong mirror status' says why"));
+            }
+            Vec::from_iter(all.into_iter().filter_map(|(_, it)| Some(format!("{:#}", it.err()?))))
         });
+        if renews {
+            self.next_renewal = began + RARE.max(RARE_SHARE * began.elapsed());
+        }
         if failures.as_ref().is_ok_and(Vec::is_empty) {
             self.groups_at_ms = read_at_ms;
         }
@@ -247,7 +263,7 @@ impl Mirror {
 
     fn report(&mut self, topics: &[Topic]) {
         let before = std::mem::take(&mut self.progress);
-        if topics.iter().all(|it| it.state == State::Open) {
+        if topics.iter().all(|it| it.state.is_left()) {
             let open = BTreeSet::from_iter(topics.iter().map(|it| it.name.as_str()));
             self.is_done = before.iter().any(|it| open.contains(it.topic.as_str()));
             if self.is_done {
@@ -259,7 +275,11 @@ impl Mirror {
         for topic in topics {
             let name = topic.name.as_str();
             match topic.state {
-                State::Open => {
+                State::Deleted => {
+                    self.notes.tell(format!("topic {name} isn't copied: {DELETED}"));
+                    continue;
+                }
+                State::Open | State::Promoted => {
                     self.notes.tell(format!("topic {name} is open to producers, and isn't copied"));
                     continue;
                 }
@@ -294,10 +314,10 @@ mod tests {
     fn no_offset_goes_past_a_source_that_has_lost_its_last_records() {
         let [kept, stopped] = [0, 1].map(|number| (crate::cluster::topic("t"), number));
         let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
-        let pending = Pending { groups: Groups::new(), ends, read_at_ms: 0 };
+        let pending = Pending { groups: Sides::default(), ends, read_at_ms: 0 };
         for (end, source_end, highest) in [(10, 12, None), (14, 30, None), (15, 15, Some(15))] {
             let ends = Ends { source_start: 0, start: 0, end, source_end };
-            let expected = highest.map(|offset| [(kept.clone(), offset)].into());
+            let expected = highest.map(|offset| [(kept.clone(), 0..offset)].into());
             assert_eq!(pending.reached(&[(&kept, ends)].into()), expected);
         }
     }

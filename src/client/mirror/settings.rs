@@ -43,11 +43,11 @@ pub struct Followed {
 }
 
 /// Creates the new ones among these topics, and changes the mirrored ones. With `dry`, the target
-/// only says whether it would create them.
+/// only says whether it would create them. A new copy notes the mirror's `options`.
 ///
 /// # Errors
 /// A cluster can't be asked. It is a [`UsageError`] if the target takes no mirrors.
-pub fn follow(pair: &mut Pair, topics: &[&Topic], dry: bool) -> Result<Followed> {
+pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> Result<Followed> {
     let mut followed = Followed::default();
     for some in topics.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|it| Of::Topic(&it.name)));
@@ -60,7 +60,9 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], dry: bool) -> Result<Followed>
                 told.with_context(|| format!("can't read its settings at the {side}"))
             };
             let done = own(&mut sources, "source").and_then(|source: Vec<_>| match topic.state {
-                State::New => followed.create(target, topic, &source, dry),
+                State::New | State::Deleted => {
+                    followed.create(target, topic, &source, options, dry)
+                }
                 _ => followed.change(target, topic, &source, &own(&mut copies, "target")?),
             });
             match done {
@@ -103,6 +105,7 @@ impl Followed {
         target: &mut Cluster,
         topic: &Topic,
         source: &[Described],
+        options: &str,
         dry: bool,
     ) -> Result<()> {
         let mut ask = |settings: &[(&str, String)], validate_only| {
@@ -112,7 +115,7 @@ impl Followed {
                 NewTopic { name, partitions, replication_factor: None, settings, validate_only };
             create(target, &new).map(drop)
         };
-        let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms()))];
+        let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms(), options))];
         wanted.extend(source.iter().filter_map(|it| Some((&*it.name, self.wanted(topic, it)?))));
         let mut made = ask(&wanted, dry);
         if made.as_ref().is_err_and(is_refusal) {

@@ -4,15 +4,23 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context, Result};
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use crate::cluster::{self, Cluster, Key};
+use crate::cluster::{self, Cluster, Key, metadata_request};
 use crate::connection::explained;
 use crate::topic::offsets::{EARLIEST, LATEST, list_offsets};
 use hutong_protocol::kafka::mirror::{OFFSET_END, source_of};
+use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
+use hutong_protocol::model::release::FeatureLevel;
 
+/// The longest value that a setting may have.
+const MARK_BYTES_MAX: usize = 1024;
+
+/// Why a topic is [`State::Deleted`].
+pub const DELETED: &str =
+    "it was promoted and then deleted, so only 'hutong mirror run --anew' copies it again";
 const GONE: &str = "the source has no such topic any more, or hides it: delete the copy, or keep \
                     it with 'hutong mirror promote --force'";
 const REMADE: &str = "the source's topic isn't the one that was copied, but was made anew or is of \
@@ -30,10 +38,25 @@ pub enum State {
     /// The target has none.
     New,
     Mirrored,
-    /// It is open to producers: it was promoted, or never was a copy.
+    /// It is open to producers: it never was a copy, or was promoted below level 4.
     Open,
+    Promoted,
+    /// It was promoted, and deleted later.
+    Deleted,
     /// It is a copy that can't go on, for this reason.
     Stopped(&'static str),
+}
+
+impl State {
+    /// Whether the target has a copy, which may have stopped.
+    pub fn is_copy(self) -> bool {
+        matches!(self, State::Mirrored | State::Stopped(_))
+    }
+
+    /// Whether a mirror leaves the topic to the target.
+    pub fn is_left(self) -> bool {
+        matches!(self, State::Open | State::Promoted | State::Deleted)
+    }
 }
 
 /// A topic of the source, or a copy of one.
@@ -43,9 +66,11 @@ pub struct Topic {
     pub state: State,
     /// The source's cluster id and topic id.
     pub origin: String,
+    /// The options of the mirror that has created its copy, unless they were the defaults.
+    pub options: String,
     /// How many partitions it has at the source. If it is stopped, how many the copy has.
     pub partitions: usize,
-    /// If it is mirrored, the partitions that both have. If it is new, those of the source.
+    /// If it is mirrored, the partitions that both have. If it is new or open, the source's.
     pub parts: Vec<Part>,
 }
 
@@ -111,6 +136,22 @@ pub fn mirrored(topics: &[Topic]) -> Vec<&Part> {
     topics.iter().filter(|it| it.state == State::Mirrored).flat_map(|it| &it.parts).collect()
 }
 
+/// These topics or all, and what the cluster remembers. Kafka and earlier releases tell no memory.
+pub(super) fn with_memory(
+    cluster: &mut Cluster,
+    topics: Option<&[String]>,
+) -> Result<(MetadataResponse, Option<Memory>)> {
+    let request = metadata_request(topics, false);
+    let told = cluster.send_metadata(&request.with_unknown_tagged_field(MIRROR_TAG, "".into()))?;
+    let memory = told.unknown_tagged_fields.get(&MIRROR_TAG).map(|it| Memory::decode(it));
+    Ok((told, memory.transpose()?))
+}
+
+/// Whether a target remembers what was copied and promoted.
+pub fn remembers(target: &mut Cluster) -> Result<bool> {
+    Ok(with_memory(target, Some(&[]))?.1.is_some_and(|it| it.level >= FeatureLevel::MOVES))
+}
+
 impl Pair {
     /// The wanted topics, by their names. Kafka's internal ones are never among them.
     pub fn survey(&mut self, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<Topic>> {
@@ -121,18 +162,22 @@ impl Pair {
             });
             BTreeMap::from_iter(wanted)
         };
-        let target = self.target.metadata(None).context("can't ask the target")?;
+        let (target, memory) =
+            with_memory(&mut self.target, None).context("can't ask the target")?;
         let source = self.source.metadata(None).context("can't ask the source")?;
         let cluster_id = format!("{}/", source.cluster_id.as_deref().unwrap_or_default());
         let (mut copies, mut all) = (by_name(target.topics), Vec::new());
         for (name, topic) in by_name(source.topics) {
             let (origin, copy) = (format!("{cluster_id}{}", topic.topic_id), copies.remove(&name));
-            all.push(Topic::new(name, origin, &topic, copy.as_ref()));
+            let promoted = memory.as_ref().and_then(|it| it.promoted.get(name.as_str()));
+            let was_promoted = promoted == Some(&origin);
+            all.push(Topic::new(name, origin, &topic, copy.as_ref(), was_promoted));
         }
         for (name, copy) in copies {
             if let Some(origin) = source_of(&copy).filter(|it| it.starts_with(&cluster_id)) {
                 let (state, partitions) = (State::Stopped(GONE), copy.partitions.len());
-                all.push(Topic { name, state, origin: origin.into(), partitions, parts: vec![] });
+                let (origin, options) = (origin.into(), String::new());
+                all.push(Topic { name, state, origin, options, partitions, parts: vec![] });
             }
         }
         all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -205,27 +250,43 @@ impl Topic {
         origin: String,
         source: &MetadataResponseTopic,
         copy: Option<&MetadataResponseTopic>,
+        was_promoted: bool,
     ) -> Topic {
         let mark = copy.and_then(source_of).map(|it| it.rsplit_once('@').unwrap_or((it, "")));
         let (state, counted) = match (copy, mark) {
+            (None, _) if was_promoted => (State::Deleted, source),
             (None, _) => (State::New, source),
+            (_, None) if was_promoted => (State::Promoted, source),
             (_, None) => (State::Open, source),
             (_, Some((of, _))) if of == origin => (State::Mirrored, source),
             (Some(copy), _) => (State::Stopped(REMADE), copy),
         };
-        let since_ms = mark.and_then(|(_, since)| since.parse().ok()).unwrap_or(0);
+        let rest = mark.map_or("", |(_, rest)| rest);
+        let (since, options) = rest.split_once(' ').unwrap_or((rest, ""));
+        let (since_ms, options) = (since.parse().unwrap_or(0), options.to_owned());
         let copies = copy.map(places).unwrap_or_default();
         let parts = places(source).into_iter().filter_map(|(number, source)| {
             let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
-            let counts = state == State::New || state == State::Mirrored && copy.is_some();
+            let counts = matches!(state, State::New | State::Open)
+                || state == State::Mirrored && copy.is_some();
             counts.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
         });
-        Topic { parts: parts.collect(), name, state, origin, partitions: counted.partitions.len() }
+        Topic {
+            parts: parts.collect(),
+            name,
+            state,
+            origin,
+            options,
+            partitions: counted.partitions.len(),
+        }
     }
 
-    /// The value of `hutong.mirror.source` for a copy that is created at this time.
-    pub(super) fn mark(&self, now_ms: i64) -> String {
-        format!("{}@{now_ms}", self.origin)
+    /// The value of `hutong.mirror.source` for a copy that is created at this time. The `options`
+    /// have no '@', and are left out if they don't fit.
+    pub(super) fn mark(&self, now_ms: i64, options: &str) -> String {
+        let mark = format!("{}@{now_ms}", self.origin);
+        let fits = !options.is_empty() && mark.len() + options.len() < MARK_BYTES_MAX;
+        if fits { format!("{mark} {options}") } else { mark }
     }
 }
 

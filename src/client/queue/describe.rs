@@ -123,6 +123,16 @@ pub fn sum<'a>(mut queues: impl Iterator<Item = &'a Queue>) -> Option<QueueState
 
 /// Lets a share group without members begin again at these offsets. A missing group is created.
 pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Result<()> {
+    send_starts(cluster, id, starts, AlterShareGroupOffsetsRequest::default())
+}
+
+/// The same with a request that has tagged fields.
+pub(crate) fn send_starts(
+    cluster: &mut Cluster,
+    id: &str,
+    starts: &Committed,
+    request: AlterShareGroupOffsetsRequest,
+) -> Result<()> {
     let mut topics = BTreeMap::<&TopicName, Vec<_>>::new();
     for ((topic, number), start) in starts {
         let partition = alter::AlterShareGroupOffsetsRequestPartition::default();
@@ -133,7 +143,7 @@ pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Resu
         let topic = alter::AlterShareGroupOffsetsRequestTopic::default();
         topic.with_topic_name(name.clone()).with_partitions(partitions)
     });
-    let request = AlterShareGroupOffsetsRequest::default().with_group_id(group_id(id));
+    let request = request.with_group_id(group_id(id));
     let codes = |answer: &AlterShareGroupOffsetsResponse| vec![answer.error_code];
     let answer = Subject::Group(id).ask(cluster, &request.with_topics(topics.collect()), codes)?;
     check(answer.error_code, answer.error_message.as_ref())?;

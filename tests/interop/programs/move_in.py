@@ -1,6 +1,7 @@
 """Follows the manual's steps from Kafka to Hutong under load, while all three are killed."""
 
 import itertools
+import os
 import random
 import re
 import threading
@@ -223,6 +224,30 @@ class Move:
         check(re.findall(r"^0\t(\d+)", said, re.M) == list("5678"), f"Java has read {said}")
         self.stage.done("groups-moved")
 
+    def move_queue(self) -> None:
+        """One job is slow, so Kafka's start offset stays in front of the finished ones."""
+        there = f"--bootstrap {self.old.bootstrap}"
+        self.old.create("jobs", 1)
+        self.old.write("jobs", [(b"k", b"slow")])
+        done = self.stage.folder / "jobs-done"
+        done.touch()
+        work = f"hutong consume jobs --queue workers --from beginning {there}"
+        job = f"cat >{done}; while test -e {done}; do sleep 0.2; done"
+        self.stage.start("worker", *self.shell(f"{work} --count 1 --exec '{job}'"))
+        self.stage.until("the slow job has begun", done.read_text)
+        self.old.write("jobs", [(b"k", b"quick")] * 5)
+        run(*self.shell(f"{work} --count 5"))
+        self.old.admin.create_partitions([NewPartitions("jobs", 2)])["jobs"].result()
+        for partition in (0, 1):
+            run(*self.shell(f"hutong produce jobs -p {partition} {there} <<<new-{partition}"))
+        said = run(*self.shell("hutong mirror promote jobs"))
+        self.stage.kill("worker")
+        done.unlink()
+        check("up to 5 finished jobs of topic jobs again" in said, said)
+        said = run(*self.shell("hutong consume jobs --queue workers --until-end"))
+        check({"slow", "new-0", "new-1"} <= set(said.split()), f"the queue has {said}")
+        self.stage.done("queue-moved")
+
     def promote(self, load: Load) -> None:
         stage = self.stage
         slow = Producer(self.old.settings | {"transactional.id": "slow"})
@@ -231,7 +256,7 @@ class Move:
         slow.produce("later", b"late")
         slow.flush(SECONDS)
         said = run(*self.shell("hutong mirror promote later --wait 0"), status=1)
-        check("nothing was promoted" in said, said)
+        check("nothing was promoted" in said and "a transaction that is open" in said, said)
         slow.commit_transaction(SECONDS)
         stage.until("Streams has results", lambda: self.old.read("counts"))
         stage.until("two minutes are counted", lambda: ticks_by_minute(self.old) == [1, 2])
@@ -284,11 +309,14 @@ def scenario(stage: Stage) -> None:
     load = move.fill()
     said = run(*move.next_step("check"))
     check(bool(re.search(r"^silent +1 +7 +\d+ B$", said, re.M)), said)
+    check("(log.retention.hours=720)" in said, said)
     check(not move.new.partitions("orders"), "the check has created a topic")
     move.copy_through_kills(load)
     move.miss_a_tombstone()
     run(*move.next_step("status"))
     move.move_consumers()
+    if "kafka-3." not in os.environ["KAFKA_LIBS"]:
+        move.move_queue()
     move.promote(load)
     move.go_on_here()
     check(not move.manual, f"the manual has more steps: {move.manual}")

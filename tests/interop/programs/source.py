@@ -65,8 +65,9 @@ class Kafka:
             "group.initial.rebalance.delay.ms": 0,
             "transaction.max.timeout.ms": 3_600_000,
             "transaction.state.log.min.isr": 1,
+            "share.coordinator.state.topic.min.isr": 1,
         }
-        for topic in ("offsets.topic", "transaction.state.log"):
+        for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic"):
             settings |= {f"{topic}.replication.factor": stage.nodes, f"{topic}.num.partitions": 2}
         file = stage.properties(name, settings)
         java = [*JAVA, f"-Djava.io.tmpdir={stage.folder}", "-cp", f"{os.environ['KAFKA_LIBS']}/*"]

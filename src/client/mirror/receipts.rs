@@ -1,0 +1,61 @@
+//! The target's list of the ACLs or quotas that were copied from a source. Each is copied only
+//! once, so one that is removed at the target doesn't come back.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
+use serde_json::{Value, json};
+
+use super::survey::Pair;
+use crate::cluster::Cluster;
+use crate::connection::check;
+use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, fingerprint};
+use hutong_protocol::limits::ACLS_PER_CHANGE_MAX;
+use hutong_protocol::model::codec::put_list;
+
+#[derive(Debug, Default)]
+pub(super) struct Receipts {
+    /// The list's key. `None` below level 4, and for a user who may not describe the cluster.
+    list: Option<u64>,
+    pub all: BTreeSet<u64>,
+}
+
+/// The receipt for an item with these fields.
+pub(super) fn receipt(fields: Value) -> u64 {
+    fingerprint(fields.to_string().as_bytes())
+}
+
+impl Receipts {
+    /// Reads the list for one kind of items.
+    pub(super) fn read(pair: &mut Pair, kind: &str) -> Result<Receipts> {
+        let list = receipt(json!([kind, pair.source.metadata(Some(&[]))?.cluster_id.as_deref()]));
+        let field = list.to_le_bytes().to_vec().into();
+        let request = DescribeAclsRequest::default().with_unknown_tagged_field(MIRROR_TAG, field);
+        let answer = pair.target.controller()?.send(&request)?;
+        let field = answer.unknown_tagged_fields.get(&MIRROR_TAG);
+        let all = field.iter().flat_map(|it| it.as_chunks().0).map(|it| u64::from_le_bytes(*it));
+        Ok(Receipts { list: field.map(|_| list), all: all.collect() })
+    }
+
+    /// Makes these the list's receipts.
+    pub(super) fn store(&self, target: &mut Cluster, new: &BTreeSet<u64>) -> Result<()> {
+        let Some(list) = self.list else { return Ok(()) };
+        for some in Vec::from_iter(self.all.symmetric_difference(new)).chunks(ACLS_PER_CHANGE_MAX) {
+            let mut field = list.to_le_bytes().to_vec();
+            put_list(&mut field, some, |out, receipt| {
+                out.extend(receipt.to_le_bytes());
+                out.push(u8::from(new.contains(*receipt)));
+            });
+            let request = CreateAclsRequest::default();
+            let request = request.with_unknown_tagged_field(MIRROR_TAG, field.into());
+            let answer = target.ask_controller(&request, |answer| {
+                answer.results.iter().map(|result| result.error_code).collect()
+            })?;
+            let result = answer.results.first().context("the answer is empty")?;
+            check(result.error_code, result.error_message.as_ref())
+                .context("the target doesn't note which ACLs and quotas are copied")?;
+        }
+        Ok(())
+    }
+}

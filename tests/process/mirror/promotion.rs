@@ -1,0 +1,228 @@
+//! Tests what a promotion compares and mends, and what stays as it is afterwards.
+
+use kafka_protocol::messages::InitProducerIdRequest;
+use serde_json::Value;
+
+use super::{Sites, lines, wait_for_words, write};
+use crate::broker::Broker;
+use crate::console::{consume, produce, run};
+use crate::nodes::Nodes;
+use crate::program::ask;
+use crate::raw::batch_at;
+use crate::waiting::{LONG_PATIENCE, wait_for, wait_until};
+use hutong_testkit::requests::commit;
+
+impl Sites {
+    fn addresses(&self) -> (String, String) {
+        (self.source.address(), self.target.address())
+    }
+
+    /// Runs a mirror until `status` has nothing left for it.
+    fn copy(&self, options: &str) {
+        let _mirror = self.start(options);
+        wait_until("all is copied", LONG_PATIENCE, || {
+            let said = self.ask("status").said();
+            said.contains("mirrored") && !said.contains("waits: ") && !said.contains("pending: ")
+        });
+    }
+
+    fn both_name(&self, words: &str) {
+        let said = self.ask("status").said();
+        assert!(said.contains(words), "{said}");
+        self.ask("promote --all --wait 0").expect_line(1, words);
+    }
+}
+
+fn set(at: &str, group: &str, offset: i64) {
+    run(at, &format!("group reset-offsets {group} --topic t --to-offset {offset} --execute"));
+}
+
+fn described(at: &str, group: &str, field: &str) -> Option<i64> {
+    let told = ask(at, &format!("group describe {group} --json")).out;
+    serde_json::from_str::<Value>(&told).ok()?[0]["partitions"][0][field].as_i64()
+}
+
+#[test]
+fn each_topic_that_should_be_copied_has_a_copy_and_a_promoted_one_stays_deleted() {
+    let mut sites = Sites::with(&["t", "u", "left-out"]);
+    let (_, west) = sites.addresses();
+    sites.copy("--exclude left-.*");
+    run(&west, "topic delete u");
+    sites.both_name("topic u has no copy");
+    run(&west, "topic create u");
+    sites.both_name("topic u is no copy, and its partition 0 ends at offset 0 of 10");
+    write(&sites.target, "u", 50..70);
+    sites.both_name("has another record at offset 0");
+    sites.ask("status --json").expect(1, "\"effect\": \"blocks\"");
+    sites.ask("promote --all --exclude u").expect(0, "promoted 1 topic");
+
+    run(&west, "topic delete t u");
+    sites.target.stop_and_restart();
+    let mirror = sites.start("");
+    wait_for_words(&mirror, "topic t isn't copied: it was promoted and then deleted");
+    sites.ask("promote --all").expect(0, "promoted 2 topics");
+    assert!(!ask(&west, "topic describe t").is_ok());
+    let _again = sites.start("--anew");
+    sites.wait_until_equal("t");
+}
+
+#[test]
+fn a_group_follows_the_side_on_which_it_has_changed() {
+    let mut sites = Sites::with(&["t"]);
+    let (east, west) = sites.addresses();
+    let groups = ["reset", "moved", "replays", "twice", "disputed", "deleted"];
+    groups.iter().for_each(|group| set(&east, group, 5));
+    sites.copy("");
+    for (group, offset) in [("reset", 1), ("twice", 3), ("disputed", 7)] {
+        set(&east, group, offset);
+    }
+    for (group, offset) in [("moved", 8), ("replays", 2), ("twice", 0), ("disputed", 4)] {
+        set(&west, group, offset);
+    }
+    run(&east, "group delete deleted");
+    sites.target.stop_and_restart();
+    sites.ask("status").expect(0, "group reset has offset 1 at the source and offset 5 at");
+    sites.both_name("group disputed has offset 7 at the source and offset 4 at the target");
+    sites.both_name("group deleted has no offset at the source");
+    sites.ask("move-group disputed").expect_line(1, "has changed in both clusters");
+    sites.ask("promote t --exclude-groups d.*").ok();
+    assert_eq!(groups.map(|it| described(&west, it, "committed").unwrap()), [1, 8, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_target_at_level_3_names_what_it_cannot_tell_apart_and_the_jobs_that_run_again() {
+    let sites = Sites::with_flags(&["t"], &["--cluster-level", "3"]);
+    let (east, west) = sites.addresses();
+    finish_all_but_a_reminder(&east);
+    ["reset", "moved"].iter().for_each(|group| set(&east, group, 5));
+    sites.copy("");
+    set(&east, "reset", 1);
+    assert_eq!(consume(&west, "t --group moved"), lines(5..10));
+    sites.both_name("may have been reset at the source");
+    run(&west, "group delete reset");
+    sites.ask("promote t").expect(0, "'hutong cluster upgrade'");
+    assert_eq!(["reset", "moved"].map(|it| described(&west, it, "committed").unwrap()), [1, 10]);
+    sites.ask("move-group workers").expect(0, "may run up to 20 finished jobs of topic jobs again");
+
+    run(&west, "cluster upgrade");
+    sites.ask("promote --all").expect(0, "promoted 1 topic");
+    assert_eq!(described(&west, "workers", "lag"), Some(1));
+}
+
+/// The reminder keeps the start offset of the group `workers` at 0.
+fn finish_all_but_a_reminder(at: &str) {
+    run(at, "topic create jobs -c hutong.delay.max.ms=30d -c hutong.priorities=2");
+    produce(at, "jobs --delay 7d", "reminder\n");
+    produce(at, "jobs", lines(0..10));
+    produce(at, "jobs --priority 1", lines(10..20));
+    run(at, "consume jobs --queue workers --count 20");
+}
+
+#[test]
+fn a_queue_comes_to_three_nodes_with_its_finished_jobs_and_its_added_partition() {
+    let (source, mut nodes) = (Broker::small(2, &[]), Nodes::start(3, &[]));
+    let sites = Sites { source, target: nodes.all.remove(0) };
+    let (east, west) = sites.addresses();
+    finish_all_but_a_reminder(&east);
+    run(&east, "consume jobs --queue early --count 20");
+    run(&east, "group alter workers --config share.auto.offset.reset=latest");
+    run(&east, "topic alter jobs --partitions 2");
+    produce(&east, "jobs -p 0", "first\n");
+    produce(&east, "jobs -p 1", "added\n");
+    sites.copy("");
+    let work = |group: &str| {
+        let done = run(&west, &format!("consume jobs --queue {group} --count 2"));
+        assert!(done.contains("first\n") && done.contains("added\n"), "{done}");
+    };
+    work("early");
+    let said = sites.ask("promote --all").expect(0, "promoted 1 topic");
+    assert!(!said.contains("again"), "{said}");
+    for node in &mut nodes.all {
+        node.stop_and_restart();
+    }
+    work("workers");
+    for group in ["early", "workers"] {
+        wait_until("only the reminder is left", LONG_PATIENCE, || {
+            ["lag", "waiting"].map(|field| described(&west, group, field)) == [Some(1); 2]
+        });
+    }
+}
+
+#[test]
+fn a_right_is_copied_once_and_only_while_there_are_copies() {
+    let mut sites = Sites::with_flags(&["t", "u"], &["--super-users", "User:ANONYMOUS"]);
+    let (east, west) = sites.addresses();
+    let change = |at, verb, user| run(at, &format!("acl {verb} {user} read --topic t"));
+    run(&east, "acl enable");
+    ["former", "fired"].into_iter().for_each(|user| drop(change(&east, "allow", user)));
+    sites.copy("");
+    sites.both_name("ACLs are off");
+    run(&west, "acl enable");
+    // Quotas come after the ACLs and their receipts.
+    run(&east, "quota set --for-user ann --producer-byte-rate 7MiB");
+    let mirror = sites.start("");
+    wait_until("all is copied", LONG_PATIENCE, || run(&west, "quota list").contains("7 MiB"));
+    drop(mirror);
+    change(&west, "remove", "former");
+    change(&east, "remove", "fired");
+    change(&east, "allow", "late");
+    sites.target.stop_and_restart();
+    sites.both_name("User:fired");
+    sites.ask("promote u").ok();
+    run(&west, "quota set --for-user ann --producer-byte-rate 9MiB");
+    change(&west, "remove", "fired");
+    sites.ask("promote --all").expect(0, "User:former");
+    run(&east, "acl allow later describe --cluster");
+    wait_for_words(&sites.start(""), "no topic to copy");
+    let all = run(&west, "acl list");
+    assert_eq!(["User:late ", "former", "later"].map(|it| all.contains(it)), [true, false, false]);
+    assert!(run(&west, "quota list").contains("9 MiB"));
+}
+
+#[test]
+fn a_copy_keeps_what_its_source_serves_and_its_offsets_are_young() {
+    let source = Broker::small(1, &[]).with_timings("retention=3600000");
+    let mut sites = Sites { source, target: Broker::small(1, &[]) };
+    let (east, west) = sites.addresses();
+    let write_old = |broker: &Broker, topic| {
+        let mut client = broker.with_topic(topic, 1, &[]);
+        (0..4).for_each(|_| assert_eq!(client.produce(topic, 0, batch_at(b"old", 1000)).0, 0));
+    };
+    write_old(&sites.source, "t");
+    set(&east, "slow", 1);
+    sites.copy("");
+    write_old(&sites.target, "own");
+    let start = |topic| sites.target.client().offset(topic, 0, -2);
+    wait_until("retention has run", LONG_PATIENCE, || start("own") == 4);
+    assert_eq!(start("t"), 0);
+    run(&west, "topic trim t --before 2 --execute");
+    sites.both_name("group slow would skip 1 record of topic t");
+    set(&east, "slow", 2);
+    // These offsets are as good as expired, which the check after the next start finds.
+    for group in ["slow", "own"] {
+        sites.target.client().call(4, &commit(group, &["t"], 2).with_retention_time_ms(0));
+    }
+    assert_eq!(described(&west, "own", "committed"), Some(2));
+    sites.ask("promote t").expect(0, "group slow hasn't read about 2 records");
+    wait_until("the promoted topic has its retention", LONG_PATIENCE, || start("t") == 4);
+    sites.target.stop_and_restart();
+    wait_until("offsets expire", LONG_PATIENCE, || !run(&west, "group list").contains("own"));
+    assert_eq!(described(&west, "slow", "committed"), Some(2));
+}
+
+#[test]
+fn producer_ids_of_two_clusters_lie_far_apart_from_level_4_on() {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let next = |broker: &Broker| {
+        let ask = || Some(*broker.client().call(4, &request).producer_id).filter(|id| *id >= 0);
+        wait_for("there is an id", LONG_PATIENCE, ask)
+    };
+    let (new, mut old) = (Broker::small(1, &[]), Broker::small(1, &["--cluster-level", "3"]));
+    assert_eq!(next(&old), 0);
+    run(&old.address(), "cluster upgrade");
+    let ids = [next(&new), next(&old)];
+    assert!(ids.iter().all(|id| (1 << 40..1 << 53).contains(id)), "{ids:?}");
+    assert!(ids[0].abs_diff(ids[1]) > 1 << 20, "{ids:?}");
+    old.kill_and_restart();
+    assert!((1..1 << 20).contains(&(next(&old) - ids[1])));
+}
