@@ -56,7 +56,7 @@ impl Catalog {
             }
             Command::AllocateProducerIds { count }
             | Command::AllocateOwnProducerIds { count, .. } => self.checked_producer_ids(*count),
-            Command::ChangeReceipts(change) => self.checked_receipts(change),
+            Command::ChangeReceipts(change) => self.mirrored.check(change, self.level),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
             Command::Access(change) => self.access.check(change, self.level),
@@ -110,7 +110,11 @@ impl Catalog {
             Command::AllocateOwnProducerIds { count, random } => {
                 self.allocate(*count, Some(*random))
             }
-            Command::ChangeReceipts(change) => self.change_receipts(change),
+            Command::ChangeReceipts(change) => {
+                self.mirrored.check(change, self.level)?;
+                self.mirrored.apply(change);
+                Ok(Applied::AccessChanged)
+            }
             Command::SetLayout { layout } => {
                 self.checked_layout(layout)?;
                 self.set_layout(Layout::clone(layout));

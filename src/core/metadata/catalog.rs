@@ -227,6 +227,11 @@ impl Catalog {
         &self.broker_config
     }
 
+    /// What it remembers of mirrors.
+    pub(crate) fn mirrored(&self) -> &Mirrored {
+        &self.mirrored
+    }
+
     /// Users, ACLs and quotas.
     pub fn access(&self) -> &Access {
         &self.access

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::AccessFault;
+use super::error::CatalogError;
 use super::setting::SETTING_VALUE_BYTES_MAX;
-use super::{Applied, Catalog, CatalogError};
 use hutong_protocol::limits::{
     ACLS_PER_CHANGE_MAX, MIRROR_RECEIPTS_MAX, PROMOTED_TOPICS_MAX, TOPIC_NAME_BYTES_MAX,
 };
@@ -58,6 +58,32 @@ impl Mirrored {
         self.promoted.remove(name);
     }
 
+    pub(super) fn check(
+        &self,
+        change: &ReceiptChange,
+        level: FeatureLevel,
+    ) -> Result<(), CatalogError> {
+        if level < FeatureLevel::MOVES {
+            let why = "This needs level 4 of the cluster: raise it with 'hutong cluster upgrade'.";
+            return Err(CatalogError::Access(AccessFault::Level, why.into()));
+        }
+        let added = change.receipts.iter().filter(|(_, is_kept)| *is_kept).count();
+        if self.receipts.len() + added > MIRROR_RECEIPTS_MAX {
+            let why = format!("A cluster remembers {MIRROR_RECEIPTS_MAX} copied ACLs and quotas.");
+            return Err(CatalogError::Access(AccessFault::Full, why));
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply(&mut self, change: &ReceiptChange) {
+        for &(receipt, is_kept) in &change.receipts {
+            match is_kept {
+                true => self.receipts.insert((change.list, receipt)),
+                false => self.receipts.remove(&(change.list, receipt)),
+            };
+        }
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_list(out, &self.promoted, |out, (name, (version, origin))| {
             put_text(out, name);
@@ -93,39 +119,5 @@ impl ReceiptChange {
         let list = reader.u64()?;
         let receipts = read_list(reader, ACLS_PER_CHANGE_MAX, |it| Ok((it.u64()?, it.boolean()?)))?;
         Ok(ReceiptChange { list, receipts })
-    }
-}
-
-impl Catalog {
-    /// What it remembers of mirrors.
-    pub(crate) fn mirrored(&self) -> &Mirrored {
-        &self.mirrored
-    }
-
-    pub(super) fn change_receipts(
-        &mut self,
-        change: &ReceiptChange,
-    ) -> Result<Applied, CatalogError> {
-        self.checked_receipts(change)?;
-        for &(receipt, is_kept) in &change.receipts {
-            match is_kept {
-                true => self.mirrored.receipts.insert((change.list, receipt)),
-                false => self.mirrored.receipts.remove(&(change.list, receipt)),
-            };
-        }
-        Ok(Applied::AccessChanged)
-    }
-
-    pub(super) fn checked_receipts(&self, change: &ReceiptChange) -> Result<(), CatalogError> {
-        if self.level < FeatureLevel::MOVES {
-            let why = "This needs level 4 of the cluster: raise it with 'hutong cluster upgrade'.";
-            return Err(CatalogError::Access(AccessFault::Level, why.into()));
-        }
-        let added = change.receipts.iter().filter(|(_, is_kept)| *is_kept).count();
-        if self.mirrored.receipts.len() + added > MIRROR_RECEIPTS_MAX {
-            let why = format!("A cluster remembers {MIRROR_RECEIPTS_MAX} copied ACLs and quotas.");
-            return Err(CatalogError::Access(AccessFault::Full, why));
-        }
-        Ok(())
     }
 }
