@@ -139,7 +139,7 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         let cluster = &mut layout.start();
         let (catalog, readers) = (copy_beside(cluster, THIRD), cluster.id_beside(FAR, "readers"));
         // No catalog has given out the second one.
-        for id in [7_000_000, i64::MAX] {
+        for id in [1 << 53, i64::MAX] {
             let producer = record_batch::Producer { id, epoch: 0, base_sequence: 0 };
             let (node, mut request) =
                 (cluster.leader_of(FAR), produce_request(producer, b"a", "t", -1));
@@ -155,7 +155,7 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         restore(cluster, [catalog]);
         let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
         let id = cluster.call(0, 4, &idempotent).producer_id.0;
-        assert!((7_000_001..9_000_000).contains(&id), "{id}");
+        assert!((1..2_000_000).contains(&(id - (1 << 53))), "{id}");
         cluster.create_topic_at(0, "new", 1);
         assert_eq!(offset_of(cluster, &readers, ("new", 0)), (None, false));
     }
