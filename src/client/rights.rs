@@ -2,17 +2,15 @@
 //! itself, so a change of several parts asks first.
 
 use anyhow::Result;
-use kafka_protocol::messages::{DescribeGroupsRequest, MetadataRequest};
+use kafka_protocol::messages::MetadataRequest;
 
 use crate::cluster::{Cluster, metadata_request};
 use crate::connection::check;
-use crate::group::coordinator::{Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
-/// The first versions of Metadata and of DescribeGroups that tell rights.
+/// The first version of Metadata that tells rights.
 const OF_TOPICS_FROM: i16 = 8;
-const OF_GROUPS_FROM: i16 = 3;
 
 /// Each of these topics, with an error if it is missing or the user lacks the right on it.
 pub fn on_topics(
@@ -35,20 +33,6 @@ pub fn on_topics(
         (topic.name.unwrap_or_default().to_string(), check(code, None))
     });
     Ok(outcomes.collect())
-}
-
-/// Fails if the user lacks the right on a group.
-pub fn on_group(cluster: &mut Cluster, id: &str, operation: Operation) -> Result<()> {
-    let broker = Subject::Group(id).coordinator(cluster)?;
-    let broker = cluster.broker(broker)?;
-    let mut request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
-    request.include_authorized_operations =
-        broker.version::<DescribeGroupsRequest>()? >= OF_GROUPS_FROM;
-    match broker.send(&request)?.groups.iter().any(|it| lacks(it.authorized_operations, operation))
-    {
-        true => check(ErrorCode::GROUP_AUTHORIZATION_FAILED.0, None),
-        false => Ok(()),
-    }
 }
 
 /// A broker that describes something allows at least that. So it hasn't told if no bit is set.

@@ -65,14 +65,9 @@ impl ConsumerGroup {
     }
 }
 
-/// Asks a group's coordinator to describe it.
-pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
-    find_group(cluster, id)?.context("there is no such group")
-}
-
-/// The same for a group that may be missing. The request for groups of the consumer protocol comes
+/// Asks a group's coordinator to describe it. The request for groups of the consumer protocol comes
 /// first, if the broker knows it, and the one for share groups last.
-pub fn find_group(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<ConsumerGroup>> {
+pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     let broker = Subject::Group(id).coordinator(cluster)?;
     if cluster.broker(broker)?.version::<ConsumerGroupDescribeRequest>().is_ok() {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
@@ -81,7 +76,7 @@ pub fn find_group(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<Cons
         })?;
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
         match ErrorCode(group.error_code) {
-            ErrorCode::NONE => return Ok(Some(of_modern(group))),
+            ErrorCode::NONE => return Ok(of_modern(group)),
             // It may be a classic group. One with an empty id has no members, but may have offsets.
             ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::INVALID_GROUP_ID => {}
             ErrorCode(code) => check(code, None)?,
@@ -95,10 +90,10 @@ pub fn find_group(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<Cons
     if group.group_state.as_str() == DEAD
         || ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND
     {
-        return share_group(cluster, id);
+        return share_group(cluster, id)?.context("there is no such group");
     }
     check(group.error_code, None)?;
-    Ok(Some(of_classic(group)))
+    Ok(of_classic(group))
 }
 
 pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {

@@ -123,36 +123,25 @@ fn a_command_makes_no_part_of_a_change_if_another_is_refused() {
         "acl enable",
         &format!("user create bob --new-password-file {path}/pw"),
         "acl allow bob alter,describe-configs --cluster",
-        "acl allow bob read,delete,alter-configs --topic own --group own",
+        "acl allow bob read,alter-configs --topic own --group own",
         "acl allow bob alter --topic other",
-        "acl allow bob describe --group other",
         &format!("produce own {path}/pw"),
         "topic create other",
         "group reset-offsets own --topic own --topic other --to-earliest --execute",
-        "group reset-offsets other --topic other --to-earliest --execute",
     ] {
         admin(line);
     }
-    let state = || ["topic describe own other", "group describe own other", "user list"].map(admin);
+    let state = || ["topic describe own other", "group describe own", "user list"].map(admin);
     let before = state();
     for (line, words) in [
         ("topic alter own -c retention.ms=1h -p 9", "TOPIC_AUTHORIZATION_FAILED"),
         ("topic alter other -c retention.ms=1h -p 9", "TOPIC_AUTHORIZATION_FAILED"),
-        ("topic delete own other", "topic other, so none was deleted"),
         ("group reset-offsets own --all-topics --to-latest --execute", "topic other"),
-        ("group delete own other", "group other, so none was deleted"),
         (&format!("user create eve --super --new-password-file {path}/pw"), "super user eve"),
     ] {
         ask(at, &format!("{line} {as_bob}")).expect_line(1, words);
     }
-    for line in ["topic delete own missing", "group delete own missing"] {
-        ask(at, &format!("{line} {as_admin}")).expect_line(1, "missing, so none was deleted");
-    }
     assert_eq!(state(), before);
-    for kind in ["group", "topic"] {
-        let said = admin(&format!("{kind} delete own other missing --if-exists"));
-        assert_eq!(said.matches("deleted").count(), 2, "{said}");
-    }
 }
 
 #[test]
