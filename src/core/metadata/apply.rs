@@ -143,6 +143,9 @@ impl Catalog {
         let (own, mut first) = (OWN_PRODUCER_IDS, self.next_producer_id);
         if let Some(random) = random.filter(|_| first < own.start) {
             first = own.start + (random % (own.end - own.start) as u64) as i64;
+        } else {
+            let skipped = i64::from(random.unwrap_or(0) as u32);
+            first = first.saturating_add(skipped).min(i64::MAX - i64::from(count));
         }
         self.next_producer_id = first + i64::from(count);
         Ok(Applied::ProducerIds { first, count })

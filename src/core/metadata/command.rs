@@ -120,7 +120,8 @@ pub enum Command {
     AllocateOwnProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
-        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin, unless they are there.
+        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin. If they are there, its
+        /// lower 32 bits say how many are skipped.
         random: u64,
     },
     /// Notes which ACLs or quotas a mirror has copied.

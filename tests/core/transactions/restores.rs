@@ -155,7 +155,7 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         restore(cluster, [catalog]);
         let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
         let id = cluster.call(0, 4, &idempotent).producer_id.0;
-        assert!((1..2_000_000).contains(&(id - (1 << 53))), "{id}");
+        assert!((1..1 << 35).contains(&(id - (1 << 53))), "{id}");
         cluster.create_topic_at(0, "new", 1);
         assert_eq!(offset_of(cluster, &readers, ("new", 0)), (None, false));
     }

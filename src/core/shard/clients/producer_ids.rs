@@ -43,7 +43,7 @@ pub(crate) struct ProducerIds {
     asked: bool,
     /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
-    /// Chooses the cluster's ids, if this shard is the first to ask for some.
+    /// Chooses where this shard's first block lies.
     random: u64,
 }
 
@@ -122,8 +122,10 @@ impl ProducerIds {
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
             (self.asked, self.wanted) = (true, false);
             let count = PRODUCER_IDS_PER_BLOCK;
+            // Two restores of one backup have the same catalog, so each start skips some ids.
+            let random = if self.next < OWN_PRODUCER_IDS.start { self.random } else { 0 };
             let command = match has_own {
-                true => Command::AllocateOwnProducerIds { count, random: self.random },
+                true => Command::AllocateOwnProducerIds { count, random },
                 false => Command::AllocateProducerIds { count },
             };
             control.propose(command, CommandWaiter::ProducerIds, cluster, groups, outputs);
