@@ -19,7 +19,7 @@ use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::access::{Acls, copy_quotas, topics_of};
 use hutong_client::mirror::audit::{Finding, Trouble, audit, audit_open};
 use hutong_client::mirror::groups::Sides;
-use hutong_client::mirror::settings::follow;
+use hutong_client::mirror::settings::{differing, follow};
 use hutong_client::mirror::survey::{Pair, Part, State, Topic, mirrored, remembers};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
@@ -125,6 +125,11 @@ impl Comparison {
                 }
             }
         }
+        // These aren't mended: the source's retention could undo a longer one at the target.
+        let copies = Vec::from_iter(self.topics.iter().filter(|it| it.state == State::Mirrored));
+        for (name, text) in differing(pair, &copies)? {
+            found.add(Waits, Some(name), text);
+        }
         of_ends(&mut pair.source, &parts, &self.ends, found)
     }
 
@@ -141,7 +146,7 @@ impl Comparison {
             found.add(Waits, Some(name), text);
         }
         let parts = Vec::from_iter(needed(State::Open).flat_map(|it| &it.parts));
-        let troubles = parts.iter().zip(audit_open(pair, &parts));
+        let troubles = parts.iter().zip(audit_open(pair, &parts, false));
         let mut troubles =
             Vec::from_iter(troubles.filter_map(|(part, it)| Some((part, it.err()?))));
         troubles.dedup_by(|a, b| a.0.key.0 == b.0.key.0);
@@ -153,6 +158,13 @@ impl Comparison {
                     "topic {name} is no copy, and its partition {number} {why}: stop its clients \
                      at the target and delete it there, or leave it out with --exclude"
                 )),
+            }
+        }
+        let parts = Vec::from_iter(needed(State::Promoted).flat_map(|it| &it.parts));
+        for (part, audited) in parts.iter().zip(audit_open(pair, &parts, true)) {
+            if let Err(Trouble::Stopped(_)) = audited {
+                let text = format!("{part} has got records at the source since its promotion");
+                found.add(Note, Some(&part.key.0), text + ": move the producer that is left there");
             }
         }
         let left = all.iter().filter(|it| it.state == State::New).map(|it| it.name.as_str());

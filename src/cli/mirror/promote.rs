@@ -16,6 +16,7 @@ use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::patiently;
 use hutong_client::group::reset::topic_names;
+use hutong_client::mirror::audit::audit;
 use hutong_client::mirror::survey::{Pair, mirrored, remembers};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
@@ -140,8 +141,11 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
             let own = BTreeSet::from_iter(own.map(|it| it.name.to_string()));
             copies.retain(|it| !args.all || own.is_empty() || own.contains(&name(it)));
             let parts = mirrored(&topics);
-            let known = parts.iter().zip(pair.ends(&parts));
-            lost.extend(known.filter_map(|(part, it)| Some((part.key.clone(), it.ok()?.lag()))));
+            // The ends say nothing if the source has gone back.
+            let known = parts.iter().zip(audit(&mut pair, &parts, true));
+            lost.extend(
+                known.filter_map(|(part, it)| Some((part.key.clone(), it.ok()?.ends.lag()))),
+            );
         }
         target = pair.target;
     }

@@ -78,14 +78,14 @@ pub fn audit(pair: &mut Pair, parts: &[&Part], skips_lost: bool) -> Vec<Finding>
 }
 
 /// Finds out whether partitions that are open to producers were whole copies once. It compares the
-/// ends, and the first record that both sides have.
-pub fn audit_open(pair: &mut Pair, parts: &[&Part]) -> Vec<Result<(), Trouble>> {
+/// ends, and the first record that both sides have, or with `at_end` the source's last one.
+pub fn audit_open(pair: &mut Pair, parts: &[&Part], at_end: bool) -> Vec<Result<(), Trouble>> {
     let (mut all, mut wanted, mut firsts) = (Vec::new(), Vec::new(), BTreeMap::new());
     let ends = pair.ends(parts);
     for (at, (part, ends)) in parts.iter().zip(&ends).enumerate() {
         all.push(ends.clone().map_err(Trouble::Waits).and_then(|ends| {
             let Ends { source_start, start, end, source_end } = ends;
-            let from = start.max(source_start);
+            let from = start.max(source_start).max(if at_end { source_end - 1 } else { 0 });
             if end < source_end && source_start < source_end {
                 return Err(Trouble::Stopped(format!("ends at offset {end} of {source_end}")));
             }
@@ -227,7 +227,14 @@ fn compare(sound: &mut Sound, fetched: &Fetched) -> Result<(), Trouble> {
         (sound.cursor.tombstone_ms.is_some(), fetched.from, None);
     let end = if is_compacted { offset + 1 } else { sound.ends.end };
     read_until(fetched, end, |it| last = Some(it))?;
-    if last != sound.last && !(is_compacted && last.is_none()) {
+    // No compaction turns a committed record into a marker or an aborted one.
+    let is_replaced = fetched.batches().any(|(_, it, is_committed)| {
+        !is_committed
+            && it.record_count > 0
+            && (it.base_offset..=it.last_offset()).contains(&offset)
+    });
+    let may_be_removed = is_compacted && last.is_none() && !is_replaced;
+    if last != sound.last && !may_be_removed {
         return Err(Trouble::Stopped(format!(
             "the source has other records than the copy at offset {offset}, so it has lost records \
              that it had served: {COPY_ANEW}"

@@ -9,7 +9,9 @@ use crate::cluster::Cluster;
 use crate::command_line::UsageError;
 use crate::connection::code_of;
 use crate::records::now_ms;
-use crate::settings::{Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, values};
+use crate::settings::{
+    Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, validate, value_of, values,
+};
 use crate::topic::change::{NewTopic, add_partitions, create};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
@@ -73,6 +75,42 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
         }
     }
     Ok(followed)
+}
+
+/// For each of these copies that would keep or deliver other records than its source, a sentence
+/// about one such setting. Values that the target refuses don't count.
+pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a str, String)>> {
+    let mut found = Vec::new();
+    for some in copies.chunks(RESOURCES_PER_REQUEST) {
+        let names = Vec::from_iter(some.iter().map(|it| Of::Topic(&it.name)));
+        let sources = values(&mut pair.source, &names, None)?;
+        let targets = values(&mut pair.target, &names, None)?;
+        for topic in some {
+            let id = topic.name.as_str();
+            let (Some(Ok(source)), Some(Ok(copy))) = (sources.get(id), targets.get(id)) else {
+                found.push((id, format!("the settings of topic {id} can't be read on both sides")));
+                continue;
+            };
+            found.extend(source.iter().find_map(|setting| {
+                let name = setting.name.as_str();
+                let (there, here) =
+                    (Followed::default().wanted(topic, setting)?, value_of(copy, name)?);
+                let mut trial =
+                    || validate(&mut pair.target, Of::Topic(id), [(name, Some(&*there))]);
+                let differs = (IN_EFFECT.contains(&name) || name.starts_with("hutong."))
+                    && there != here
+                    && !trial().is_err_and(|why| is_refusal(&why));
+                let text = || {
+                    format!(
+                        "topic {id} has {name}={there} at the source and {here} at the target: \
+                     'hutong mirror run' must copy that, or set the same in both"
+                    )
+                };
+                differs.then(|| (id, text()))
+            }));
+        }
+    }
+    Ok(found)
 }
 
 fn is_refusal(error: &Error) -> bool {

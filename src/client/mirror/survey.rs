@@ -70,7 +70,7 @@ pub struct Topic {
     pub options: String,
     /// How many partitions it has at the source. If it is stopped, how many the copy has.
     pub partitions: usize,
-    /// If it is mirrored, the partitions that both have. If it is new or open, the source's.
+    /// If it is mirrored, the partitions that both have. If it is no copy, the source's.
     pub parts: Vec<Part>,
 }
 
@@ -267,7 +267,7 @@ impl Topic {
         let copies = copy.map(places).unwrap_or_default();
         let parts = places(source).into_iter().filter_map(|(number, source)| {
             let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
-            let counts = matches!(state, State::New | State::Open)
+            let counts = matches!(state, State::New | State::Open | State::Promoted)
                 || state == State::Mirrored && copy.is_some();
             counts.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
         });

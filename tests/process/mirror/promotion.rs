@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{Sites, lines, wait_for_words, write};
 use crate::broker::Broker;
 use crate::console::{consume, produce, run};
+use crate::disk::copy;
 use crate::nodes::Nodes;
 use crate::program::ask;
 use crate::raw::batch_at;
@@ -223,6 +224,44 @@ fn producer_ids_of_two_clusters_lie_far_apart_from_level_4_on() {
     let ids = [next(&new), next(&old)];
     assert!(ids.iter().all(|id| (1 << 40..1 << 53).contains(id)), "{ids:?}");
     assert!(ids[0].abs_diff(ids[1]) > 1 << 20, "{ids:?}");
-    old.kill_and_restart();
-    assert!((1..1 << 20).contains(&(next(&old) - ids[1])));
+    old.kill();
+    let saved = old.data_dir().with_extension("saved");
+    copy(&old.data_dir(), &saved);
+    let twins = [(); 2].map(|()| {
+        old.kill();
+        copy(&saved, &old.data_dir());
+        old.restart();
+        next(&old)
+    });
+    assert!(twins[0] != twins[1] && twins.iter().all(|id| *id > ids[1]), "{twins:?}");
+}
+
+#[test]
+fn a_late_setting_holds_the_promotion_up_and_a_forgotten_producer_is_named() {
+    let sites = Sites::with(&["t"]);
+    sites.copy("");
+    run(&sites.source.address(), "topic alter t -c retention.ms=-1");
+    sites.both_name("topic t has retention.ms=-1 at the source");
+    sites.copy("");
+    sites.ask("promote t").ok();
+    write(&sites.target, "t", 10..20);
+    assert!(!sites.ask("status").ok().contains("note: "));
+    write(&sites.source, "t", 50..52);
+    sites.ask("status").expect(0, "has got records at the source since its promotion");
+}
+
+#[test]
+fn a_forced_promotion_does_not_count_the_loss_of_a_source_that_has_gone_back() {
+    let mut sites = Sites::with(&["t"]);
+    let saved = sites.source.data_dir().with_extension("saved");
+    sites.source.kill();
+    copy(&sites.source.data_dir(), &saved);
+    sites.source.restart();
+    write(&sites.source, "t", 10..20);
+    sites.copy("");
+    sites.source.kill();
+    copy(&saved, &sites.source.data_dir());
+    sites.source.restart();
+    write(&sites.source, "t", 50..52);
+    sites.ask("promote t --force").expect(0, "20   unknown");
 }
