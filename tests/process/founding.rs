@@ -60,24 +60,28 @@ fn a_node_that_was_quicker_than_its_cluster_ends_and_then_joins() {
 }
 
 #[test]
-fn a_second_cluster_ends_when_the_first_is_back_and_keeps_its_data() {
+fn a_late_node_without_peers_ends_no_cluster_that_serves_and_status_names_it() {
     let (mut lone, mut new) = lone_and_two();
     lone.kill();
     new.iter_mut().for_each(Broker::spawn);
-    new.iter().for_each(|node| node.wait_for_line("hutong ready", PATIENCE));
-    new[0].with_topic("second", 1, &[]);
-    lone.restart();
-    for node in &mut new {
-        wait_for_end(node, "was started as a founder");
-    }
-    new[0].spawn();
-    wait_for_end(&mut new[0], "was started as a founder");
-    lone.stop_cleanly();
-    new.iter_mut().for_each(Broker::spawn);
-    wait_until("it serves", PATIENCE, || {
-        ask(&new[0].address(), "topic list").out.contains("second")
+    wait_until("they are a cluster", PATIENCE, || {
+        new.iter().all(|node| node.data_dir().join("nodes.json").exists())
     });
-    assert!(!new[0].said().contains("made anew"));
+    lone.restart();
+    new.iter().for_each(|node| node.wait_for_line("was started as a founder", PATIENCE));
+    new[0].with_topic("second", 1, &[]);
+    let status = ask(&new[0].address(), "cluster status").said();
+    assert!(status.contains("another cluster") && !status.contains("no replica lags"), "{status}");
+}
+
+#[test]
+fn a_late_founder_takes_the_level_and_the_groups_of_its_cluster() {
+    let ports = [(); 3].map(|()| free_ports(1));
+    let flags = ["--groups", "2", "--cluster-level", "3"];
+    let mut early = [0, 1].map(|at| Broker::member(at, &ports).with_flags(&flags));
+    early.iter_mut().for_each(Broker::spawn);
+    early.iter().for_each(|node| node.wait_for_line("hutong ready", PATIENCE));
+    Broker::member(2, &ports).restart();
 }
 
 #[test]

@@ -167,7 +167,22 @@ impl Cluster<'_> {
             // have all votes twice in a row.
             looks = if has_all { looks + 1 } else { 0 };
             looks == 2
-        })
+        })?;
+        // The node finds the others even if they can't find it. But this machine may only lack a
+        // route to the nodes' listener, so it is no failure.
+        if let Err(why) = self.who_is_at(&args.node.host, args.node.port)
+            && why
+                .root_cause()
+                .downcast_ref::<std::io::Error>()
+                .is_some_and(|it| it.kind() == std::io::ErrorKind::ConnectionRefused)
+        {
+            crate::cli::complain(&format!(
+                "nothing listens at {}: if that address is wrong, add node {node} again with the \
+                 right one, or other nodes can't reach it",
+                args.node.address()
+            ));
+        }
+        Ok(())
     }
 
     /// Checks the address of an added node. If a known node is added with another address, it has

@@ -234,7 +234,8 @@ impl Found {
         for (group, led) in self.leaders() {
             for replica in &led.replicas {
                 match led.lag(replica) {
-                    Some(0) => {}
+                    // Operators stop the next node when none lags.
+                    Some(0) => unknown += usize::from(!replica.heard),
                     Some(lag) => known.push((lag, replica.node, group)),
                     None => unknown += 1,
                 }

@@ -52,7 +52,8 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
         bail!("the cluster can't tell its nodes: {}", explained(described.error_code));
     }
     let nodes = nodes(&described)?;
-    let mut search = Search { timeout, login: login.clone(), ..Search::default() };
+    let cluster_id = described.cluster_id.to_string();
+    let mut search = Search { timeout, cluster_id, login: login.clone(), ..Search::default() };
     for broker in &described.brokers {
         let port = u16::try_from(broker.port).unwrap_or(0);
         let at = Endpoint { host: printable(&broker.host), port };
@@ -137,6 +138,7 @@ fn first_broker(node: i32) -> i32 {
 struct Search {
     timeout: Duration,
     login: Login,
+    cluster_id: String,
     addresses: BTreeMap<i32, Endpoint>,
     connections: BTreeMap<i32, Connection>,
     /// Why a broker couldn't be asked at the last attempt.
@@ -204,10 +206,25 @@ impl Search {
         let topics = vec![TopicData::default().with_topic_name(topic(GROUPS_TOPIC))];
         let request = DescribeQuorumRequest::default().with_topics(topics);
         let answer = connection.send(&request).map_err(|why| reason(&why))?;
-        match answer.error_code {
-            0 => Ok(answer.topics.into_iter().flat_map(|topic| topic.partitions).collect()),
-            code => Err(format!("it can't tell its groups: {}", explained(code))),
+        if answer.error_code != 0 {
+            return Err(format!("it can't tell its groups: {}", explained(answer.error_code)));
         }
+        let groups = Vec::from_iter(answer.topics.into_iter().flat_map(|topic| topic.partitions));
+        // A machine that was installed anew may run a cluster of its own at the same address.
+        let fenced_too =
+            connection.version::<DescribeClusterRequest>().is_ok_and(|it| it >= FENCED_FROM);
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
+        if let Some(own) = connection.send(&request).ok().filter(|it| it.error_code == 0) {
+            let is_here = |id: &i32| node_of(*id) == node_of(broker);
+            let is_alone = own.brokers.iter().all(|it| is_here(&it.broker_id))
+                && groups.iter().any(|it| it.partition_index == 0 && it.error_code == 0);
+            if own.cluster_id.as_str() != self.cluster_id
+                || (is_alone && !self.addresses.keys().all(is_here))
+            {
+                return Err("a node of another cluster is there".into());
+            }
+        }
+        Ok(groups)
     }
 
     /// The nodes that refuse records because disks are full. It only asks brokers that are already

@@ -2,7 +2,7 @@
 //!
 //! Empty nodes can be a majority of their `--peers`. Beside a cluster that exists, they would found
 //! a second one of the same id. So a node asks the others first. If none answers yet, the handshake
-//! still ends the node later (`shard/peers/refusal`).
+//! ends the node before it votes (`shard/peers/refusal`).
 
 use std::time::Duration;
 
@@ -48,17 +48,23 @@ impl Existing {
 /// # Errors
 /// If the cluster knows the node with another data directory, or if `keep_waiting` returns false.
 pub(super) fn decide(
-    config: Config,
+    mut config: Config,
     dialer: &Dialer,
     keep_waiting: impl FnMut() -> bool,
 ) -> Result<Config> {
-    let path = &config.data_dir;
+    let path = &config.data_dir.clone();
     let unused = Unused::lock(path);
     if unused.is_none() && !matches!(read_facts(path), Ok(None)) {
         return Ok(config);
     }
     let existing = ask_others(&config, dialer);
     let may_found = existing.as_ref().is_none_or(|it| it.awaits(&config));
+    if let Some(Existing { hello, .. }) = existing.as_ref().filter(|_| may_found) {
+        // The defaults of a late founder may differ by its CPUs and its release.
+        config.groups.get_or_insert(hello.groups);
+        config.segment_bytes.get_or_insert(hello.segment_bytes);
+        config.cluster_level.get_or_insert(hello.levels.formed.min(FeatureLevel::NEWEST));
+    }
     if let Some(unused) = unused {
         // The cluster may have noted the directory, and would then refuse a new one.
         let known = existing.as_ref().and_then(|it| it.directory(&config));

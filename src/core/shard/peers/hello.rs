@@ -326,7 +326,7 @@ pub(super) mod tests {
 pub struct Refusal {
     /// The reason, for the log of both nodes.
     pub why: String,
-    /// The cluster knows the refused node with another data directory, or was founded without it.
+    /// The cluster knows the refused node with another data directory.
     pub is_lost: bool,
     /// The newest version of the peer protocol that the refusing node speaks.
     pub speaks: u16,

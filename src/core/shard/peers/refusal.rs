@@ -15,6 +15,9 @@ pub use crate::shard::peers::hello::Refusal;
 /// Anyone who connects may claim any node id, so the number of remembered reasons is limited.
 const REFUSED_MAX: usize = 2 * NODES_MAX;
 
+/// Part of a refusal that keeps a node from founding a cluster. Nodes look for these words.
+const FOUNDS_AGAIN: &str = "which was started as a founder of one with that id";
+
 /// Why nodes were refused, or have refused this one, since they were last connected.
 pub type Refused = BTreeSet<(NodeId, String)>;
 
@@ -147,12 +150,11 @@ impl<P> Peers<P> {
         }
         if self.is_founded_again_by(hello) {
             let why = format!(
-                "node {own} has a cluster '{}' without node {node}, which was started as a founder \
-                 of one with that id. To let it join, start node {node} again: with an empty data \
-                 directory, if it has served. If node {own} is the wrong one, stop that first",
+                "node {own} has a cluster '{}' without node {node}, {FOUNDS_AGAIN}. Check --peers \
+                 of both: a node that has never served waits to be added after its next start",
                 hello.cluster_id
             );
-            return Some(Refusal { is_lost: true, ..why.into() });
+            return Some(why.into());
         }
         if !self.members.contains(&node) {
             let why = format!(
@@ -189,10 +191,14 @@ impl<P> Peers<P> {
             .map(Refusal::from)
     }
 
+    fn has_cluster(&self) -> bool {
+        self.epoch > 0 || !self.directories.is_empty()
+    }
+
     /// Whether this node's cluster exists, and the other node wants to found one together with it.
     fn is_founded_again_by(&self, hello: &Hello) -> bool {
         let is_alone = self.members.len() == 1;
-        let exists = is_alone || self.epoch > 0 || !self.directories.is_empty();
+        let exists = is_alone || self.has_cluster();
         // A node that was left alone still names the founders that it has given up.
         let is_new_founder = is_alone || !self.hello.formed.contains(&hello.node);
         let names_both = [hello.node, self.hello.node].iter().all(|it| hello.formed.contains(it));
@@ -239,10 +245,12 @@ impl<P> Peers<P> {
     /// Another node knows this one with an earlier data directory, or has a cluster without it.
     ///
     /// If this node's cluster has never seen the other node, then this cluster is a second one,
-    /// formed by nodes that are new or lost data. This node must stop. If it has seen the other
+    /// formed by nodes that have lost their data. This node must stop. If it has seen the other
     /// node, that one was away while this node replaced an earlier one, and this node continues.
     pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
-        if refusal.is_lost && !self.directories.contains_key(&by) {
+        // A cluster that serves goes on, because the other node may be the one that is new.
+        let must_not_found = refusal.why.contains(FOUNDS_AGAIN) && !self.has_cluster();
+        if must_not_found || (refusal.is_lost && !self.directories.contains_key(&by)) {
             let reason = format!("node {by} refuses this one: {}", refusal.why);
             self.events.push(PeerEvent::Lost { reason });
         }
