@@ -48,9 +48,6 @@ pub fn warn_of_idle(
     set: &[Setting],
     instead: fn(&str) -> Option<&'static str>,
 ) {
-    if set.is_empty() {
-        return;
-    }
     let names = set.iter().map(|it| it.key.as_str());
     // The change is made, so the command must not fail here.
     for (name, why) in without_effect(cluster, of, names).unwrap_or_default() {

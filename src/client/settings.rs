@@ -154,6 +154,10 @@ pub fn without_effect<'a>(
     of: Of<'_>,
     names: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<(&'a str, Option<String>)>> {
+    let mut names = names.peekable();
+    if names.peek().is_none() {
+        return Ok(Vec::new());
+    }
     // The controller is the first to know of a change. For the cluster it only lists what is set.
     let id = cluster.controller_id()?.to_string();
     let (kind, name) = if of == Of::Cluster { Of::Broker(&id) } else { of }.resource();

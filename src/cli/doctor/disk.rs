@@ -41,7 +41,7 @@ pub fn paced_checks(directory: &Path, cpu: Option<usize>, pace: Pace) -> Vec<Che
 }
 
 fn failed(error: anyhow::Error) -> Vec<Check> {
-    let advice = "the broker does the same, so it would fail, too: the other checks of 'hutong \
+    let advice = "the broker does the same, so it may fail, too: the other checks of 'hutong \
                   doctor' may tell why";
     vec![Check::bad("disk.measured", format!("can't be measured: {error:#}"), advice)]
 }

@@ -25,6 +25,7 @@ use super::FoundBad;
 use super::output::print_as;
 use hutong_client::command_line::UsageError;
 use hutong_node::config::{ByteSize, Config, ContainerLimits, Io};
+use hutong_node::data_dir::read_facts;
 use hutong_node::os::executor::choose_io;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
 use hutong_protocol::model::units::seconds;
@@ -149,7 +150,10 @@ fn examine(directory: &Path, io: Io) -> anyhow::Result<Vec<Check>> {
     checks.push(kernel::memory());
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
-    checks.extend(storage::checks(directory, shards, segment_bytes));
+    checks.extend(match read_facts(directory) {
+        Ok(Some(it)) => storage::checks(directory, shards.min(it.groups as u16), it.segment_bytes),
+        _ => storage::checks(directory, shards, segment_bytes),
+    });
     // The measurement needs these, too. Without them it would fail for the same reason.
     let needed = ["kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
     let missing = |check: &Check| check.level == Level::Bad && needed.contains(&&*check.name);

@@ -112,7 +112,7 @@ fn judge_space(free: u64, all: u64, shards: u64, segment_bytes: u64) -> Check {
     if free < needed {
         let advice = format!(
             "a broker with {shards} shards needs {} once its journals are busy: free some, or \
-             make the segments smaller than {segment}",
+             give a new data directory segments below {segment}",
             human_bytes(needed)
         );
         return Check::bad(name, value, advice);
@@ -128,8 +128,8 @@ fn direct(directory: &Path) -> Check {
     let scratch = match ScratchFile::create(directory) {
         Ok(scratch) => scratch,
         Err(error) => {
-            let advice = "the broker must be able to make files there: check the owner and the \
-                          mount options";
+            let advice = "the broker must be able to make files there: check the free space, the \
+                          owner and the mount options";
             return Check::bad(name, format!("can't make a file: {error}"), advice);
         }
     };

@@ -2,10 +2,11 @@
 
 use clap::Args;
 
+use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use crate::cli::settings::{Setting, changes, warn_of_idle};
 use hutong_client::cluster::Cluster;
-use hutong_client::settings::Of;
+use hutong_client::settings::{Of, without_effect};
 use hutong_client::topic::change::alter;
 
 #[derive(Debug, Args)]
@@ -42,6 +43,10 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let changes = Vec::from_iter(changes(&args.config, &args.delete_config));
     alter(cluster, &args.name, &changes, args.partitions)?;
     warn_of_idle(cluster, Of::Topic(&args.name), &args.config, |_| None);
+    let deleted = args.delete_config.iter().map(String::as_str);
+    for (name, _) in without_effect(cluster, Of::Topic(&args.name), deleted).unwrap_or_default() {
+        complain(&format!("{name} is no setting with an effect, so deleting it changes nothing"));
+    }
     if !changes.is_empty() {
         print(&format!("topic {}: {} changed\n", args.name, plural(changes.len(), "setting")))?;
         if args.config.iter().any(asks_for_compaction) {
