@@ -4,10 +4,10 @@
 //! The results that belong to it may lie behind the end of another journal; `peers/cut` has the
 //! argument. Without the progress, consumers do that work again, as after a crash of theirs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::coordinator;
-use crate::queues;
+use crate::queues::Record;
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::states::{Decided, StateKind, Stores};
 use crate::shard::peers::cut::Indexes;
@@ -62,14 +62,7 @@ impl Progress {
                     }
                 }
             }
-            StateKind::Queues => {
-                for record in queues::Record::decode_all(records) {
-                    match record? {
-                        queues::Record::Change(..) => {}
-                        other => other.encode(&mut kept),
-                    }
-                }
-            }
+            StateKind::Queues => return kept_of_queues(records),
         }
         Ok(kept)
     }
@@ -83,5 +76,45 @@ impl Progress {
         for opened in stores.transactions.all_opened().filter(|it| !ends.outcome_of(it).commit) {
             stores.consumer_groups.end_transaction(opened.producer.id, false);
         }
+    }
+}
+
+/// A queue that a mirror has copied is progress as a whole. Without its changes, it would begin at
+/// offset 0 and still pass for the copy.
+fn kept_of_queues(records: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let (all, mut kept) = (Record::decode_all(records).collect::<Result<Vec<_>, _>>()?, Vec::new());
+    let copied = BTreeSet::from_iter(all.iter().filter_map(|record| match record {
+        Record::Copied(id, _) => Some(id),
+        _ => None,
+    }));
+    for record in &all {
+        match record {
+            Record::Change(..) | Record::Copied(..) => {}
+            Record::Begin { id, .. } if copied.contains(id) => {}
+            Record::Begin { .. } | Record::Drop(_) => record.encode(&mut kept),
+        }
+    }
+    Ok(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queues::{Copied, Edit, QueueId};
+    use hutong_protocol::model::ids::PartitionKey;
+
+    #[test]
+    fn a_queue_that_is_copied_during_a_cut_is_left_out_as_a_whole() {
+        let [own, copy] =
+            [1, 2].map(|subscription| QueueId { partition: PartitionKey(0), subscription });
+        let begin = |id| Record::Begin { id, number: 1, lanes: 1, offset: 0 };
+        let change = |id| Record::Change(id, vec![(0, Edit::Next(9))]);
+        let mark = Record::Copied(copy, Copied { print: 9, number: 1, has_run: false });
+        let mut all = Vec::new();
+        for record in [begin(own), change(own), begin(copy), change(copy), mark] {
+            record.encode(&mut all);
+        }
+        let kept = kept_of_queues(&all).unwrap();
+        assert_eq!(Vec::from_iter(Record::decode_all(&kept)), [Ok(begin(own))]);
     }
 }
