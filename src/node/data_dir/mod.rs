@@ -102,8 +102,9 @@ impl DataDir {
         let path = fs::canonicalize(&config.data_dir)
             .with_context(|| format!("can't resolve the data directory {shown}"))?;
         let lock = lock(&path, "stop that one, or choose another directory with --data-dir")?;
+        let found = read_facts(&path)?;
         check_file_system(&path, &lock, config.ephemeral)?;
-        let facts = match read_facts(&path)? {
+        let facts = match found {
             Some(facts) => {
                 disk_room::check_first(&path, &facts, false)?;
                 facts
