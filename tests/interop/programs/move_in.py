@@ -152,7 +152,17 @@ class Move:
         self.trim("emptied", 9)
         self.trim("silent", 2)
         late = [TopicPartition("first", 0, 5, leader_epoch=40)]
-        self.old.consumer("epoch-40").commit(offsets=late, asynchronous=False)
+        consumer = self.old.consumer("epoch-40")
+
+        def has_coordinator() -> bool:
+            # Kafka makes its topic of offsets when the first group asks.
+            try:
+                return consumer.committed(late, timeout=SECONDS)[0].error is None
+            except KafkaException:
+                return False
+
+        self.stage.until("Kafka has a coordinator", has_coordinator)
+        consumer.commit(offsets=late, asynchronous=False)
         # Kafka puts the time at which it may drop the tombstone into the base timestamp.
         self.old.create("horizon", 1, COMPACTED)
         self.old.write("horizon", [(b"a", b"1"), (b"b", None), (b"c", b"1"), (b"filler", b"1")])
