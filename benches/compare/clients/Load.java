@@ -1,5 +1,7 @@
 import java.nio.ByteBuffer;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Properties;
 import java.util.Random;
 import java.util.concurrent.atomic.AtomicLong;
@@ -9,19 +11,20 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.ByteBufferDeserializer;
 
 /** A load from Kafka's Java producer and consumer. ../src/client.rs describes the arguments and the output. */
 public final class Load {
-    private static final long MILLISECOND = 1_000_000;
+    private static final long MILLISECOND = 1_000_000, SECOND = 1000 * MILLISECOND;
     /** Each bucket is a hundredth wider than the one before. The last begins at nine minutes. */
     private static final int BUCKETS = 2700;
 
     private final String brokers, topic, reader;
     private final int partitions, recordBytes, intervals;
     private final long rate, intervalNanos;
-    private final long[][] acknowledged, received;
+    private final long[][] acknowledged, received, replayed, bySecond;
+    private final Properties settings = new Properties();
     private final AtomicLong receivedInAll = new AtomicLong();
     private volatile long start;
     private volatile boolean ended;
@@ -37,89 +40,123 @@ public final class Load {
         reader = args[7];
         acknowledged = new long[intervals + 1][BUCKETS];
         received = new long[intervals + 1][BUCKETS];
-    }
-
-    public static void main(String[] args) throws InterruptedException {
-        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error.toString()));
-        var settings = new Properties();
-        settings.put("bootstrap.servers", args[0]);
+        replayed = new long[intervals + 1][BUCKETS];
+        bySecond = new long[(int) (intervals * intervalNanos / SECOND) + 1][BUCKETS];
+        settings.put("bootstrap.servers", brokers);
         for (int at = 8; at < args.length; at++) {
             var setting = args[at].split("=", 2);
             settings.put(setting[0], setting[1]);
         }
-        new Load(args).run(settings);
     }
 
-    private void run(Properties settings) throws InterruptedException {
-        var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
-        producer.partitionsFor(topic);
-        var consumer = reader.equals("none") ? null : consumer();
-        var reading = new Thread(() -> consume(consumer));
+    public static void main(String[] args) throws InterruptedException {
+        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error.toString()));
+        new Load(args).run();
+    }
+
+    private int option(String name, int otherwise) {
+        return Integer.parseInt(settings.getProperty("load." + name, String.valueOf(otherwise)));
+    }
+
+    private void run() throws InterruptedException {
+        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
+        while (producers.size() < option("producers", 1)) {
+            producers.add(new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()));
+        }
+        producers.forEach(producer -> producer.partitionsFor(topic));
+        var consumers = new ArrayList<Thread>();
+        if (reader.equals("tail")) consumers.add(consumer(true, 0));
+        int replayFrom = option("replay.from", reader.equals("backlog") ? 0 : -1);
+        if (replayFrom >= 0) consumers.add(consumer(false, replayFrom));
         long epochMillis = System.currentTimeMillis();
         start = System.nanoTime();
-        if (consumer != null) reading.start();
-        long sent = produce(producer);
-        producer.close();
+        consumers.forEach(Thread::start);
+        long sent = produce(producers);
+        producers.forEach(KafkaProducer::close);
         for (int waited = 0; reader.equals("tail") && receivedInAll.get() < sent; waited++) {
             if (waited == 2000) fail("the consumer got " + receivedInAll + " of " + sent + " records");
             Thread.sleep(10);
         }
         ended = true;
-        reading.join();
+        for (var consumer : consumers) consumer.join();
         System.out.println("start " + epochMillis);
         print("produce", acknowledged);
-        print(reader.equals("tail") ? "e2e" : "backlog", received);
+        print("e2e", received);
+        print("backlog", replayed);
+        print("second", bySecond);
     }
 
-    private long produce(KafkaProducer<byte[], byte[]> producer) {
+    /** Returns how many records the topic has got. */
+    private long produce(List<KafkaProducer<byte[], byte[]>> producers) {
         var values = new byte[256][recordBytes];
         var random = new Random(1);
         for (var value : values) random.nextBytes(value);
-        for (long sent = 0; ; sent++) {
-            long due = rate == 0 ? System.nanoTime() : start + sent * 1000 / rate * MILLISECOND;
-            long now;
-            while ((now = System.nanoTime()) < due) LockSupport.parkNanos(due - now);
-            if (now - start >= intervals * intervalNanos) return sent;
+        int keys = option("keys", 0), rampMillis = option("ramp.ms", 0), stateEvery = option("state.every", 0);
+        for (long sent = 0, toTopic = 0; ; sent++) {
+            long due = rate == 0 ? System.nanoTime() : start + dueMillis(sent, rampMillis) * MILLISECOND;
+            long now = waitUntil(due);
+            if (now - start >= intervals * intervalNanos) return toTopic;
             // The producer has copied a value when send returns.
             var value = ByteBuffer.wrap(values[(int) (sent % values.length)]).putLong(due).array();
-            producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> {
+            var key = keys == 0 ? null : ByteBuffer.allocate(4).putInt(random.nextInt(keys)).array();
+            boolean isState = stateEvery > 0 && sent % stateEvery == 0;
+            if (!isState) toTopic++;
+            var record = new ProducerRecord<>(isState ? topic + "_state" : topic, key, value);
+            producers.get((int) (sent % producers.size())).send(record, (metadata, error) -> {
                 if (error != null) fail(error.toString());
-                count(acknowledged, due, System.nanoTime());
+                synchronized (acknowledged) {
+                    count(acknowledged, intervalNanos, due, System.nanoTime());
+                }
             });
         }
     }
 
-    private KafkaConsumer<byte[], byte[]> consumer() {
-        var settings = new Properties();
-        settings.put("bootstrap.servers", brokers);
-        settings.put("group.id", topic);
-        settings.put("auto.offset.reset", "earliest");
-        var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    /** When a record is due, if the rate rises evenly at first. */
+    private long dueMillis(long record, int rampMillis) {
+        double steady = record * 1000.0 / rate;
+        return (long) (2 * steady < rampMillis ? Math.sqrt(2 * steady * rampMillis) : steady + rampMillis / 2.0);
+    }
+
+    private static long waitUntil(long due) {
+        long now;
+        while ((now = System.nanoTime()) < due) LockSupport.parkNanos(due - now);
+        return now;
+    }
+
+    /** A thread that reads all partitions from their start, once this interval begins. */
+    private Thread consumer(boolean isTail, int interval) {
+        var own = new Properties();
+        own.put("bootstrap.servers", brokers);
+        own.put("group.id", isTail ? topic : topic + "_backlog");
+        own.put("auto.offset.reset", "earliest");
+        var consumer = new KafkaConsumer<>(own, new ByteBufferDeserializer(), new ByteBufferDeserializer());
         var all = IntStream.range(0, partitions).mapToObj(it -> new TopicPartition(topic, it)).toList();
         consumer.assign(all);
         all.forEach(consumer::position);
-        return consumer;
+        return new Thread(() -> {
+            waitUntil(start + interval * intervalNanos);
+            while (!ended) {
+                var records = consumer.poll(Duration.ofMillis(500));
+                long now = System.nanoTime();
+                for (var record : records) {
+                    long due = isTail ? record.value().getLong() : now;
+                    count(isTail ? received : replayed, intervalNanos, due, now);
+                    if (isTail) count(bySecond, SECOND, due, now);
+                }
+                if (isTail) receivedInAll.addAndGet(records.count());
+            }
+            consumer.close();
+        });
     }
 
-    private void consume(KafkaConsumer<byte[], byte[]> consumer) {
-        boolean areStamped = reader.equals("tail");
-        while (!ended) {
-            var records = consumer.poll(Duration.ofMillis(500));
-            long now = System.nanoTime();
-            for (var record : records) count(received, areStamped ? ByteBuffer.wrap(record.value()).getLong() : now, now);
-            receivedInAll.addAndGet(records.count());
-        }
-        consumer.close();
-    }
-
-    private void count(long[][] counts, long due, long now) {
+    private void count(long[][] counts, long rowNanos, long due, long now) {
         int bucket = (int) (Math.log(Math.max(now - due, 1)) * 100);
-        counts[(int) Math.min((now - start) / intervalNanos, intervals)][Math.min(bucket, BUCKETS - 1)]++;
+        counts[(int) Math.min((now - start) / rowNanos, counts.length - 1)][Math.min(bucket, BUCKETS - 1)]++;
     }
 
     private void print(String tag, long[][] counts) {
         var text = new StringBuilder();
-        for (int interval = 0; interval <= intervals; interval++) {
+        for (int interval = 0; interval < counts.length; interval++) {
             for (int bucket = 0; bucket < BUCKETS; bucket++) {
                 if (counts[interval][bucket] == 0) continue;
                 long nanos = (long) Math.exp((bucket + 1) / 100.0);

@@ -26,6 +26,8 @@ pub struct Setup {
     pub system: System,
     pub disk: Kind,
     pub nodes: usize,
+    /// Options of `hutong serve`.
+    pub serve: &'static str,
 }
 
 impl Setup {
@@ -34,7 +36,8 @@ impl Setup {
     pub fn of(load: &Load, system: System) -> Setup {
         let by_topic = system == System::KafkaFlush && load.table != Table::Transactions;
         let system = if by_topic { System::Kafka } else { system };
-        Setup { system, disk: load.disk, nodes: load.nodes }
+        let serve = if system.is_hutong() { load.serve } else { "" };
+        Setup { system, disk: load.disk, nodes: load.nodes, serve }
     }
 }
 
@@ -56,7 +59,10 @@ impl Broker {
     /// # Errors
     /// A sentence with its last words.
     pub fn start(place: &Place, setup: Setup, bytes: u64) -> anyhow::Result<Broker> {
-        let disk = Disk::new(setup.disk, place.work.path().join("broker"), bytes)?;
+        let folder = place.work.path().join("broker");
+        let disk = Disk::new(setup.disk, folder, bytes, place.args.broker_cpu)?;
+        // A new node of Hutong measures its disk.
+        disk.limit(true)?;
         let ports = free_ports(setup.nodes)?;
         let at: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let tls = setup.system.has_tls().then(|| Certificate::below(place.work.path()));
@@ -72,6 +78,7 @@ impl Broker {
             let command = if setup.system.is_hutong() {
                 let mut command = hutong(place, setup.system, &at, index, tls);
                 command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
+                command.args(setup.serve.split_whitespace());
                 command
             } else if setup.system.is_nats() {
                 let nats = place.nats.as_ref().context("NATS wasn't installed")?;
@@ -86,6 +93,7 @@ impl Broker {
             broker.nodes.push(Process::start(setup.system.title(), &mut command, &log)?);
         }
         broker.wait_until("get ready", |broker| broker.is_ready(place))?;
+        broker.disk.limit(false)?;
         Ok(broker)
     }
 
@@ -148,6 +156,13 @@ impl Broker {
             create.args(["--config", "flush.messages=1"]);
         }
         output_of(create.args(&self.login))?;
+        if let Some(lag) = load.deadline {
+            let line = format!(
+                "topic create {topic}_state --partitions 12 --config cleanup.policy=compact \
+                 --config max.compaction.lag.ms={lag}"
+            );
+            output_of(place.tools.command("hutong").args(line.split(' ')).args(&self.login))?;
+        }
         // Kafka answers before its partitions have their leaders.
         self.wait_until("lead a new topic", |broker| {
             let mut read = place.tools.command("hutong");

@@ -70,12 +70,17 @@ const fn of_bytes(what: &'static str, figure: Figure, most: f64) -> Aim {
     Aim { what, load: "full", figure, base: None, bound: Bound::AtMost(most) }
 }
 
+const fn of_replay(what: &'static str, figure: Figure, bound: Bound) -> Aim {
+    Aim { what, load: "replay", figure, base: None, bound }
+}
+
 const fn of_start(what: &'static str, figure: Figure, first: Figure, bound: Bound) -> Aim {
     Aim { what, load: "lasting", figure, base: Some((System::Hutong, first)), bound }
 }
 
-pub const AIMS: [Aim; 9] = {
+pub const AIMS: [Aim; 15] = {
     use Bound::{AtLeast, AtMost};
+    use Figure::{Backlog, BeforeP99, ConsumerP50, ConsumerP99, ReplayRead};
     use Figure::{Cpu, FirstP99, FirstRate, Network, P99, Rate, Read, Written};
     [
         of_kafka("the rate, to Kafka's", "full", Rate, AtLeast(0.95)),
@@ -87,6 +92,15 @@ pub const AIMS: [Aim; 9] = {
         of_start("the rate, to that of the first 8 seconds", Rate, FirstRate, AtLeast(0.9)),
         of_start("the p99, to that of the first 8 seconds", P99, FirstP99, AtMost(1.5)),
         of_kafka("bytes on the network, to Kafka's", "idle", Network, AtMost(1.5)),
+        Aim {
+            base: Some((System::Hutong, BeforeP99)),
+            ..of_replay("the p99 to the consumer, to that before", ConsumerP99, AtMost(2.0))
+        },
+        of_replay("the replay's MB/s", Backlog, AtLeast(25.0)),
+        of_replay("bytes read for a byte of the replay", ReplayRead, AtMost(1.3)),
+        Aim { load: "deadline", ..of_bytes("bytes written for a byte of records", Written, 1.15) },
+        of_kafka("the p50 to the consumer, to Kafka's", "journals", ConsumerP50, AtMost(1.5)),
+        of_kafka("the p99 to the consumer, to Kafka's", "journals", ConsumerP99, AtMost(1.5)),
     ]
 };
 

@@ -10,6 +10,14 @@
 //! start MILLISECONDS_SINCE_1970
 //! count produce|e2e|backlog INTERVAL NANOSECONDS RECORDS
 //! ```
+//!
+//! The Java client also counts `e2e` for each second, as `second`. And it takes these settings:
+//!
+//! - `load.keys`: each record gets one of so many keys
+//! - `load.producers`: so many producers share the records
+//! - `load.ramp.ms`: the rate rises for so long, while the JVMs compile
+//! - `load.state.every`: one record of so many goes to the topic `TOPIC_state`
+//! - `load.replay.from`: in this interval, a second consumer begins at the start
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -190,10 +198,15 @@ fn words(load: &Load, times: Times, system: System) -> String {
     let Client::Own(command) = load.client else {
         let reader = match load.reader {
             Reader::None => "none",
-            Reader::Tail => "tail",
+            Reader::Tail | Reader::Replay => "tail",
             Reader::Backlog => "backlog",
         };
-        return format!("{partitions} {record_bytes} {rate} {ms} {intervals} {reader} {options}");
+        let mut words =
+            format!("{partitions} {record_bytes} {rate} {ms} {intervals} {reader} {options}");
+        if load.reader == Reader::Replay {
+            words += &format!(" load.replay.from={}", times.lead);
+        }
+        return words + load.deadline.map_or("", |_| " load.state.every=1000");
     };
     let mut words = match command {
         // JetStream has no batches, so one message has all the bytes.

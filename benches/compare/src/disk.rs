@@ -11,6 +11,7 @@ use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::stat::{major, minor};
 
 use crate::child::{Scratch, output_of};
+use crate::volume::Volume;
 
 /// Bytes that a limited disk reads in a second, and bytes that it writes.
 pub const LIMIT: u64 = 125_000_000;
@@ -30,6 +31,9 @@ pub enum Kind {
     Own,
     LimitedExt4,
     LimitedXfs,
+    /// On a [`Volume`].
+    RentedExt4,
+    RentedXfs,
 }
 
 /// A folder on a disk. All that was made for it goes when this is dropped.
@@ -41,15 +45,17 @@ pub struct Disk {
     is_mounted: bool,
     /// Version 2 of cgroups has no limits in its root, so brokers must join this group.
     cgroup: Option<PathBuf>,
+    volume: Option<Volume>,
     _folder: Scratch,
 }
 
 impl Disk {
-    /// Makes it below `folder`. A limited disk has room for `bytes`, and no limit yet.
+    /// Makes it below `folder`. A limited disk has room for `bytes`, and no limit yet. A rented one
+    /// runs on `cpu`.
     ///
     /// # Errors
     /// A sentence on what is missing.
-    pub fn new(kind: Kind, folder: PathBuf, bytes: u64) -> anyhow::Result<Disk> {
+    pub fn new(kind: Kind, folder: PathBuf, bytes: u64, cpu: usize) -> anyhow::Result<Disk> {
         let (path, image) = (folder.join("disk"), folder.join("image"));
         let mut disk = Disk {
             path,
@@ -57,15 +63,21 @@ impl Disk {
             loop_device: None,
             is_mounted: false,
             cgroup: None,
+            volume: None,
             _folder: Scratch::new(folder)?,
         };
         fs::create_dir(&disk.path).context("can't make a folder for the broker")?;
         let mkfs: &[&str] = match kind {
             Kind::Own => &[],
             // A lazy initialization would write while the load runs.
-            Kind::LimitedExt4 => &["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard"],
-            Kind::LimitedXfs => &["mkfs.xfs", "-qK"],
+            Kind::LimitedExt4 | Kind::RentedExt4 => {
+                &["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard"]
+            }
+            Kind::LimitedXfs | Kind::RentedXfs => &["mkfs.xfs", "-qK"],
         };
+        if matches!(kind, Kind::RentedExt4 | Kind::RentedXfs) {
+            disk.volume = Some(Volume::start(&image, bytes, cpu)?);
+        }
         if kind != Kind::Own {
             disk.mount(&image, bytes, mkfs)
                 .context("a limited disk needs root and a loop device")?;
@@ -81,7 +93,9 @@ impl Disk {
     }
 
     fn mount(&mut self, image: &Path, bytes: u64, mkfs: &[&str]) -> anyhow::Result<()> {
-        output_of(Command::new("fallocate").args(["-l", &bytes.to_string()]).arg(image))?;
+        if self.volume.is_none() {
+            output_of(Command::new("fallocate").args(["-l", &bytes.to_string()]).arg(image))?;
+        }
         let mut attach = Command::new("losetup");
         let device = output_of(attach.args(["--find", "--show", "--direct-io=on"]).arg(image))?;
         let device = self.loop_device.insert(device);
@@ -93,7 +107,10 @@ impl Disk {
 
     fn prepare_limit(&mut self) -> anyhow::Result<()> {
         let root = Path::new(CGROUPS);
-        if !root.join("blkio").is_dir() {
+        if self.volume.is_some() {
+            // A cloud's volume has no cache to flush.
+            put(&self.write_cache(), "write through")?;
+        } else if !root.join("blkio").is_dir() {
             // Writeback is only charged to a group that has the controller of memory as well.
             put(&root.join("cgroup.subtree_control"), "+io +memory")?;
             let group = root.join(format!("hutong-compare-{}", std::process::id()));
@@ -110,6 +127,9 @@ impl Disk {
     /// # Errors
     /// The kernel refuses.
     pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
+        if let Some(volume) = &self.volume {
+            return volume.limit(is_on);
+        }
         if self.loop_device.is_none() {
             return Ok(());
         }
@@ -118,6 +138,10 @@ impl Disk {
         [READ_BYTES, WRITE_BYTES]
             .iter()
             .try_for_each(|it| throttle(&group, &self.number, *it, rate))
+    }
+
+    fn write_cache(&self) -> PathBuf {
+        format!("/sys/dev/block/{}/queue/write_cache", self.number).into()
     }
 
     fn bdi(&self, name: &str) -> PathBuf {
@@ -177,6 +201,7 @@ impl Drop for Disk {
         let _ = self.limit(false);
         let _ = put(&self.bdi("strict_limit"), "0");
         let _ = put(&self.bdi("max_ratio"), "100");
+        let _ = put(&self.write_cache(), "write back");
         self.is_mounted = self.is_mounted && !unmount(&self.path);
         let is_detached = works(Command::new("losetup").args(["--detach", device]));
         let cgroup_is_gone = self.cgroup.iter().all(|group| fs::remove_dir(group).is_ok());

@@ -29,6 +29,7 @@ mod results;
 mod run;
 mod system;
 mod tools;
+mod volume;
 
 use std::fs;
 use std::io::ErrorKind;
@@ -78,8 +79,8 @@ fn compare(args: &Args) -> anyhow::Result<()> {
         };
         write(file, &page::fill(&text, &results).context(file.display().to_string())?)?;
     }
-    if let Some(svg) = plot::draw(&results) {
-        write(&docs.join("images/latency.svg"), &svg)?;
+    for (name, svg) in [("latency", plot::draw(&results)), ("replay", plot::replay(&results))] {
+        svg.map_or(Ok(()), |svg| write(&docs.join(format!("images/{name}.svg")), &svg))?;
     }
     eprintln!("{} is written", page.display());
     Ok(())

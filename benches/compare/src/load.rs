@@ -9,6 +9,7 @@ use crate::system::System;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Table {
+    Rented,
     Sustained,
     Latency,
     Requests,
@@ -32,6 +33,8 @@ pub enum Reader {
     Tail,
     /// Reads records that were written before, and are in no page cache.
     Backlog,
+    /// As `Tail`. When the rounds begin, a second consumer reads from the start.
+    Replay,
 }
 
 /// One load.
@@ -46,6 +49,10 @@ pub struct Load {
     pub reader: Reader,
     pub disk: Kind,
     pub nodes: usize,
+    /// Options of `hutong serve`.
+    pub serve: &'static str,
+    /// A thousandth of the records goes to a compacted topic with this `max.compaction.lag.ms`.
+    pub deadline: Option<u64>,
     pub partitions: u32,
     pub record_bytes: u32,
     /// Records in a request of `hutong-load`, or in a transaction.
@@ -76,6 +83,8 @@ const JAVA: Load = Load {
     reader: Reader::None,
     disk: Kind::Own,
     nodes: 1,
+    serve: "",
+    deadline: None,
     partitions: 24,
     record_bytes: 1024,
     records: 1,
@@ -117,6 +126,51 @@ const DEFAULTS: Load = Load {
     round: 5.0,
     begins_empty: true,
     ..JAVA
+};
+
+/// Each load on the rented disk lasts until Hutong settles its records.
+const RENTED: Load = Load {
+    name: "rented",
+    title: "30,000 records/s, from second 70",
+    table: Table::Rented,
+    options: "load.keys=100000 load.ramp.ms=20000",
+    reader: Reader::Tail,
+    disk: Kind::RentedXfs,
+    partitions: 48,
+    rate: 30_000,
+    lead: 70.0,
+    round: 10.0,
+    begins_empty: true,
+    systems: TWO,
+    by_default: false,
+    ..JAVA
+};
+
+const REPLAY: Load = Load {
+    name: "replay",
+    title: "70,000 records/s, and a replay from second 70",
+    reader: Reader::Replay,
+    rate: 70_000,
+    ..RENTED
+};
+
+const DEADLINE: Load = Load {
+    name: "deadline",
+    title: "70,000 records/s, a thousandth with a deadline of a week, from second 70",
+    serve: "--journal-bytes 128MiB",
+    deadline: Some(7 * 24 * 3_600_000),
+    rate: 70_000,
+    ..RENTED
+};
+
+/// One shard stands for the 16 of a node among three.
+const JOURNALS: Load = Load {
+    name: "journals",
+    title: "10,000 records/s from 4 producers, 48 journals, from second 70",
+    options: "load.keys=100000 load.ramp.ms=20000 load.producers=4",
+    serve: "--groups 48 --segment-bytes 32MiB --journal-bytes 96MiB",
+    rate: 10_000,
+    ..RENTED
 };
 
 const THREE_NODES: Load = Load {
@@ -296,6 +350,14 @@ pub const ALL: &[Load] = &[
         round: 5.0,
         ..STEADY
     },
+    RENTED,
+    REPLAY,
+    DEADLINE,
+    Load { name: "deadline-30s", title: "the same with 30 s", deadline: Some(30_000), ..DEADLINE },
+    JOURNALS,
+    Load { name: "replay-ext4", title: "as `replay`", disk: Kind::RentedExt4, ..REPLAY },
+    Load { name: "deadline-ext4", title: "as `deadline`", disk: Kind::RentedExt4, ..DEADLINE },
+    Load { name: "journals-ext4", title: "as `journals`", disk: Kind::RentedExt4, ..JOURNALS },
     THREE_NODES,
     TXN_ONE,
     Load {

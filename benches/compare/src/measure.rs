@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use anyhow::ensure;
 
 use crate::broker::Broker;
 use crate::client::{self, Report};
+use crate::disk::evict;
 use crate::host::{busy_cpu_seconds, loopback_bytes};
 use crate::load::{FILL, Load, Reader, Table, Times};
 use crate::results::{Figure, Measured, Row};
@@ -34,6 +35,7 @@ struct Sample {
     client_cpu: f64,
     machine_cpu: f64,
     network: f64,
+    disk_read: f64,
 }
 
 /// Runs a load, and fills in the row.
@@ -51,6 +53,7 @@ pub fn measure(
     prepare(place, broker, (load, times), system, &topic)?;
     let before = broker.disk.bytes();
     let (mut samples, mut settles_from) = (Vec::new(), None);
+    let (began, lead, mut evicted) = (Instant::now(), times.lead as f64 * times.interval(), None);
     let report = client::run(place, broker, &topic, (load, times), |client| {
         let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
         samples.push(Sample {
@@ -59,13 +62,23 @@ pub fn measure(
             client_cpu: client.cpu_seconds(),
             machine_cpu: busy_cpu_seconds(),
             network: loopback_bytes(),
+            disk_read: broker.disk.bytes().unwrap_or_default()[0],
         });
+        // Kafka's old records would be in no page cache either.
+        if load.reader == Reader::Replay && began.elapsed().as_secs_f64() >= lead {
+            evicted.get_or_insert_with(|| evict(broker.disk.path()));
+        }
         if system.is_hutong() && settles_from.is_none() && broker.disk.has(SETTLED) {
             settles_from = Some(at);
         }
     });
     broker.check()?;
     let report = report?;
+    if evicted.transpose()?.is_some() {
+        let half = lead.min(times.rounds as f64 * times.interval());
+        let seconds = (lead - half) as usize..(lead + half) as usize;
+        row.seconds = seconds.map(|at| report.percentile("second", at..at + 1, 0.99)).collect();
+    }
     let has_rested = broker.rest(times.scale)?;
     row.figures = figures(load, times, &report, &samples);
     let bytes = report.count(tag(load), 0..usize::MAX) as f64 * bytes_of_one(load);
@@ -75,7 +88,7 @@ pub fn measure(
             row.figures.insert(figure, Measured::new(all, Vec::new()));
         }
     }
-    let first_round = report.start + times.lead as f64 * times.interval();
+    let first_round = report.start + lead;
     let all = |figure| row.figures.get(&figure).map_or(0.0, |it| it.all);
     row.missed_rate = all(Figure::Rate) < f64::from(load.rate) * HELD;
     let is_early = system.is_hutong() && settles_from.is_none_or(|at| at > first_round);
@@ -150,7 +163,10 @@ fn figures(
         all.collect::<BTreeMap<_, _>>()
     };
     let mut figures = from(times.lead);
-    if load.begins_empty && times.lead >= times.rounds {
+    if load.reader == Reader::Replay && times.lead >= times.rounds {
+        let before = from(times.lead - times.rounds).remove(&Figure::ConsumerP99);
+        figures.extend(before.map(|measured| (Figure::BeforeP99, measured)));
+    } else if load.begins_empty && times.lead >= times.rounds {
         let mut first = from(0);
         for (figure, early) in [(Figure::Rate, Figure::FirstRate), (Figure::P99, Figure::FirstP99)]
         {
@@ -177,11 +193,14 @@ fn window(
     let megabytes = |tag| rate(tag) * bytes_of_one(load) / 1e6;
     let latency = |tag, part| report.percentile(tag, intervals.clone(), part);
     let (broker, client) = (per_second(|it| it.broker_cpu), per_second(|it| it.client_cpu));
-    let tag = tag(load);
+    let (tag, is_replay) = (tag(load), load.reader == Reader::Replay);
+    let backlog = (is_replay || load.reader == Reader::Backlog).then(|| megabytes("backlog"));
+    let read = per_second(|it| it.disk_read) / 1e6;
     let figures = [
         (Figure::Rate, Some(rate(tag))),
         (Figure::Megabytes, Some(megabytes(tag))),
-        (Figure::Backlog, (load.reader == Reader::Backlog).then(|| megabytes("backlog"))),
+        (Figure::Backlog, backlog),
+        (Figure::ReplayRead, backlog.filter(|_| is_replay).map(|backlog| read / backlog)),
         (Figure::P50, latency(tag, 0.5)),
         (Figure::P99, latency(tag, 0.99)),
         (Figure::P999, latency(tag, 0.999)),

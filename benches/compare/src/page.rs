@@ -17,7 +17,7 @@ const END: &str = "<!-- end -->";
 
 /// A page with all parts, and no text around them.
 pub fn bare() -> String {
-    let parts = ["Runs", "Aims", "Sustained", "Latency", "Requests", "Transactions"];
+    let parts = ["Runs", "Aims", "Rented", "Sustained", "Latency", "Requests", "Transactions"];
     let part = |name: &str| format!("\n## {name}\n\n{BEGIN}{} -->\n{END}\n", name.to_lowercase());
     format!("# Performance\n{}", parts.map(part).concat())
 }
@@ -35,6 +35,7 @@ pub fn fill(page: &str, results: &Results) -> anyhow::Result<String> {
         let part = match name {
             "runs" => runs(results),
             "aims" => aims(results),
+            "rented" => table(results, Table::Rented),
             "sustained" => table(results, Table::Sustained),
             "latency" => table(results, Table::Latency),
             "requests" => table(results, Table::Requests),
@@ -92,7 +93,7 @@ fn table(results: &Results, table: Table) -> String {
         return "Not measured.\n".into();
     }
     let rate = match table {
-        Table::Sustained | Table::Latency => ("MB/s", Figure::Megabytes),
+        Table::Rented | Table::Sustained | Table::Latency => ("MB/s", Figure::Megabytes),
         Table::Requests => ("requests/s", Figure::Rate),
         Table::Transactions => ("transactions/s", Figure::Rate),
     };
@@ -196,9 +197,9 @@ fn name(figure: Figure) -> &'static str {
 }
 
 fn shown(figure: Figure, value: f64) -> String {
-    use Figure::{ConsumerP50, ConsumerP99, FirstP99, P50, P99, P999};
+    use Figure::{BeforeP99, ConsumerP50, ConsumerP99, FirstP99, P50, P99, P999};
     match figure {
-        P50 | P99 | P999 | ConsumerP50 | ConsumerP99 | FirstP99 => duration(value),
+        P50 | P99 | P999 | ConsumerP50 | ConsumerP99 | FirstP99 | BeforeP99 => duration(value),
         _ => number(value),
     }
 }

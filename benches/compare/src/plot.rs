@@ -1,4 +1,4 @@
-//! The plot of latency over rate, as SVG. Both axes are logarithmic.
+//! The plots of latency over rate and over time, as SVG. Latency and rate are logarithmic.
 
 use hutong_hlog::units::{count, tick};
 
@@ -25,32 +25,17 @@ pub fn draw(results: &Results) -> Option<String> {
     let all = || LINES.iter().flat_map(|line| points(line.0)).map(|(_, row)| &row.figures);
     let least = all().map(|it| it[&Figure::ConsumerP50].all).reduce(f64::min)?;
     let most = all().map(|it| it[&Figure::ConsumerP99].range().1).reduce(f64::max)?;
-    let (low, high) = (least.log10().floor(), most.log10().floor() + 1.0);
-    let y = |ns: f64| BOTTOM - (ns.log10() - low) / (high - low) * (BOTTOM - TOP);
+    let title = "From producer to consumer: p99 with its rounds (solid), and p50 (dashed)";
+    let (mut svg, y) = frame(title, "records of 1 KiB a second", least, most);
     let log = |rate: u32| f64::from(rate).log10();
     let (first, last) = (log(loads().next()?.rate) - 0.1, log(loads().next_back()?.rate) + 0.1);
     let x = |rate| LEFT + (log(rate) - first) / (last - first) * (RIGHT - LEFT);
 
-    let mut svg = String::from(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 760 420\" width=\"760\" \
-         font-family=\"sans-serif\" font-size=\"13\">\n\
-         <rect width=\"760\" height=\"420\" fill=\"white\"/>\n",
-    );
-    let title = "From producer to consumer: p99 with its rounds (solid), and p50 (dashed)";
-    svg += &text((LEFT, 24.0), "start", title);
-    svg += &text(((LEFT + RIGHT) / 2.0, 410.0), "middle", "records of 1 KiB a second");
-    for ns in (low as i32..=high as i32).map(|power| 10f64.powi(power)) {
-        svg += &path(&[(LEFT, y(ns)), (RIGHT, y(ns))], "#dddddd", "");
-        svg += &text((LEFT - 8.0, y(ns) + 4.0), "end", &tick(ns));
-    }
     for rate in loads().map(|load| load.rate) {
-        svg += &path(&[(x(rate), TOP), (x(rate), BOTTOM)], "#dddddd", "");
-        svg += &text((x(rate), BOTTOM + 18.0), "middle", &count(rate.into()));
+        svg += &mark(x(rate), &count(rate.into()));
     }
     for (nth, (system, colour)) in (0..).zip(LINES) {
-        let legend = LEFT + 130.0 * f64::from(nth);
-        svg += &path(&[(legend, 46.0), (legend + 24.0, 46.0)], colour, " stroke-width=\"3\"");
-        svg += &text((legend + 30.0, 50.0), "start", system.title());
+        svg += &legend(nth, system, colour);
         // The systems stand a little apart, so that their ranges don't hide each other.
         let x = |rate| x(rate) + 4.0 * f64::from(nth - 1);
         for (figure, style) in [
@@ -67,6 +52,56 @@ pub fn draw(results: &Results) -> Option<String> {
         }
     }
     Some(svg + "</svg>\n")
+}
+
+/// The p99 of each second while a replay begins. `None` if that wasn't measured.
+pub fn replay(results: &Results) -> Option<String> {
+    let lines =
+        || LINES.iter().filter_map(|(it, colour)| Some((results.row("replay", *it)?, colour)));
+    let all = || lines().flat_map(|(row, _)| row.seconds.iter().flatten().copied());
+    let (title, below) =
+        ("From producer to consumer: the p99 of each second", "seconds of the replay");
+    let (mut svg, y) = frame(title, below, all().reduce(f64::min)?, all().reduce(f64::max)?);
+    let half = |row: &Row| row.seconds.len() as i32 / 2;
+    let most = lines().map(|(row, _)| half(row)).max()?;
+    let x = |second: i32| LEFT + f64::from(second + most) / f64::from(2 * most) * (RIGHT - LEFT);
+    for second in (-most..=most).filter(|second| second % 10 == 0) {
+        svg += &mark(x(second), &second.to_string());
+    }
+    for (nth, (row, colour)) in (0..).zip(lines()) {
+        let line = (-half(row)..).zip(&row.seconds).filter_map(|(at, ns)| Some((x(at), y((*ns)?))));
+        svg += &legend(nth, row.system, colour);
+        svg += &path(&line.collect::<Vec<_>>(), colour, " stroke-width=\"2.5\"");
+    }
+    Some(svg + "</svg>\n")
+}
+
+/// The beginning of a plot for latencies between these nanoseconds, and the height of each.
+fn frame(title: &str, below: &str, least: f64, most: f64) -> (String, impl Fn(f64) -> f64) {
+    let (low, high) = (least.log10().floor(), most.log10().floor() + 1.0);
+    let y = move |ns: f64| BOTTOM - (ns.log10() - low) / (high - low) * (BOTTOM - TOP);
+    let mut svg = String::from(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 760 420\" width=\"760\" \
+         font-family=\"sans-serif\" font-size=\"13\">\n\
+         <rect width=\"760\" height=\"420\" fill=\"white\"/>\n",
+    );
+    svg += &text((LEFT, 24.0), "start", title);
+    svg += &text(((LEFT + RIGHT) / 2.0, 410.0), "middle", below);
+    for ns in (low as i32..=high as i32).map(|power| 10f64.powi(power)) {
+        svg += &path(&[(LEFT, y(ns)), (RIGHT, y(ns))], "#dddddd", "");
+        svg += &text((LEFT - 8.0, y(ns) + 4.0), "end", &tick(ns));
+    }
+    (svg, y)
+}
+
+fn mark(x: f64, name: &str) -> String {
+    path(&[(x, TOP), (x, BOTTOM)], "#dddddd", "") + &text((x, BOTTOM + 18.0), "middle", name)
+}
+
+fn legend(nth: i32, system: System, colour: &str) -> String {
+    let x = LEFT + 130.0 * f64::from(nth);
+    path(&[(x, 46.0), (x + 24.0, 46.0)], colour, " stroke-width=\"3\"")
+        + &text((x + 30.0, 50.0), "start", system.title())
 }
 
 fn path(points: &[(f64, f64)], colour: &str, style: &str) -> String {

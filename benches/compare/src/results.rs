@@ -51,6 +51,9 @@ pub struct Row {
     pub library: Option<String>,
     /// Empty if the row failed.
     pub figures: BTreeMap<Figure, Measured>,
+    /// The p99 to the consumer in each second, of which half are before a replay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub seconds: Vec<Option<f64>>,
     /// Sentences that the page shows with the row.
     pub remarks: Vec<String>,
     /// The errors and warnings of `hutong-load`.
@@ -77,6 +80,10 @@ pub enum Figure {
     /// The rate and the p99 at the load's very start, in as many rounds.
     FirstRate,
     FirstP99,
+    /// The p99 to the consumer in as many rounds before a replay.
+    BeforeP99,
+    /// Bytes that the disk has read for a byte of the replay.
+    ReplayRead,
     /// Bytes of one node's disk for a byte of records.
     Written,
     Read,
@@ -125,6 +132,7 @@ impl Row {
             command: String::new(),
             library: None,
             figures: BTreeMap::new(),
+            seconds: Vec::new(),
             remarks: Vec::new(),
             client_said: Vec::new(),
         }
