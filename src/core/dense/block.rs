@@ -63,9 +63,10 @@ impl Block {
         self.runs() > 0
     }
 
-    /// Whether a read of it costs far more than its bytes.
+    /// Whether a read of it costs far more than its bytes. The bound is half of that for keeping a
+    /// segment. Otherwise a load near it would have every second block of its kept segments copied.
     pub(crate) fn has_small_runs(&self) -> bool {
-        (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES
+        (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES / 2
     }
 
     /// The aligned part of the file that has the block or its list: its first byte and its length.

@@ -57,8 +57,11 @@ fn fill(
 /// Reads topics in common fetches, checks their records, and returns the bytes read from the disk.
 fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
     let (leader, mut next) = (cluster.leader(), vec![0; topics.len()]);
-    let before = cluster.read_bytes(leader);
+    let (before, mut topics) = (cluster.read_bytes(leader), topics.to_vec());
     while next.iter().any(|next| *next < count as i64) {
+        // Clients let the partitions take turns.
+        topics.rotate_left(1);
+        next.rotate_left(1);
         let wanted = topics
             .iter()
             .zip(&next)
@@ -121,6 +124,19 @@ fn a_consumer_of_all_partitions_reads_a_kept_segment_once() {
     let bytes = read(&mut cluster, &["a", "b"], count) as f64;
     let times = bytes / (2 * count * VALUE_BYTES) as f64;
     assert!(times < 1.25, "{times}");
+}
+
+#[test]
+fn so_does_one_whose_responses_have_room_for_only_some_partitions() {
+    let mut cluster = Cluster::start_with(1, |_, config| {
+        (config.formed_level, config.marked_level) = (FeatureLevel::NEWEST, FeatureLevel::NEWEST);
+        (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
+        (config.journal_bytes, config.memory.fetch_response) = (0, 480_000);
+    });
+    ["a", "b"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
+    let count = fill(&mut cluster, 24, |_, _| ());
+    let times = read(&mut cluster, &["a", "b"], count) as f64 / (2 * count * VALUE_BYTES) as f64;
+    assert!(times < 1.3, "{times}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::dense::gather::Read;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::PartId;
+use crate::shard::clients::fetch::progress::Reads;
 use crate::shard::clients::fetch::sweeps::Sweeps;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
@@ -79,9 +80,33 @@ impl<P: Page> Blocks<P> {
     /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
     pub fn read(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output<P>>) {
         let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
-        if waiter.is_none() && (is_busy || self.get(&of).is_some()) {
+        if waiter.is_some() || (!is_busy && self.get(&of).is_none()) {
+            self.queue(of, waiter, outputs);
+        }
+    }
+
+    /// Adds blocks to the sweeps for which the `parts` of one job have just begun to wait. Beside
+    /// other jobs it adds none, since their blocks would push these out before they are used.
+    pub(crate) fn join_sweeps(
+        &mut self,
+        blocks: impl Iterator<Item = BlockOf>,
+        parts: &Reads,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        if self.waiters.values().filter(|parts| !parts.is_empty()).count() > parts.waiting {
             return;
         }
+        let mut room = self.kept_bytes_max.saturating_sub(parts.bytes);
+        for of in blocks {
+            if self.sweeps.is_forming(&of) && self.get(&of).is_none() {
+                let Some(left) = room.checked_sub(of.block.read_bytes()) else { return };
+                room = left;
+                self.queue(of, None, outputs);
+            }
+        }
+    }
+
+    fn queue(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output<P>>) {
         if !self.waiters.contains_key(&of.place()) {
             self.queued.push_back(of);
             if of.block.is_scattered() {

@@ -87,6 +87,18 @@ impl<P: Page> RecordSource<P> {
         }
     }
 
+    /// A response has room for the blocks of only some partitions. In a kept segment, the runs of
+    /// the others lie between theirs. So these are read along, for the consumer's next fetches.
+    pub(super) fn read_along(&mut self, progress: &Progress<P>, context: &mut ReadContext<'_, P>) {
+        let groups = context.groups;
+        let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
+            let (group, key, reader) = (part.group_id?, part.asked.key, part.reader.as_ref()?);
+            let block = *groups.get(group)?.log.settled.manifest.find(key, reader.next_offset())?;
+            block.is_scattered().then_some(BlockOf { group, key, block })
+        });
+        self.blocks.join_sweeps(blocks, &progress.reads, context.outputs);
+    }
+
     /// Notes that the block for which a part has waited is read, or that this `has_failed`.
     pub(super) fn on_block(
         &mut self,

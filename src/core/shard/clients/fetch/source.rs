@@ -66,10 +66,14 @@ impl<P: Page> RecordSource<P> {
             budget.bytes_max = budget.bytes_max.min(DENSE_BLOCK_BYTES);
             budget.bytes_min = budget.bytes_min.min(DENSE_BLOCK_BYTES / 2);
         }
+        let is_new = progress.at == 0;
         while progress.at < progress.parts.len() {
             let part = progress.at;
             progress.at += 1;
             self.step_part(PartId { job, part }, progress, false, context);
+        }
+        if progress.reads.waiting > 0 && is_new && !is_crowded && progress.budget.is_some() {
+            self.read_along(progress, context);
         }
         self.catch_up(job, progress, is_crowded, context)
     }

@@ -54,6 +54,11 @@ impl<P: Page> Sweeps<P> {
         *self.expected.entry(name(of)).or_default() += 1;
     }
 
+    /// Whether a sweep of this block's file still waits for lists.
+    pub fn is_forming(&self, of: &BlockOf) -> bool {
+        self.expected.contains_key(&name(of))
+    }
+
     /// The list of a block has arrived, or is damaged.
     pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<P>) {
         self.expected.entry(name(&of)).and_modify(|count| *count -= 1);
