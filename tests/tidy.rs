@@ -58,7 +58,14 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // have other names here.
     (
         "cli/cluster_cmd",
-        &["kafka", "metadata::first_settings", "metadata::layout", "model", "shard::peers"],
+        &[
+            "kafka",
+            "metadata::first_settings",
+            "metadata::layout",
+            "metadata::placement",
+            "model",
+            "shard::peers",
+        ],
     ),
     ("lib.rs", CORE),
     // All others are clients like any other.

@@ -86,9 +86,6 @@ pub const PEER_ANSWERS_HELD_MAX: usize = RAFT_MESSAGES_IN_FLIGHT_MAX / 4;
 /// How many bytes may wait for the socket of a connection to another node. Messages beyond that are
 /// dropped, and Raft sends them again.
 pub(crate) const PEER_UNSENT_BYTES_MAX: usize = 96 << 20;
-/// How many journal reads of a shard may be under way for other nodes that need old entries. This
-/// leaves room for the reads and writes of clients.
-pub const MEMBER_READS_MAX: usize = 4;
 /// The largest checkpoint that a member accepts in a snapshot. It is held in memory.
 pub const SNAPSHOT_CHECKPOINT_BYTES_MAX: u64 = 4 << 30;
 /// How many bytes of a leader's messages may wait for the writer of a follower. Messages beyond
@@ -141,8 +138,9 @@ pub const KEPT_SMALL_BLOCKS_MAX: u64 = 1 << 20;
 pub const DENSE_MERGE_FILES: usize = 8;
 
 /// The memory in which a shard keeps the blocks that consumers have read last. It reads no more
-/// blocks at the same time than fit in here.
-pub const DENSE_CACHE_BYTES: usize = 32 << 20;
+/// blocks at the same time than fit in here. That is a block for each of 64 partitions, which
+/// share the reads of a kept segment.
+pub const DENSE_CACHE_BYTES: usize = 64 << 20;
 
 /// How many ranges or partitions a question about settled records names.
 pub const SETTLED_QUESTION_ITEMS_MAX: usize = 4096;

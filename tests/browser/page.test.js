@@ -116,6 +116,7 @@ test("the overview moves while records are produced", async (t) => {
   await look("overview");
   await click("link", "Nodes");
   await see(/iB of .*iB/);
+  await page.getByRole("row", { name: /journals .*B\/s/ }).waitFor();
   await look("nodes");
 });
 

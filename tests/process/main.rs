@@ -54,6 +54,7 @@ mod restart_time;
 mod retention;
 mod security_commands;
 mod settled;
+mod shared_disk;
 mod snapshots;
 mod stops_and_refusals;
 mod tls;

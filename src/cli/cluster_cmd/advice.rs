@@ -1,5 +1,5 @@
-//! What a healthy cluster could do better: its racks, its number of brokers, and topics that can't
-//! use all nodes.
+//! What a healthy cluster could do better: its racks, its numbers of brokers and journals, and
+//! topics that can't use all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,12 @@ use kafka_protocol::messages::DescribeTopicPartitionsRequest;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 
 use super::change::Cluster;
+use super::config;
 use super::found::{Found, Led, list};
+use hutong_client::cluster::Cluster as Client;
 use hutong_client::connection::Connection;
 use hutong_core::metadata::layout::Layout;
+use hutong_core::metadata::placement::JOURNALS_PER_NODE;
 use hutong_protocol::kafka::partition_group::group_of;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -34,13 +37,30 @@ impl Cluster<'_> {
                  for each: start the nodes with fewer --shards, or raise the clients' ulimit -n"
             )
         }));
-        let Some(layout) = found.layout.as_ref().filter(|it| it.count_members() > 1) else {
+        let Some(layout) = &found.layout else { return all };
+        let journals = self.journals_per_node(found);
+        if layout.count_members() == 1 && journals.is_none() {
             return all;
-        };
-        all.extend(of_racks(found, layout));
+        }
         // The state of the cluster is worth showing without them.
-        all.extend(of_topics(layout, found.level, &self.topics().unwrap_or_default()));
+        let topics = self.topics().unwrap_or_default();
+        if layout.count_members() > 1 {
+            all.extend(of_racks(found, layout));
+            all.extend(of_topics(layout, found.level, &topics));
+        }
+        all.extend(journals.and_then(|journals| of_journals(layout, journals, brokers, &topics)));
         all
+    }
+
+    /// The setting, if it limits the journals and this login may read it.
+    fn journals_per_node(&self, found: &Found) -> Option<usize> {
+        // A cluster in trouble would keep the status waiting.
+        let is_well = found.nodes.iter().all(|node| node.problem.is_none());
+        found.level.filter(|level| is_well && *level >= FeatureLevel::SHARED_DISKS)?;
+        let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login).ok()?;
+        let settings = config::read(&mut client).ok()?;
+        let setting = settings.iter().find(|it| it.name.as_str() == JOURNALS_PER_NODE)?;
+        setting.value.as_ref()?.parse().ok().filter(|journals| *journals > 0)
     }
 
     /// The topics that this login may describe.
@@ -60,6 +80,27 @@ impl Cluster<'_> {
             request.cursor = Some(cursor.with_partition_index(next.partition_index));
         }
     }
+}
+
+/// Says if the partitions lie in too many journals for the disks, or in too few for the CPUs.
+fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics) -> Option<String> {
+    let used = BTreeSet::from_iter(topics.values().flat_map(|(_, groups)| groups));
+    let held = |node| used.iter().filter(|group| layout.holders(***group).contains(node)).count();
+    let (most, node) = layout.nodes.keys().map(|node| (held(node), node)).max()?;
+    if most > 2 * journals {
+        return Some(format!(
+            "node {node} has partitions in {most} journals, though {JOURNALS_PER_NODE} is \
+             {journals}: if its disk is at its limit of operations, rent more of them, or copy \
+             busy topics into new ones"
+        ));
+    }
+    (most >= journals && used.len() < shards).then(|| {
+        format!(
+            "only {} of {shards} shards can lead partitions, since {JOURNALS_PER_NODE} is \
+             {journals}: if they run out of CPU, raise it, and add partitions",
+            used.len()
+        )
+    })
 }
 
 fn of_racks(found: &Found, layout: &Layout) -> Vec<String> {

@@ -86,7 +86,7 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
 }
 
 /// The settings as the controller has them, which is the first to know of a change.
-fn read(cluster: &mut Cluster) -> Result<Vec<Described>> {
+pub(super) fn read(cluster: &mut Cluster) -> Result<Vec<Described>> {
     let id = cluster.controller_id()?.to_string();
     let (_, told) = describe(cluster, &[Of::Broker(&id)])?.pop().context("the answer is empty")?;
     told.context("can't read the settings of the cluster")

@@ -91,7 +91,18 @@ fn to_checks(runs: &Runs) -> Vec<Check> {
         let value = format!("{}, {}", throughput(run), latency(run));
         checks.push(Check::ok(name, value).with(numbers(run)));
     }
+    checks.push(limits(runs));
     checks
+}
+
+/// The two limits of a rented disk: bytes by large reads, and operations by small writes.
+fn limits(runs: &Runs) -> Check {
+    // These runs follow others that reach the same limit, so the disk has saved nothing for them.
+    let operations = runs.dsync.last().map_or(0.0, Run::per_second) as u64;
+    let bytes = (runs.reads.per_second() * runs.reads.plan.block_bytes as f64) as u64;
+    let value = format!("{}/s, {} operations/s", human_bytes(bytes), human_count(operations));
+    Check::ok("disk.limits", value)
+        .with(json!({ "bytes_per_second": bytes, "operations_per_second": operations }))
 }
 
 fn latency(run: &Run) -> String {

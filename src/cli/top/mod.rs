@@ -4,6 +4,7 @@
 //! reads the response, [`rates`] computes the differences, and [`view`] draws them.
 
 mod consumers;
+mod disk;
 mod page;
 mod rates;
 mod screen;

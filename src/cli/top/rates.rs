@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::{Serialize, Serializer};
 
 use crate::cli::top::consumers::ConsumerRates;
+use crate::cli::top::disk::DiskRates;
 use crate::cli::top::page::Page;
 use crate::cli::top::transactions::TransactionRates;
 use hutong_node::metrics::families::{self, Family};
@@ -21,6 +22,7 @@ pub struct Rates {
     pub uptime: Duration,
     pub disk_free: f64,
     pub disk_size: f64,
+    pub disk: DiskRates,
     pub resident_bytes: f64,
     /// How many CPUs all threads together used.
     pub cpu: f64,
@@ -123,6 +125,7 @@ impl Rates {
             uptime: Duration::from_secs_f64(uptime.min(1e12)),
             disk_free: now.number(families::DISK_FREE, &[]),
             disk_size: now.number(families::DISK_SIZE, &[]),
+            disk: DiskRates::new(now, |family, label| between.rate(family, &[label])),
             resident_bytes: now.number(families::RESIDENT, &[]),
             cpu: between.rate(families::CPU, &[]),
             groups: shards.iter().flat_map(|shard| between.groups(shard)).collect(),

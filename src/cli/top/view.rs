@@ -38,6 +38,7 @@ pub fn text(rates: &Rates, at: &str) -> String {
     ));
     let sections = [
         Some(shards(&rates.shards)),
+        rates.disk.text(),
         Some(times(&rates.shards)),
         Some(columns(0, &rates.groups, GROUPS)),
         rates.transactions.text(),
@@ -52,7 +53,8 @@ pub fn per_second(rate: f64) -> String {
     if rate > 0.0 && rate < 10.0 { format!("{rate:.1}") } else { human_count(rate as u64) }
 }
 
-fn bytes_per_second(rate: f64) -> String {
+/// A rate of bytes, with its unit.
+pub fn bytes_per_second(rate: f64) -> String {
     format!("{}/s", human_bytes(rate as u64))
 }
 
@@ -186,6 +188,7 @@ pub fn json(rates: &Rates) -> Value {
         "resident_bytes": Gauge(rates.resident_bytes),
         "data_dir_free_bytes": Gauge(rates.disk_free),
         "data_dir_size_bytes": Gauge(rates.disk_size),
+        "disk": rates.disk,
         "shards": rates.shards.iter().map(shard_json).collect::<Vec<_>>(),
         "groups": rates.groups,
         "transactions": rates.transactions,

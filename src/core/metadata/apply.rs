@@ -422,9 +422,11 @@ impl Catalog {
 
     /// The groups of a layout that may get partitions with this many replicas.
     fn groups_of(&self, layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
-        match down {
-            Some(down) => layout.groups_of(copies, down, self.spares_catalog()),
-            None => layout.groups_with(copies),
+        let Some(down) = down else { return layout.groups_with(copies) };
+        let groups = layout.groups_of(copies, down, self.spares_catalog());
+        match self.broker_config.journals_per_node() {
+            Some(journals) => layout.in_use(groups, copies, journals, &self.loads),
+            None => groups,
         }
     }
 }

@@ -10,6 +10,7 @@ use std::slice;
 use super::broker_config::{self, FETCH_SESSION_SLOTS, RETENTION_HOLD};
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
+use super::placement::JOURNALS_PER_NODE;
 use super::setting::{
     ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
     change_settings, find,
@@ -92,6 +93,7 @@ impl Asked {
             }
             let needed = match name.as_str() {
                 FETCH_SESSION_SLOTS => ALL_KEPT_FROM,
+                JOURNALS_PER_NODE => FeatureLevel::SHARED_DISKS,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
                 _ => FeatureLevel::FIRST,
             };

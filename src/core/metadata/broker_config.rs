@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::placement::JOURNALS_PER_NODE;
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
     Setting, Tables, Value, boolean, change_settings, find, int, text,
@@ -68,6 +69,7 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
             PRODUCER_SETTINGS,
             FETCH_SETTINGS,
             HOLD_SETTINGS,
+            DISK_SETTINGS,
             OF_BROKERS,
         ],
     }
@@ -87,6 +89,12 @@ const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEF
 /// Below level 4, these are refused.
 const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
     "Whether records and committed offsets stay although they have passed their retention.",
+)];
+
+/// Below level 4, these are refused.
+const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
+    "How many journals of a node take new partitions; 0 means all. A new cluster on a slow disk \
+     sets it by itself.",
 )];
 
 /// The broker settings that every release knows, in the order in which they are described.
@@ -301,6 +309,11 @@ impl BrokerConfig {
     pub(crate) fn fetch_session_slots(&self) -> usize {
         let set = self.raw.get(FETCH_SESSION_SLOTS).and_then(|text| text.trim().parse().ok());
         set.unwrap_or(FETCH_SESSIONS_DEFAULT)
+    }
+
+    /// `hutong.journals.per.node`, unless all journals take partitions.
+    pub(crate) fn journals_per_node(&self) -> Option<usize> {
+        self.raw.get(JOURNALS_PER_NODE)?.trim().parse().ok().filter(|journals| *journals > 0)
     }
 
     /// All settings of a broker, with their values. Those without effect only come if they are set.

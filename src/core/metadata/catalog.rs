@@ -222,6 +222,13 @@ impl Catalog {
         self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
     }
 
+    /// How many journals of a node have partitions, if only some of them take any.
+    pub(crate) fn journals_in_use(&self, node: NodeId) -> Option<usize> {
+        self.broker_config.journals_per_node()?;
+        let groups = self.layout.groups.iter().zip(&self.loads);
+        Some(groups.filter(|(place, load)| **load > 0 && place.nodes.contains(&node)).count())
+    }
+
     /// The broker settings that were changed while the cluster ran.
     pub fn broker_config(&self) -> &BrokerConfig {
         &self.broker_config

@@ -25,6 +25,9 @@ pub fn replicas(group: RaftGroupId, nodes: &[NodeId]) -> Vec<NodeId> {
 /// The number of replicas of a group, if there are enough nodes. Any one of them may be lost.
 pub const REPLICAS_DEFAULT: usize = 3;
 
+/// The setting that says how many journals of a node take new partitions.
+pub const JOURNALS_PER_NODE: &str = "hutong.journals.per.node";
+
 /// Chooses the groups for `count` more partitions of a topic. `on` has the groups of its existing
 /// partitions.
 ///

@@ -47,7 +47,6 @@ use crate::shard::log::retention::Upkeep;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
-use crate::shard::replication::snapshot_transfer::member_reads::MemberReads;
 use crate::shard::start::open;
 use crate::shard::turn::access::AccessUpkeep;
 use crate::shard::turn::layout::Holdings;
@@ -109,8 +108,6 @@ pub struct Shard<P: Page> {
     /// When Raft's clock ticks next.
     next_tick: Time,
     leadership: Leadership,
-    /// Journal reads for other nodes.
-    member_reads: MemberReads<P>,
     holdings: Holdings,
     backups: turn::visits::Backups,
     level: LevelChanges,
@@ -183,7 +180,6 @@ impl<P: Page> Shard<P> {
             peers,
             next_tick: now.time + RAFT_TICK,
             leadership: Leadership::new(now.time),
-            member_reads: MemberReads::default(),
             backups: Default::default(),
             holdings: Holdings::default(),
             level: LevelChanges::default(),

@@ -12,7 +12,9 @@ use nix::libc;
 use crate::data_dir::{
     dense_of_name, dense_path, group_dir, names_in, segment_of_name, segment_path, unless_gone,
 };
+use crate::disk::budget::Claim;
 use crate::os::aligned::AlignedMemory;
+use hutong_core::journal::page::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
 use hutong_core::shard::peers::backup_wire::{encode_listing, put_identity};
@@ -159,14 +161,22 @@ pub(crate) fn answer(
     data_dir: &Path,
     group: RaftGroupId,
     question: FileQuestion,
+    mut claim: Claim,
 ) -> Result<Vec<u8>> {
     let FileQuestion::Read { file, at, bytes } = question else {
         return Ok(encode_listing(&list(data_dir, group)?));
     };
     let path = path_of(data_dir, group, file);
-    let read = || -> io::Result<Vec<u8>> {
+    let mut read = || -> io::Result<Vec<u8>> {
         let (file, mut piece) = (open(&path)?, AlignedMemory::zeroed(FILE_PART_BYTES_MAX));
-        let read = OpenFile::read_at(&file, &mut piece.bytes_mut()[..bytes as usize], at)?;
+        let there = file.metadata()?.len().saturating_sub(at).min(bytes.into()) as usize;
+        let (wanted, mut read) = (align_up(there).min(bytes as usize), 0);
+        claim.in_pieces(wanted, FILE_PART_BYTES_MAX, std::thread::sleep, |part| {
+            if read == part.start {
+                read += OpenFile::read_at(&file, &mut piece.bytes_mut()[part], at + read as u64)?;
+            }
+            Ok(())
+        })?;
         let mut out = Vec::new();
         put_identity(file.identity()?, &mut out);
         out.extend(&piece.bytes()[..read]);

@@ -11,7 +11,7 @@
 //! and which address its clients are told. `peers` reads the list of the cluster's nodes.
 //! `text_file` reads text in the encodings in which people save it, also for the tools. `security/`
 //! has the options about TLS, logins and the audit log, and finds what they leave open. `checks`
-//! has the error, and the checks that they all share.
+//! has the error, and the checks that they all share. `disk_limits` has the limits of the disk.
 //!
 //! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
@@ -42,6 +42,7 @@ mod byte_size;
 mod cgroups;
 mod checks;
 mod cpus;
+mod disk_limits;
 mod file;
 mod first_settings;
 mod fit;
@@ -62,6 +63,7 @@ pub use byte_size::ByteSize;
 pub use cgroups::ContainerLimits;
 pub use checks::ConfigError;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
+pub use disk_limits::DiskLimits;
 pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
@@ -111,6 +113,7 @@ pub struct Config {
     pub given: Given,
     /// For all shards together. 0 turns the scrub off.
     pub scrub_bytes_per_second: u64,
+    pub disk_limits: DiskLimits,
     /// Whether `--io-memory` was given, which has no effect any more.
     pub io_memory_given: bool,
     pub io: Io,
@@ -163,7 +166,7 @@ impl Config {
         let node_id = NodeId(within("--node-id", raw.node_id, 0, 0, NODE_ID_MAX)?);
         let (shards, cpus) =
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
-        let settling = Settling::new(&raw)?;
+        let (settling, disk_limits) = (Settling::new(&raw)?, DiskLimits::new(&raw)?);
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
         let page = PageConfig::new(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
@@ -195,6 +198,7 @@ impl Config {
             cpus,
             segment_bytes: segment_bytes(raw.segment_bytes)?,
             settling,
+            disk_limits,
             journal_cache_bytes: journal_cache_bytes(raw.journal_cache)?,
             memory: MemorySizes::DEFAULT,
             limits: ContainerLimits::default(),

@@ -159,6 +159,16 @@ pub struct RawConfig {
     #[arg(long, value_name = "SIZE")]
     pub scrub_per_second: Option<ByteSize>,
 
+    /// Bytes a second that the disk allows, such as 125MiB. Reads and background work then stay
+    /// below that, and needn't try it out [default: found by the time of journal writes]
+    #[arg(long, value_name = "SIZE")]
+    pub disk_throughput: Option<ByteSize>,
+
+    /// The same for operations a second, such as 3000. For a new cluster it also decides how many
+    /// journals take partitions [default: measured]
+    #[arg(long, value_name = "N")]
+    pub disk_iops: Option<u32>,
+
     /// Without effect since disk buffers take what they need
     #[arg(long, value_name = "SIZE", hide = true)]
     pub io_memory: Option<ByteSize>,
@@ -352,6 +362,8 @@ impl RawConfig {
             journal_bytes: self.journal_bytes.or(below.journal_bytes),
             compaction_memory: self.compaction_memory.or(below.compaction_memory),
             journal_cache: self.journal_cache.or(below.journal_cache),
+            disk_throughput: self.disk_throughput.or(below.disk_throughput),
+            disk_iops: self.disk_iops.or(below.disk_iops),
             scrub_per_second: self.scrub_per_second.or(below.scrub_per_second),
             io_memory: self.io_memory.or(below.io_memory),
             io: self.io.or(below.io),

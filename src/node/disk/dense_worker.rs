@@ -1,7 +1,7 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! It runs one job of each lane at a time, and the lanes take turns by steps. Jobs that aren't
-//! urgent only get the disk's spare time (`spare_time`).
+//! It runs one job of each lane at a time, and the lanes take turns by steps. Each step draws on the
+//! disk's `budget`, and jobs that aren't urgent only get its spare time.
 //!
 //! Nobody waits for the thread. It ends with the process, and only then is the data directory
 //! unlocked. A file that it leaves incomplete is deleted by the next start.
@@ -14,8 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
+use super::budget::spare_time::{Pace, SpareTime};
+use super::budget::{Claim, DiskUser};
 use super::dense_files::DenseFiles;
-use super::spare_time::{Pace, SpareTime};
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::clock::Clock;
 use crate::os::{channel, host};
@@ -121,7 +122,9 @@ fn work(
                 let queue = lanes.take_turn(Instant::now() < rest_until);
                 let is_urgent = queue.as_deref().is_some_and(Queue::is_urgent);
                 let pace = (!is_urgent).then(|| Pace::begin(spare, is_awaited.clone()));
-                let rest = files.at_pace(pace.filter(Pace::is_needed), |files| {
+                let user = queue.as_deref().map_or(DiskUser::Copies, Queue::user);
+                let claim = Claim::new(&spare.budget, user);
+                let rest = files.at_pace(claim, pace.filter(Pace::is_needed), |files| {
                     files.free_removed();
                     queue.into_iter().for_each(|queue| queue.step(files, clock));
                 });
@@ -143,6 +146,16 @@ impl Queue {
     /// An urgent job also hurries those that it has to wait for.
     fn is_urgent(&self) -> bool {
         self.jobs.iter().any(|(job, _)| job.is_urgent)
+    }
+
+    /// The user that the next step counts as.
+    fn user(&self) -> DiskUser {
+        match self.jobs.front().map(|(job, _)| &job.task) {
+            Some(Task::Give(_) | Task::Store(_)) => DiskUser::Replicas,
+            _ if self.is_urgent() => DiskUser::Urgent,
+            Some(Task::Check(_)) => DiskUser::Scrub,
+            _ => DiskUser::Copies,
+        }
     }
 
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {

@@ -9,12 +9,13 @@
 //! - `spares`: keeps the files of removed segments, for new segments and for dense files
 //! - `removed`: frees the space of removed files bit by bit
 //! - `zeros`: fills new segments with zeros while that pays
-//! - `spare_time`: the one rule by which background work gives way to the journals
+//! - `budget/`: divides what the journals leave of the disk among all other work
 //! - `disk_room`: decides whether the disk has room for another segment
 //! - `in_place`: keeps copied files, and those on btrfs, writable on a full disk
 //! - `sync_probe`: measures which way to write is faster on this disk
 //! - `failure`: tells a full disk from other errors
 
+pub mod budget;
 pub mod dense_files;
 pub mod dense_worker;
 pub mod disk_room;
@@ -25,7 +26,6 @@ pub mod journal_page;
 pub mod removed;
 pub mod segment_files;
 pub mod segment_source;
-pub mod spare_time;
 pub mod spares;
 pub mod sync_probe;
 pub mod zeros;

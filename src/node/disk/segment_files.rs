@@ -16,13 +16,15 @@ use bytes::Bytes;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
+use super::budget::spare_time::SpareTime;
+use super::budget::{DiskBudget, DiskUser};
 use super::dense_files::DenseFiles;
 use super::dense_worker::DenseWorker;
 use super::disk_room;
 use super::failure::{failure, is_full};
-use super::spare_time::SpareTime;
 use super::spares::{Erasing, Ring, remove_segment, take_spare};
 use super::zeros::{Filling, Zeros, passes_mark};
+use crate::config::DiskLimits;
 use crate::data_dir::{
     self, group_dir, group_dirs, known_nodes, replace_file, segment_path, vote_copies,
 };
@@ -78,7 +80,7 @@ pub struct FileHelper {
     parts: channel::Sender<(FileJob, Mailbox)>,
     filling: mpsc::Sender<Filling>,
     segment_bytes: u64,
-    spare: Arc<SpareTime>,
+    pub budget: Arc<DiskBudget>,
     pub dense: DenseWorker,
 }
 
@@ -92,8 +94,10 @@ impl FileHelper {
         data_dir: &Path,
         segment_bytes: u64,
         journal_bytes: u64,
+        limits: DiskLimits,
     ) -> io::Result<FileHelper> {
-        let ((filling, heard), spare) = (mpsc::channel(), SpareTime::new());
+        let ((filling, heard), budget) = (mpsc::channel(), DiskBudget::new(limits));
+        let spare = SpareTime::new(budget.clone());
         let ring = Ring { segment_bytes, journal_bytes };
         let files = DenseFiles::new(data_dir, ring);
         let erasing = files.erasing.clone();
@@ -108,7 +112,7 @@ impl FileHelper {
             parts: start("segment-parts", mpsc::channel().1)?,
             filling,
             segment_bytes,
-            spare,
+            budget,
             dense,
         })
     }
@@ -116,7 +120,7 @@ impl FileHelper {
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
     pub(crate) fn note_write(&self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: usize) {
-        self.spare.note_write(bytes);
+        self.budget.count(DiskUser::Journals, bytes);
         if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
             let _ = self.filling.send((group, segment));
@@ -125,7 +129,7 @@ impl FileHelper {
 
     /// Notes that a journal write has taken this long.
     pub(crate) fn note_written(&self, took: Duration) {
-        self.spare.note_written(took);
+        self.budget.note_done(DiskUser::Journals, took);
     }
 
     /// Sends a job to its thread.
@@ -420,7 +424,7 @@ mod tests {
     }
 
     fn calm() -> Zeros {
-        Zeros::new(Path::new(""), SpareTime::new(), mpsc::channel().1)
+        Zeros::new(Path::new(""), SpareTime::new(Default::default()), mpsc::channel().1)
     }
 
     #[test]
@@ -504,7 +508,7 @@ mod tests {
     fn a_segment_that_is_needed_is_handed_over_as_it_is() {
         let dir = new_dir();
         let (writer, heard) = mpsc::channel();
-        let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
+        let mut zeros = Zeros::new(&dir, SpareTime::new(Default::default()), heard);
         create(&dir, 4, b"header", &mut zeros);
         assert!(passes_mark(SegmentId(4), BYTES, 0..BYTES / 2));
         writer.send((GROUP, SegmentId(4))).unwrap();

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use rustc_hash::FxHashMap;
 
-use super::spare_time::{Pace, SpareTime, Traffic};
+use super::budget::spare_time::{Pace, SpareTime};
+use super::budget::{Claim, DiskUser, Traffic};
 use crate::data_dir::segment_path;
 use crate::os::aligned::AlignedMemory;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
@@ -78,15 +79,18 @@ impl Zeros {
     pub fn write(&mut self, file: &File, bytes: Range<u64>, waits: bool) -> io::Result<u64> {
         let (mut at, began) = (bytes.start, Instant::now());
         let mut pace = (!waits).then(|| Pace::begin(&self.spare, Arc::default()));
+        let mut claim = Claim::new(&self.spare.budget, DiskUser::Copies);
         while at < bytes.end
             && !self.is_busy(Instant::now())
             && (waits || (began.elapsed() < TIME_MAX && !self.is_any_needed()))
         {
             let piece = pace.as_ref().map_or(BLOCK_BYTES, Pace::piece_bytes).min(BLOCK_BYTES);
             let piece = (bytes.end - at).min(piece as u64) as usize;
+            let piece_began = Instant::now();
             file.write_all_at(&ZEROS.bytes()[..piece], at)?;
             at += piece as u64;
-            pace.iter_mut().for_each(Pace::give_way);
+            let rest = claim.pay(piece, piece_began.elapsed());
+            pace.iter_mut().for_each(|pace| pace.after_piece(rest));
         }
         Ok(at)
     }
@@ -95,7 +99,7 @@ impl Zeros {
         let (since, before) = self.watched;
         if now - since >= WATCH {
             let traffic = self.spare.traffic();
-            let (bytes, writes) = (traffic.bytes - before.bytes, traffic.writes - before.writes);
+            let (bytes, writes) = (traffic.bytes - before.bytes, traffic.done - before.done);
             self.is_busy = bytes >= writes * BUSY_WRITE_BYTES
                 && bytes as f64 >= BUSY_BYTES_PER_SECOND as f64 * (now - since).as_secs_f64();
             self.watched = (now, traffic);
@@ -130,7 +134,7 @@ mod tests {
         fs::create_dir_all(group_dir(&dir, GROUP)).unwrap();
         let path = |number| segment_path(&dir, GROUP, SegmentId(number));
         let (writers, heard) = mpsc::channel();
-        let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
+        let mut zeros = Zeros::new(&dir, SpareTime::new(Default::default()), heard);
         let file = File::create(path(6)).unwrap();
         let mut written = |waits| zeros.write(&file, 0..8192, waits).unwrap();
         assert_eq!(written(false), 8192);
@@ -147,11 +151,11 @@ mod tests {
     #[test]
     fn only_many_large_writes_go_without_zeros() {
         for (kib, writes, is_busy) in [(4, 10_000, false), (64, 100, false), (64, 1000, true)] {
-            let spare = SpareTime::new();
+            let spare = SpareTime::new(Default::default());
             let mut zeros = Zeros::new(Path::new(""), spare.clone(), mpsc::channel().1);
             for _ in 0..writes {
-                spare.note_write(kib << 10);
-                spare.note_written(Duration::ZERO);
+                spare.budget.count(DiskUser::Journals, kib << 10);
+                spare.budget.note_done(DiskUser::Journals, Duration::ZERO);
             }
             assert_eq!(zeros.is_busy(zeros.watched.0 + Duration::from_secs(1)), is_busy, "{kib}");
         }

@@ -38,6 +38,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use crate::backup::source::answer;
+use crate::disk::budget::{Claim, DiskUser};
 use crate::disk::journal_files::FileKey;
 use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileJob;
@@ -185,8 +186,8 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
             io.helper.note_write(group, segment, at, page.bytes().len());
             write_journal(io, group, write, segment, at, page);
         }
-        Output::ReadJournal { group, read, segment, at, bytes } => {
-            read_journal(io, group, read, segment, at, bytes);
+        Output::ReadJournal { group, read, segment, at, bytes, user } => {
+            read_journal(io, group, read, segment, at, bytes, user);
         }
         Output::ReadDense { group, file, read, at, bytes } => {
             read_dense(io, group, file, read, at, bytes);
@@ -242,7 +243,8 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
 fn read_files(io: &Rc<ShardIo>, reply: ReplyTo, group: RaftGroupId, question: FileQuestion) {
     let (io, dir) = (io.clone(), io.files.data_dir().to_path_buf());
     spawn_local(async move {
-        let read = spawn_blocking("backup", move || answer(&dir, group, question)).await;
+        let claim = Claim::new(&io.helper.budget, DiskUser::Backups);
+        let read = spawn_blocking("backup", move || answer(&dir, group, question, claim)).await;
         let result = read.map_err(anyhow::Error::from).flatten().map_err(|why| format!("{why:#}"));
         io.inbox.push(Input::FilesRead { reply, result });
     })

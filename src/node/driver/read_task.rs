@@ -8,13 +8,14 @@ use rustc_hash::FxHashMap;
 
 use super::flush_task::failed;
 use super::shard_io::ShardIo;
+use crate::disk::budget::DiskUser;
 use crate::disk::journal_files::FileKey;
 use crate::disk::journal_page::JournalPage;
 use crate::net::frames::{Budget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::MemorySizes;
-use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadFor, ReadId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId};
 
 /// How often a read looks whether clients have read their responses, and how many times. After that
 /// it goes on, so that clients that never read can't stop the others.
@@ -66,12 +67,12 @@ pub fn read_journal(
     segment: SegmentId,
     at: u64,
     bytes: usize,
+    user: DiskUser,
 ) {
     io.counters.journal_reads.up();
     let io = io.clone();
     spawn_local(async move {
-        let gate = io.read_gate.as_ref().filter(|_| read.purpose == ReadFor::Fetch);
-        let result = read_page(&io, gate, FileKey::Segment(group, segment), at, bytes).await;
+        let result = read_page(&io, user, FileKey::Segment(group, segment), at, bytes).await;
         io.inbox.push(Input::JournalRead { group, read, result });
     })
     .detach();
@@ -89,7 +90,7 @@ pub fn read_dense(
     let io = io.clone();
     spawn_local(async move {
         let result =
-            read_page(&io, io.read_gate.as_ref(), FileKey::Dense(group, file), at, bytes).await;
+            read_page(&io, DiskUser::Readers, FileKey::Dense(group, file), at, bytes).await;
         io.inbox.push(Input::DenseRead { read, result });
     })
     .detach();
@@ -97,18 +98,18 @@ pub fn read_dense(
 
 async fn read_page(
     io: &ShardIo,
-    gate: Option<&ReadGate>,
+    user: DiskUser,
     key: FileKey,
     at: u64,
     bytes: usize,
 ) -> Result<JournalPage, IoFailure> {
     // The file is opened first, since it may be removed during the wait.
     let file = io.files.get(key).await?;
-    let _reservation = match gate {
+    let _reservation = match io.read_gate.as_ref().filter(|_| user == DiskUser::Readers) {
         Some(gate) => Some(gate.pass(io, bytes).await),
         None => None,
     };
-    match file.read_at(at, bytes).await {
+    match io.reads[user as usize].read(&file, at, bytes).await {
         Ok(read) if read.bytes().len() == bytes => Ok(JournalPage(Rc::new(read))),
         Ok(read) => Err(IoFailure::Failed(format!(
             "the disk gave {} of {bytes} bytes at byte {at} of {key:?}",

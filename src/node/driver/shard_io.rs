@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 use std::task::Waker;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustc_hash::FxHashMap;
 
@@ -17,6 +17,7 @@ use super::read_task::ReadGate;
 use crate::access::AccessHelpers;
 use crate::config::Timings;
 use crate::counters::Counters;
+use crate::disk::budget::{Control, DiskUser, ReadQueue};
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileHelper;
@@ -65,6 +66,8 @@ pub struct ShardIo {
     pub budgets: Budgets,
     /// Only a node that is short of memory has one.
     pub read_gate: Option<ReadGate>,
+    /// The reads that wait for the disk's budget, by user.
+    pub(crate) reads: [Rc<ReadQueue>; DiskUser::ALL.len()],
     /// The buffer into which all connections read, one at a time.
     pub scratch: RefCell<ReadBuffer>,
     pub connections: RefCell<FxHashMap<ConnectionId, Rc<Connection>>>,
@@ -114,6 +117,7 @@ impl ShardIo {
             complaints: Complaints::new(clock),
             budgets: Budgets::new(memory),
             read_gate: ReadGate::of(memory),
+            reads: DiskUser::ALL.map(|(user, _)| ReadQueue::new(&helper.budget, user)),
             scratch: RefCell::new(ReadBuffer::take(READ_BYTES)),
             connections: RefCell::default(),
             to_nodes: Cell::new(0),
@@ -195,9 +199,13 @@ impl ShardIo {
     }
 
     /// Gives the core a turn ten times a second, for ever. Once a second, also checks for timeouts.
+    /// The first shard controls the disk's budget.
     pub(crate) async fn tick(self: Rc<Self>) {
+        let mut control = (self.shard.0 == 0).then(|| Control::new(self.helper.budget.clone()));
         loop {
+            let began = Instant::now();
             sleep(TICK_PERIOD).await;
+            control.iter_mut().for_each(|control| control.look(began.elapsed()));
             self.tick_once();
         }
     }

@@ -42,7 +42,8 @@ pub fn serve_alone<C: Core>(
     let address = addresses[0];
     // This core asks for no files, and the helpers find none below this path.
     let no_files = Path::new("/dev/null");
-    let helper = FileHelper::start(no_files, 0, 0).context("can't start the file threads")?;
+    let helper = FileHelper::start(no_files, 0, 0, Default::default())
+        .context("can't start the file threads")?;
     let (mailbox, mail) = channel::unbounded();
     let executor = start_executor("sink", cpu, move || async move {
         let files = JournalFiles::new(no_files, Durability::Dsync);

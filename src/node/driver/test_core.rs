@@ -89,6 +89,7 @@ impl EchoCore {
                     segment: self.segment,
                     at: 0,
                     bytes: 4096,
+                    user: crate::disk::budget::DiskUser::Readers,
                 });
             }
             b"!vote" => {

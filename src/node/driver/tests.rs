@@ -74,7 +74,7 @@ impl EchoShard {
                 connections_max,
                 &MemorySizes::DEFAULT,
                 JournalFiles::new(dir.path(), durability),
-                FileHelper::start(dir.path(), SEGMENT_BYTES, 0).unwrap(),
+                FileHelper::start(dir.path(), SEGMENT_BYTES, 0, Default::default()).unwrap(),
                 vec![mailbox],
             );
             io.timings.set(timings);

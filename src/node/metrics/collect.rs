@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::families::{self, Family};
 use super::lag::ConsumerGroups;
 use super::{NodeFacts, security};
+use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
 use crate::os::process;
 use hutong_core::shard::report::numbers::{GroupNumbers, ShardNumbers, TransactionNumbers};
@@ -178,6 +179,14 @@ fn node(page: &mut Page, facts: &NodeFacts) {
     if let Some((free, size)) = process::disk(&facts.data_dir) {
         page.number(families::DISK_FREE, [], free);
         page.number(families::DISK_SIZE, [], size);
+    }
+    for (user, name) in DiskUser::ALL {
+        let traffic = facts.disk.traffic(user);
+        page.number(families::DISK_BYTES, [name], traffic.bytes);
+        page.number(families::DISK_OPERATIONS, [name], traffic.operations);
+    }
+    for (limit, time) in facts.disk.limited() {
+        page.number(families::DISK_LIMITED, [limit], time);
     }
 }
 

@@ -69,6 +69,12 @@ families! {
         "Space left for us on the file system of the data directory."
     DISK_SIZE "hutong_data_dir_size_bytes" Gauge []
         "Size of the file system of the data directory."
+    DISK_BYTES "hutong_disk_bytes_total" Counter ["user"]
+        "Bytes read and written, by the work that they were for."
+    DISK_OPERATIONS "hutong_disk_operations_total" Counter ["user"]
+        "Reads and writes, counted as one for each 256 KiB."
+    DISK_LIMITED "hutong_disk_limited_seconds_total" Counter ["limit"]
+        "Time in which the disk was at its limit of `bytes`, or of `operations`."
     RACK_RISK "hutong_rack_groups_at_risk" Gauge ["rack"]
         "Raft groups that would have no majority after the loss of this rack."
 

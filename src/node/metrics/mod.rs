@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 
 use crate::access::NodeSecurity;
+use crate::disk::budget::DiskBudget;
 use crate::http::{self, Answer, Request, Response, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
 use collect::Page;
@@ -52,6 +53,7 @@ pub struct NodeFacts {
     pub data_dir: PathBuf,
     pub shards: Vec<Mailbox>,
     pub security: NodeSecurity,
+    pub disk: Arc<DiskBudget>,
 }
 
 /// Binds the address that `--metrics` names. Returns the socket and the address.

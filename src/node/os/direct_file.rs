@@ -3,6 +3,7 @@
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -51,13 +52,23 @@ impl DirectFile {
     /// # Errors
     /// The system's error.
     pub async fn read_at(self: &Rc<Self>, at: u64, bytes: usize) -> io::Result<DiskBuffer> {
-        let mut buffer = DiskBuffer::take(bytes);
-        let into = buffer.bytes_mut().as_mut_ptr();
-        let request = DiskRequest::Read { fd: self.fd(), into, bytes: bytes as u32, at };
-        // SAFETY: as in `write_at`; nobody else has this buffer yet.
-        let (read, (mut buffer, _)) = unsafe { begin(request, (buffer, self.clone())) }.await;
-        buffer.truncate(read? as usize);
+        let (mut buffer, end) = self.read_into(DiskBuffer::take(bytes), 0..bytes, at).await?;
+        buffer.truncate(end);
         Ok(buffer)
+    }
+
+    /// Reads into a part of a buffer. Returns the buffer, and where the new bytes end in it.
+    pub(crate) async fn read_into(
+        self: &Rc<Self>,
+        mut buffer: DiskBuffer,
+        part: Range<usize>,
+        at: u64,
+    ) -> io::Result<(DiskBuffer, usize)> {
+        let into = buffer.bytes_mut()[part.clone()].as_mut_ptr();
+        let request = DiskRequest::Read { fd: self.fd(), into, bytes: part.len() as u32, at };
+        // SAFETY: as in `write_at`; nobody else has this buffer.
+        let (read, (buffer, _)) = unsafe { begin(request, (buffer, self.clone())) }.await;
+        Ok((buffer, part.start + read? as usize))
     }
 
     /// Returns once everything that was written to the file is on disk.

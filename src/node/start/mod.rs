@@ -3,6 +3,7 @@
 //! - `node`: starts the shards, and stops them
 //! - `founding`: decides whether a new node founds a cluster, or joins one
 //! - `join`: lets a new node wait until an administrator has added it to the cluster
+//! - `journals_in_use`: decides for a new cluster how many journals take partitions
 //! - `successor`: lets a node that has lost its disk take the new id that it was given
 //! - `repair_at_start`: lets a shard wait until other nodes have sent the entries without which it
 //!   can't start
@@ -12,6 +13,7 @@
 pub mod answer_at_start;
 mod founding;
 pub mod join;
+mod journals_in_use;
 pub mod last_node;
 pub mod node;
 pub mod repair_at_start;

@@ -14,12 +14,13 @@ use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::repair_at_start::{AtStart, repair_at_start};
-use super::{founding, join};
+use super::{founding, join, journals_in_use};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
 use crate::config::{ByteSize, Config, CpuPlacement, Timings};
+use crate::data_dir::unused::Unused;
 use crate::data_dir::{DataDir, known_nodes, random, read_facts};
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::journal_page::JournalPage;
@@ -122,6 +123,8 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         tell_started();
         join::ask_to_join(config, &security.tls, || !inbox.is_empty())
     };
+    let path = &config.data_dir;
+    let is_new = matches!(read_facts(path), Ok(None)) || Unused::lock(path).is_some();
     // This is never dropped. Its lock must outlive every thread that writes, and those end with the
     // process.
     let opened = DataDir::open(config, ask)?;
@@ -130,6 +133,9 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     if dir.known_nodes().is_none() && dir.facts().is_alone(None) {
         // The others wait to be added.
         asked.peers.retain(|peer| peer.node == config.node_id);
+    }
+    if is_new {
+        journals_in_use::decide(&mut asked, dir);
     }
     let config = &fit_limits(&asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
@@ -142,10 +148,9 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
-    let mailboxes =
+    let facts =
         start_shards(config, dir, bound_sockets, durability, &security, &news, &until_dropped)?;
-    let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
-    let facts = NodeFacts { node, data_dir, shards: mailboxes.clone(), security: security.clone() };
+    let mailboxes = facts.shards.clone();
     if let Some((listener, address)) = metrics {
         metrics::start(listener, facts.clone())?;
         tracing::info!("metrics at http://{address}/metrics");
@@ -265,9 +270,9 @@ fn start_shards(
     security: &NodeSecurity,
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
-) -> Result<Vec<Mailbox>> {
-    let journal_bytes = config.settling.journal_bytes;
-    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes)
+) -> Result<NodeFacts> {
+    let (journal_bytes, limits) = (config.settling.journal_bytes, config.disk_limits);
+    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes, limits)
         .context("can't start the file threads")?;
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
@@ -298,7 +303,8 @@ fn start_shards(
         };
         start_shard(&config.cpus, start)?;
     }
-    Ok(mailboxes)
+    let (node, data_dir, security) = (config.node_id.0, dir.path().to_path_buf(), security.clone());
+    Ok(NodeFacts { node, data_dir, shards: mailboxes, security, disk: helper.budget })
 }
 
 fn start_shard(cpus: &CpuPlacement, start: ShardStart) -> Result<()> {

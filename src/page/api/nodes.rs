@@ -1,6 +1,7 @@
 //! The nodes of the cluster, with their traffic and their latencies.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde_json::{Map, Value, json};
@@ -8,6 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{Form, Result, Visitor};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::Endpoint;
+use hutong_node::disk::budget::DiskUser;
 use hutong_node::metrics::pulses::{NodePulse, STAGES};
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
@@ -52,7 +54,20 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         "cluster": visitor.described.cluster_id.as_str(),
         "mayDescribe": visitor.may_describe_cluster(),
         "rows": rows,
+        "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
     }))
+}
+
+/// The users of this node's disk, and the seconds that it was at each limit.
+fn own_disk(visitor: &Visitor<'_>) -> Value {
+    let disk = &visitor.facts.disk;
+    let rows = DiskUser::ALL.map(|(user, name)| {
+        let traffic = disk.traffic(user);
+        json!({ "user": name, "bytes": traffic.bytes, "operations": traffic.operations })
+    });
+    let limited = BTreeMap::from(disk.limited().map(|(limit, time)| (limit, time.as_secs_f64())));
+    let at = visitor.seconds(Instant::now());
+    json!({ "node": visitor.facts.node, "at": at, "rows": rows, "limited": limited })
 }
 
 fn disk(cluster: &mut Cluster, broker: i32) -> Option<Value> {

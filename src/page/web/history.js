@@ -53,3 +53,21 @@ export function nodeRates() {
     last = new Map(rows.map((row) => [row.node, row]));
   };
 }
+
+/** Returns a function that turns the counters of a disk into rates, and the limit that it is at. */
+export function diskRates() {
+  let last;
+  return (disk) => {
+    const [before, seconds] = [last, disk.at - last?.at];
+    last = disk;
+    const rates = (before, now) => ({
+      bytes: rate(before?.bytes, now.bytes, seconds),
+      operations: rate(before?.operations, now.operations, seconds),
+    });
+    const { bytes, operations } = rates(before?.limited, disk.limited);
+    return {
+      rows: disk.rows.map((row, at) => ({ user: row.user, ...rates(before?.rows[at], row) })),
+      limit: bytes + operations >= 0.5 && (operations > bytes ? "operations" : "bytes"),
+    };
+  };
+}

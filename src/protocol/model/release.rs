@@ -36,6 +36,8 @@ impl FeatureLevel {
     /// The first level with racks, one port for all shards, backups of a whole cluster, and a group
     /// 0 that is kept free of records.
     pub const ZONES: FeatureLevel = FeatureLevel(3);
+    /// The first level at which new partitions may go to only some of the journals.
+    pub const SHARED_DISKS: FeatureLevel = FeatureLevel(4);
     /// The first level at which backups list their files with checksums, and retention can be held.
     pub const SAFE_RESTORES: FeatureLevel = FeatureLevel(4);
     /// The newest level that this program supports.

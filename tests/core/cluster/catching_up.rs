@@ -2,6 +2,8 @@
 //! has.
 
 use crate::cluster::{CHECKPOINT_BYTES, Roles, with_roles};
+use hutong_core::shard::boundary::disk_user::DiskUser;
+use hutong_core::shard::output::Output;
 use hutong_testkit::{Cluster, Outcome};
 
 fn with_small_caches() -> Roles {
@@ -53,6 +55,37 @@ fn a_node_that_was_away_for_long_catches_up_from_the_disk() {
     cluster.kill(leader);
     cluster.run_ms(1500);
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(110));
+}
+
+#[test]
+fn a_node_catches_up_although_each_read_for_it_waits_for_seconds() {
+    let (mut cluster, leader, [away, _]) = with_small_caches();
+    cluster.kill(away);
+    cluster.fill(leader, -1, 0..100);
+    cluster.slow_reads(leader, 5000);
+    cluster.restart(away);
+    cluster.run_ms(20_000);
+    cluster.assert_journals_agree();
+}
+
+#[test]
+fn reads_for_a_follower_only_go_before_others_if_the_majority_needs_it() {
+    for is_needed in [false, true] {
+        let (mut cluster, leader, [away, other]) = with_small_caches();
+        cluster.kill(away);
+        cluster.fill(leader, -1, 0..100);
+        if is_needed {
+            cluster.kill(other);
+            cluster.run_ms(2000);
+        }
+        let waits =
+            |it: &Output<_>| matches!(it, Output::ReadJournal { user: DiskUser::Replicas, .. });
+        cluster.hang(leader, waits);
+        let before = cluster.read_bytes(leader);
+        cluster.restart(away);
+        cluster.run_ms(3000);
+        assert_eq!(cluster.read_bytes(leader) > before, is_needed);
+    }
 }
 
 #[test]

@@ -216,7 +216,7 @@ impl Disk {
     /// without a result, this returns `None`.
     pub fn perform(&mut self, output: Output<MemoryPage>) -> Option<Input<MemoryPage>> {
         Some(match output {
-            Output::ReadJournal { group, read, segment, at, bytes }
+            Output::ReadJournal { group, read, segment, at, bytes, .. }
                 if self.is_lost(segment, at, bytes) =>
             {
                 let result = Err(IoFailure::Failed("a bad sector".into()));
@@ -228,7 +228,7 @@ impl Disk {
                 let result = Err(IoFailure::Failed("no such file".into()));
                 Input::JournalRead { group, read, result }
             }
-            Output::ReadJournal { group, read, segment, at, bytes } => {
+            Output::ReadJournal { group, read, segment, at, bytes, .. } => {
                 self.read_bytes += bytes as u64;
                 let page = MemoryPage::build(bytes, |into| {
                     self.read(group, segment, at, into).expect("it is there");

@@ -70,6 +70,45 @@ impl Layout {
         groups
     }
 
+    /// Those of these groups that give each node about this many `journals`. They are spread over
+    /// nodes and shards, and groups that have partitions by `loads` come first. Groups that were
+    /// added to the cluster always count. The results must never change.
+    pub(crate) fn in_use(
+        &self,
+        mut groups: Vec<RaftGroupId>,
+        copies: usize,
+        journals: usize,
+        loads: &[u32],
+    ) -> Vec<RaftGroupId> {
+        let nodes = self.count_members();
+        let wanted = (journals * nodes).div_ceil(copies.max(1)).max(nodes);
+        let formed = groups.partition_point(|group| group.0 < self.formed_groups);
+        if formed <= wanted {
+            return groups;
+        }
+        let mut chosen = groups.split_off(formed);
+        let (mut led, mut held) = (Tally::default(), Tally::default());
+        let shards = |group: RaftGroupId| {
+            let at = move |id: &NodeId| (*id, shard_of_group(group, self.shards_of(*id)));
+            self.holders(group).iter().map(at)
+        };
+        for _ in 0..wanted {
+            let rank = |nth: &usize| {
+                let group = groups[*nth];
+                let (leads, node_leads) = shards(group).next().map_or((0, 0), |it| led.of(it));
+                let holds = shards(group).map(|it| held.of(it));
+                let holds = holds.fold((0, 0), |sum, (shard, node)| (sum.0 + node, sum.1 + shard));
+                (node_leads, loads[group.0 as usize] == 0, leads, holds)
+            };
+            let group = groups.remove((0..groups.len()).min_by_key(rank).expect("more are left"));
+            shards(group).take(1).for_each(|shard| led.add(shard));
+            shards(group).for_each(|shard| held.add(shard));
+            chosen.push(group);
+        }
+        chosen.sort_unstable();
+        chosen
+    }
+
     /// Returns the layout with new groups for partitions with this many replicas, or `None` if
     /// there are such groups already. If group 0 is spared, there is one for each node. Otherwise
     /// each node gets as many as when the cluster was formed. The `down` nodes get none if there
@@ -219,6 +258,28 @@ mod tests {
             let refused = layout.with_groups(count, 3, |_| true).unwrap_err();
             assert!(refused.contains("1 to 1021"), "{count}");
         }
+    }
+
+    #[test]
+    fn the_groups_in_use_are_spread_over_nodes_and_shards_and_widen_with_the_cluster() {
+        let mut three = formed(49, 3);
+        three.nodes.values_mut().for_each(|node| node.shards = 16);
+        let mut loads = [0; 49];
+        let used = |layout: &Layout, journals, loads: &[u32]| {
+            layout.in_use(layout.groups_of(3, &[], true), 3, journals, loads)
+        };
+        assert_eq!(used(&three, 6, &loads), [1, 2, 3, 4, 5, 6].map(RaftGroupId));
+        assert_eq!([1, 1000].map(|journals| used(&three, journals, &loads).len()), [3, 48]);
+        loads[17] = 1;
+        let with_partitions = used(&three, 6, &loads);
+        assert!(with_partitions.contains(&RaftGroupId(17)), "{with_partitions:?}");
+        assert!(!with_partitions.contains(&RaftGroupId(1)), "it is on the same shard");
+        assert_eq!(used(&three.with_groups(2, 3, |_| true).unwrap(), 6, &loads).len(), 8);
+        let four = add(&three, 4);
+        let groups = used(&four, 6, &loads).into_iter();
+        let mut leaders = Vec::from_iter(groups.map(|it| four.first(it).unwrap().0));
+        leaders.sort_unstable();
+        assert_eq!(leaders, [1, 1, 2, 2, 3, 3, 4, 4]);
     }
 
     #[test]

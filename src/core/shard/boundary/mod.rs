@@ -9,9 +9,11 @@
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
 //! - `files`: a backup's questions about the files of a group
+//! - `disk_user`: the kinds of work that share the disk
 
 pub mod access;
 pub mod config;
+pub mod disk_user;
 pub mod endpoints;
 pub mod ends;
 pub mod files;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::dense::{Job, Lane};
 use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -48,8 +49,15 @@ pub enum Output<P> {
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
     WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
-    /// bytes lie within the file.
-    ReadJournal { group: RaftGroupId, read: ReadId, segment: SegmentId, at: u64, bytes: usize },
+    /// bytes lie within the file. The read may wait for seconds, for its `user`'s share of the disk.
+    ReadJournal {
+        group: RaftGroupId,
+        read: ReadId,
+        segment: SegmentId,
+        at: u64,
+        bytes: usize,
+        user: DiskUser,
+    },
     /// Read `bytes` bytes at byte `at` of a dense file. Both numbers are aligned. The file may be
     /// removed meanwhile, and the read may fail then.
     ReadDense { group: RaftGroupId, file: DenseId, read: u64, at: u64, bytes: usize },

@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::journal::page::Page;
+use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
@@ -252,9 +253,11 @@ impl Repairs {
     ) -> Output<P> {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
+        let user =
+            if let Reading::Scrub(_) = reading { DiskUser::Scrub } else { DiskUser::Repairs };
         self.reads.insert(read, reading);
         let (segment, at) = own.log.journal.locate(from);
-        Output::ReadJournal { group: own.log.id, read, segment, at, bytes }
+        Output::ReadJournal { group: own.log.id, read, segment, at, bytes, user }
     }
 }
 

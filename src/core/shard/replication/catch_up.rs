@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::replica::{Descriptor, Outgoing};
+use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
@@ -123,6 +124,12 @@ impl<P: Page> RaftGroup<P> {
         self.lead_in_this_term();
         let cached_from = self.cached_from();
         let lagging = self.log.replica.lagging(cached_from);
+        for up in self.catch_ups.members.values_mut() {
+            // The member has nothing to answer while its entries wait for this node's disk.
+            if matches!(up.state, State::Fed(feed) if feed.reading().is_some()) {
+                up.heard = now;
+            }
+        }
         let is_patient = |up: &CatchUp| now.since(up.heard) < PATIENCE;
         self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_patient(up));
         for (to, is_heard) in lagging {
@@ -150,6 +157,22 @@ impl<P: Page> RaftGroup<P> {
             self.catch_ups.members.clear();
             self.catch_ups.probed.clear();
             self.catch_ups.damaged = None;
+        }
+    }
+
+    /// The user that reads for members count as. Producers wait for these reads if the voters that
+    /// are up to date are no majority.
+    pub(crate) fn catch_up_user(&self) -> DiskUser {
+        let replica = &self.log.replica;
+        let lagging = replica.lagging(self.cached_from());
+        let keeps_up = |node: &&NodeId| {
+            let has_all = replica.matched(**node) >= replica.last_index();
+            **node == replica.node()
+                || (!lagging.contains_key(node) && (has_all || replica.hears(**node)))
+        };
+        match 2 * replica.voters().iter().filter(keeps_up).count() > replica.voters().len() {
+            true => DiskUser::Replicas,
+            false => DiskUser::Repairs,
         }
     }
 

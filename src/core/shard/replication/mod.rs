@@ -11,8 +11,7 @@
 //!   cache has
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
 //!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
-//!   `member_reads` sets the pace of the reads, and `relief` decides when a snapshot helps a
-//!   follower with a full disk
+//!   and `relief` decides when a snapshot helps a follower with a full disk
 //! - `counting`: whether this node's replica counts for the majority, and how far it lags
 //! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
 //!   not lead

@@ -99,7 +99,12 @@ impl Passes {
 impl<P: Page> Settle<'_, P> {
     /// How many bytes the group's journal keeps.
     pub(crate) fn journal_size(&self) -> u64 {
-        let share = self.config.journal_bytes / self.group_count as u64;
+        let of_shard = self.config.journal_bytes;
+        let share = match self.catalog.journals_in_use(self.config.node) {
+            None => of_shard / self.group_count as u64,
+            Some(_) if self.group.log.partitions.iter().next().is_none() => 0,
+            Some(used) => of_shard.saturating_mul(self.config.shards.into()) / used.max(1) as u64,
+        };
         share.max(self.config.segment_bytes)
     }
 

@@ -21,8 +21,10 @@ use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// How long a member may take for an answer.
+/// How long a member may take for an answer. Its disk may have little to spare, so this doubles
+/// with each timeout, up to that many times, until an answer is quick again.
 const PATIENCE: Duration = Duration::from_secs(10);
+const DOUBLINGS_MAX: u32 = 2;
 /// The pause before another member is asked, and before another look at a group that isn't ready.
 const NEXT_TRY: Duration = Duration::from_millis(300);
 
@@ -31,6 +33,7 @@ const NEXT_TRY: Duration = Duration::from_millis(300);
 pub(crate) struct Pull {
     pub not_before: Time,
     visit: Option<Visit>,
+    timeouts: u32,
     /// Set while a job stores the parcels of a visit: whether that was a refetch.
     storing: Option<bool>,
     /// The pause after parcels for a snapshot have found no room.
@@ -90,6 +93,7 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn pull(&mut self) {
         if let Some(deadline) = self.plan.pull.visit.as_ref().map(|visit| visit.deadline) {
             if self.has_come(deadline) {
+                self.plan.pull.timeouts = DOUBLINGS_MAX.min(self.plan.pull.timeouts + 1);
                 self.end_visit();
             }
             return;
@@ -211,7 +215,7 @@ impl<P: Page> Settle<'_, P> {
         let question = SettledQuestion::Records(wanted.collect());
         // The time tells it from the questions of earlier visits.
         visit.number = self.now.time.0.max(visit.number + 1);
-        visit.deadline = self.now.time + PATIENCE;
+        visit.deadline = self.now.time + PATIENCE * (1 << self.plan.pull.timeouts);
         self.group.log.settled.plan_by(visit.deadline);
         if !self.peers.ask_settled(visit.member, self.group.log.id, visit.number, question) {
             self.end_visit();
@@ -221,6 +225,9 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn on_records(&mut self, from: NodeId, number: u64, answer: SettledAnswer) {
         let awaited = self.plan.pull.visit.take_if(|it| (it.member, it.number) == (from, number));
         let Some(mut visit) = awaited else { return };
+        if self.now.time.since(Time(number)) < PATIENCE / 2 {
+            self.plan.pull.timeouts = 0;
+        }
         let mut goes_on = false;
         if let SettledAnswer::Records { parcels, done, next } = answer {
             goes_on = parcels.into_iter().all(|parcel| self.take_parcel(&mut visit, parcel));

@@ -94,7 +94,7 @@ impl<P: Page> Shard<P> {
         // The shard may start to serve clients now, or may have stopped.
         self.change_state(now);
         // Responses and messages leave, in one piece for each connection.
-        self.give_out(now);
+        self.give_out();
     }
 
     fn follow_groups(&mut self, now: Now) {
@@ -127,13 +127,12 @@ impl<P: Page> Shard<P> {
         self.carry_out_done();
     }
 
-    fn give_out(&mut self, now: Now) {
+    fn give_out(&mut self) {
         self.again |= self.connections.has_runnable() || self.has_room_again();
         for line in self.connections.take_faults() {
             self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         }
         self.connections.give_out(&mut self.outputs);
         self.peers.give_out(&mut self.outputs);
-        self.outputs.extend(std::iter::from_fn(|| self.member_reads.poll(now.time)));
     }
 }

@@ -102,8 +102,9 @@ impl<P: Page> Shard<P> {
                     }
                 }
                 CatchUpWork::Read { read, segment, at, bytes } => {
-                    let read = Output::ReadJournal { group, read, segment, at, bytes };
-                    self.member_reads.add(read, bytes);
+                    let user = self.groups.at(index).catch_up_user();
+                    let read = Output::ReadJournal { group, read, segment, at, bytes, user };
+                    self.outputs.push_back(read);
                 }
                 CatchUpWork::Send { message, entries } => {
                     let to = message.to;
@@ -137,7 +138,6 @@ impl<P: Page> Shard<P> {
         page: Option<P>,
         now: Now,
     ) {
-        self.member_reads.done();
         let Some(index) = self.groups.index(group) else { return };
         let own = self.groups.at_mut(index);
         let work = match read.purpose {

@@ -21,7 +21,6 @@ impl<P: Page> Shard<P> {
     #[inline(always)]
     fn timers(&self) -> [Option<Time>; 15] {
         let has_raft = self.cluster.has_others() && self.state != State::Stopped;
-        let of_nodes = [self.peers.next_deadline(), self.member_reads.next_deadline()];
         [
             // Clients
             self.connections.next_deadline(),
@@ -42,7 +41,8 @@ impl<P: Page> Shard<P> {
             self.repairs.next_deadline(),
             Some(self.upkeep.next()),
             // The cluster
-            has_raft.then(|| of_nodes.into_iter().flatten().fold(self.next_tick, Time::min)),
+            has_raft
+                .then(|| self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)),
             self.holdings.next_deadline(),
             self.level.next_deadline(),
             // The start

@@ -15,11 +15,12 @@ use std::time::Duration;
 use nix::libc;
 use rustc_hash::FxHashMap;
 
+use super::budget::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
+use super::budget::{Claim, DiskBudget, DiskUser};
 use super::disk_room;
 use super::failure::failure;
 use super::removed::{Removed, remove_later};
 use super::segment_source::read_all;
-use super::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
 use super::spares::{Erasing, Ring, take_surplus};
 use crate::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
@@ -45,6 +46,8 @@ pub struct DenseFiles {
     begun: FxHashMap<(RaftGroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
+    /// The share of the current step. Between steps it is one of a budget that nobody shares.
+    claim: Claim,
     /// Set during a step that gives way to journals.
     pace: Option<Pace>,
     removed: Removed,
@@ -77,6 +80,7 @@ impl DenseFiles {
             ring,
             begun: FxHashMap::default(),
             piece: AlignedMemory::huge(PIECE_BYTES),
+            claim: Claim::new(&DiskBudget::new(Default::default()), DiskUser::Copies),
             pace: None,
             removed: Removed::new(data_dir, ring.segment_bytes),
             erasing: Erasing::default(),
@@ -97,9 +101,16 @@ impl DenseFiles {
 
     /// Does a step of work, which gives way to journals if it has a pace. Returns the rest that is
     /// due after it.
-    pub(crate) fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
+    pub(crate) fn at_pace(
+        &mut self,
+        claim: Claim,
+        pace: Option<Pace>,
+        step: impl FnOnce(&mut Self),
+    ) -> Duration {
         self.pace = pace;
+        let idle = std::mem::replace(&mut self.claim, claim);
         step(self);
+        self.claim = idle;
         self.pace.take().map_or(Duration::ZERO, |mut pace| pace.owed())
     }
 
@@ -146,39 +157,45 @@ impl DenseFiles {
         self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
     }
 
+    /// Whether the disk has room for the threads that read ahead and write behind.
+    fn may_stream(&self) -> bool {
+        self.pace.is_none() && self.claim.allows(BEHIND_BYTES as usize / 2)
+    }
+
     fn half_made(&self, group: RaftGroupId, file: DenseId) -> PathBuf {
         dense_path(&self.data_dir, group, file).with_extension("tmp")
     }
 
     fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
         let is_segment = path.extension().is_some_and(|it| it == "journal");
-        if self.pace.is_none() && self.ahead[usize::from(is_segment)].read(path, at, into) {
+        if self.may_stream() && self.ahead[usize::from(is_segment)].read(path, at, into) {
+            self.claim.count(into.len());
             return Ok(());
         }
         let piece_bytes = (READ_TIMES * self.piece_bytes()).min(PIECE_BYTES);
         let fail = |error| failure("read", path, &error);
         let file = open_direct(path, false, 0).map_err(fail)?;
-        for (at, into) in (at..).step_by(piece_bytes).zip(into.chunks_mut(piece_bytes)) {
-            let piece = &mut self.piece.bytes_mut()[..into.len()];
-            read_all(&file, at, piece).map_err(fail)?;
-            into.copy_from_slice(piece);
-            self.give_way();
-        }
-        Ok(())
+        let read = self.claim.in_pieces(into.len(), piece_bytes, rest(&mut self.pace), |part| {
+            let piece = &mut self.piece.bytes_mut()[..part.len()];
+            read_all(&file, at + part.start as u64, piece)?;
+            into[part].copy_from_slice(piece);
+            Ok(())
+        });
+        read.map_err(fail)
     }
 
     fn write(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
-        let piece_bytes = self.piece_bytes();
+        let (piece_bytes, may_stream) = (self.piece_bytes(), self.may_stream());
         let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         let (dir, more) = (&self.data_dir, bytes.len() as u64);
         let has_room = |bytes| disk_room::free_bytes(dir) >= begun.leaves + bytes;
         // A small file isn't worth a thread.
-        if self.pace.is_none() && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES)
-        {
+        if may_stream && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES) {
             let start = || WriteBehind::start(&begun.file, begun.bytes).ok();
             if let Some(behind) = begun.behind.take().or_else(start) {
                 begun.behind = Some(behind.append(bytes)?);
                 begun.bytes += more;
+                self.claim.count(bytes.len());
                 return Ok(());
             }
         }
@@ -187,14 +204,13 @@ impl DenseFiles {
         if disk_room::free_bytes(dir) < begun.leaves + more {
             disk_room::make_for_dense(dir, self.ring.segment_bytes, more, begun.frees_space)?;
         }
-        for bytes in bytes.chunks(piece_bytes) {
-            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
-            piece.copy_from_slice(bytes);
+        self.claim.in_pieces(bytes.len(), piece_bytes, rest(&mut self.pace), |part| {
+            let piece = &mut self.piece.bytes_mut()[..part.len()];
+            piece.copy_from_slice(&bytes[part]);
             begun.file.write_all_at(piece, begun.bytes)?;
-            begun.bytes += bytes.len() as u64;
-            self.pace.iter_mut().for_each(Pace::give_way);
-        }
-        Ok(())
+            begun.bytes += piece.len() as u64;
+            Ok(())
+        })
     }
 
     fn name(&mut self, group: RaftGroupId, file: DenseId) -> io::Result<()> {
@@ -223,11 +239,10 @@ impl DenseFiles {
             return Err(io::Error::other("it was kept before, or has a second name"));
         }
         disk_room::make_for_dense(&self.data_dir, length, end.len() as u64, true)?;
-        let mut pieces = (length..).step_by(PIECE_BYTES).zip(end.chunks(PIECE_BYTES));
-        let written = pieces.try_for_each(|(at, bytes)| {
-            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
-            piece.copy_from_slice(bytes);
-            segment.write_all_at(piece, at)
+        let written = self.claim.in_pieces(end.len(), PIECE_BYTES, rest(&mut self.pace), |part| {
+            let piece = &mut self.piece.bytes_mut()[..part.len()];
+            piece.copy_from_slice(&end[part.clone()]);
+            segment.write_all_at(piece, length + part.start as u64)
         });
         let name = dense_path(&self.data_dir, group, file);
         let linked = written.and_then(|()| segment.sync_data());
@@ -320,6 +335,14 @@ impl Storage for DenseFiles {
     }
 }
 
+/// Takes the rest that is due after a piece.
+fn rest(pace: &mut Option<Pace>) -> impl FnMut(Duration) {
+    move |time| match pace {
+        Some(pace) => pace.after_piece(time),
+        None => std::thread::sleep(time),
+    }
+}
+
 fn remove_or_warn(path: &Path, remove: fn(&Path) -> io::Result<()>) {
     if let Err(error) = remove(path) {
         tracing::warn!("can't remove {}: {error}", path.display());
@@ -330,8 +353,8 @@ fn remove_or_warn(path: &Path, remove: fn(&Path) -> io::Result<()>) {
 mod tests {
     use super::*;
     use crate::data_dir::{group_files, names_in, prepare_group};
+    use crate::disk::budget::spare_time::SpareTime;
     use crate::disk::segment_source::DirSource;
-    use crate::disk::spare_time::SpareTime;
     use crate::disk::spares::remove_segment;
     use hutong_core::journal::format::SegmentHeader;
     use hutong_core::journal::source::SegmentSource;
@@ -349,8 +372,8 @@ mod tests {
     }
 
     fn pace() -> Pace {
-        let spare = SpareTime::new();
-        spare.note_write(4096);
+        let spare = SpareTime::new(Default::default());
+        spare.budget.count(DiskUser::Journals, 4096);
         Pace::begin(&spare, std::sync::Arc::new(true.into()))
     }
 
@@ -429,9 +452,10 @@ mod tests {
         assert!(by_job == expected && by_start == expected);
         files.remove(GROUP, FILE);
         assert!(files.read(GROUP, FILE, 0, &mut by_job).is_err());
-        files.at_pace(Some(pace()), DenseFiles::free_removed);
+        files.free_removed();
         assert!(files.has_removed());
-        files.at_pace(None, DenseFiles::free_removed);
+        files.pace = None;
+        files.free_removed();
         assert!(!files.has_removed());
     }
 

@@ -1,9 +1,9 @@
 // The list of nodes.
 
 import { get, poll } from "../api.js";
-import { badge, h } from "../dom.js";
+import { badge, h, muted, say } from "../dom.js";
 import { count, duration, size, speed, UNKNOWN, visible } from "../format.js";
-import { nodeRates } from "../history.js";
+import { diskRates, nodeRates } from "../history.js";
 import { numbers, Table } from "../table.js";
 import { percentile } from "./latency.js";
 
@@ -34,17 +34,39 @@ export function nodeProblem({ rows }) {
   return row && `the numbers of node ${row.node} are missing: ${row.problem}`;
 }
 
+/** A table of who uses the disk of the node that serves the page, and a function to fill it. */
+function diskUsers() {
+  const [state, rates] = [muted(), diskRates()];
+  const columns = [
+    { title: "User", cell: (row) => row.user },
+    numbers("Bytes", "bytes", speed),
+    numbers("Operations a second", "operations"),
+  ];
+  const table = new Table({ title: "Disk", columns, tools: state });
+  const show = (disk) => {
+    table.element.hidden = !disk;
+    if (!disk) return;
+    const { rows, limit } = rates(disk);
+    say(state, `Node ${disk.node}${limit ? `, at its limit of ${limit}` : ""}`);
+    table.show({ rows });
+  };
+  show();
+  return [table.element, show];
+}
+
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
   table.element.classList.add("stacked");
   const addRates = nodeRates();
+  const [disk, showDisk] = diskUsers();
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);
     addRates(answer);
     table.show(answer);
+    showDisk(answer.ownDisk);
     return answer.mayDescribe
       ? nodeProblem(answer)
       : "the numbers need the right DESCRIBE on the cluster";
   });
-  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element];
+  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, disk];
 }

@@ -81,7 +81,7 @@ impl Disk {
         Some(match *operation {
             WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
             WriteVote { group, .. } => Input::VoteWritten { group, result },
-            ReadJournal { group, read, segment, at, bytes } => {
+            ReadJournal { group, read, segment, at, bytes, .. } => {
                 let file = self.groups[&group.0].segments.get(&segment.0);
                 let file = result.and(file.ok_or_else(|| IoFailure::Failed("no such file".into())));
                 let result = file.map(|file| {

@@ -35,7 +35,7 @@ impl World {
                     }
                 }
             }
-            Output::ReadJournal { group, read, segment, at, bytes } => {
+            Output::ReadJournal { group, read, segment, at, bytes, .. } => {
                 let told = || format!("  group {group} read {read} of {bytes} at {segment}:{at}");
                 self.trace.event(self.now, &[13, read.number, at], told);
                 self.report.counts.journal_reads += 1;

@@ -14,6 +14,7 @@ use crate::journal::Journal;
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
+use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::JobId;
@@ -200,7 +201,8 @@ impl<P: Page> Chunks<P> {
         let readers = reader.into_iter().collect();
         let reading = Reading { start: position, until, readers, ahead, stale: false };
         self.reads.insert((group, read), reading);
-        outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
+        let user = DiskUser::Readers;
+        outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes, user });
     }
 
     /// Handles a finished read and returns the readers that waited for it. If it failed, it also

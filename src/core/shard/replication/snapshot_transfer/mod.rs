@@ -23,7 +23,6 @@
 //! stuck on a full disk.
 
 pub mod fill;
-pub mod member_reads;
 mod relief;
 pub mod send;
 pub mod transfers;

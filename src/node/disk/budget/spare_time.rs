@@ -1,18 +1,21 @@
-//! The one rule for background work on a node's disk: zeros, copies, the scrub and deletes.
+//! Further rests for the work that nobody waits for: zeros, copies, the scrub and deletes.
 //!
-//! A disk's limit is never known, and a journal write waits for whatever holds the disk or the CPU.
-//! So the journals' writes are the measure. Now and then all background work pauses, which shows
-//! how long they take without it. The work gets slower while they take longer than that, and faster
+//! The window lets a journal write take a millisecond longer, which is much on a fast disk. And a
+//! job holds a CPU, too. So now and then all such work pauses, which shows how long journal writes
+//! take without it. The work gets slower while they take a little longer than that, and faster
 //! while they don't. Each stretch of it stays short (`kernel-notes/011-*`).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::claim::REST_MAX;
+use super::{DiskBudget, DiskUser, Traffic};
+
 /// How long the journals are watched for one verdict.
-const WINDOW: Duration = Duration::from_millis(100);
-/// Background work pauses for one window of this many.
-const WINDOWS_PER_PAUSE: u32 = 8;
+const PERIOD: Duration = Duration::from_millis(100);
+/// Background work pauses for one period of this many.
+const PERIODS_PER_PAUSE: u32 = 8;
 /// When no journal was written for this long, there is nobody to give way to.
 const QUIET_AFTER: Duration = Duration::from_millis(250);
 /// Writes may take this many times as long as they do without background work.
@@ -29,51 +32,25 @@ const PIECE_BYTES_MIN: usize = 32 << 10;
 pub(crate) const PIECE_BYTES_MAX: usize = 1 << 20;
 /// Work with the smallest pieces rests once it has gone on this long.
 const STRETCH_MIN: Duration = Duration::from_micros(50);
-/// The longest rest. So the slowest work still gets somewhere.
-const REST_MAX: Duration = Duration::from_millis(100);
 /// A thread that wakes up this much too late has waited for a CPU, and not for its timer.
 const LATE_MIN: Duration = Duration::from_millis(2);
 
-/// The writes of all journals of a node so far.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Traffic {
-    pub writes: u64,
-    pub bytes: u64,
-    micros: u64,
-}
-
-/// The spare time of one disk. Shards only add to its counters, so they take no lock.
+/// The spare time of one disk. Only helper threads use it.
 #[derive(Debug)]
 pub struct SpareTime {
-    writes: AtomicU64,
-    bytes: AtomicU64,
-    micros: AtomicU64,
+    pub budget: Arc<DiskBudget>,
     rule: Mutex<Rule>,
 }
 
 impl SpareTime {
     /// For a disk on which nothing was written yet.
-    pub fn new() -> Arc<SpareTime> {
-        let (writes, bytes, micros) = Default::default();
-        Arc::new(SpareTime { writes, bytes, micros, rule: Mutex::new(Rule::new(Instant::now())) })
-    }
-
-    /// A journal write of this size begins.
-    pub(crate) fn note_write(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
-    /// A journal write has taken this long.
-    pub(crate) fn note_written(&self, took: Duration) {
-        self.micros.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
-        self.writes.fetch_add(1, Ordering::Relaxed);
+    pub fn new(budget: Arc<DiskBudget>) -> Arc<SpareTime> {
+        Arc::new(SpareTime { budget, rule: Mutex::new(Rule::new(Instant::now())) })
     }
 
     /// The journals' writes so far.
     pub(crate) fn traffic(&self) -> Traffic {
-        let [writes, bytes, micros] =
-            [&self.writes, &self.bytes, &self.micros].map(|it| it.load(Ordering::Relaxed));
-        Traffic { writes, bytes, micros }
+        self.budget.traffic(DiskUser::Journals)
     }
 
     fn allowance(&self) -> Option<Allowance> {
@@ -95,10 +72,10 @@ struct Rule {
     speed: u32,
     /// The microseconds of a write without background work, once that is known.
     calm: Option<f64>,
-    /// When the current window began, the traffic then, and its number since the last pause.
+    /// When the current period began, the traffic then, and its number since the last pause.
     began: Instant,
     before: Traffic,
-    window: u32,
+    period: u32,
     /// The bytes at the last look, and when they last differed from those before.
     last_bytes: u64,
     written_at: Option<Instant>,
@@ -107,7 +84,7 @@ struct Rule {
 impl Rule {
     fn new(now: Instant) -> Rule {
         let (speed, before) = (SPEED_EVEN - 1, Traffic::default());
-        Rule { speed, calm: None, began: now, before, window: 0, last_bytes: 0, written_at: None }
+        Rule { speed, calm: None, began: now, before, period: 0, last_bytes: 0, written_at: None }
     }
 
     /// `None` if the journals are quiet, so that work needn't give way.
@@ -116,8 +93,8 @@ impl Rule {
             self.written_at = Some(now);
         }
         let elapsed = now - self.began;
-        if elapsed >= WINDOW {
-            self.window = match elapsed < WINDOWS_PER_PAUSE * WINDOW {
+        if elapsed >= PERIOD {
+            self.period = match elapsed < PERIODS_PER_PAUSE * PERIOD {
                 true => self.judge(elapsed, traffic),
                 // Nobody has worked for a while, and the load may be another one now.
                 false => 0,
@@ -125,20 +102,20 @@ impl Rule {
             (self.began, self.before) = (now, traffic);
         }
         self.written_at.filter(|at| now - *at < QUIET_AFTER)?;
-        let pause = if self.window == 0 { self.began + WINDOW - now } else { Duration::ZERO };
+        let pause = if self.period == 0 { self.began + PERIOD - now } else { Duration::ZERO };
         Some(Allowance { speed: self.speed, pause })
     }
 
-    /// Learns from the window that has ended. Returns the number of the next one.
+    /// Learns from the period that has ended. Returns the number of the next one.
     fn judge(&mut self, elapsed: Duration, traffic: Traffic) -> u32 {
-        let writes = traffic.writes - self.before.writes;
+        let writes = traffic.done - self.before.done;
         let micros = (traffic.micros - self.before.micros) as f64;
         if writes > 0 {
             let mean = micros / writes as f64;
             let calm = self.calm.get_or_insert(mean);
             let is_saturated = *calm >= SATURATED_WRITE.as_micros() as f64
                 && 2.0 * micros >= elapsed.as_micros() as f64;
-            if self.window == 0 {
+            if self.period == 0 {
                 *calm = calm.midpoint(mean);
             } else if is_saturated || mean > TOLERANCE * *calm {
                 self.speed = self.speed.saturating_sub(2);
@@ -146,7 +123,7 @@ impl Rule {
                 self.speed = SPEED_MAX.min(self.speed + 1);
             }
         }
-        (self.window + 1) % WINDOWS_PER_PAUSE
+        (self.period + 1) % PERIODS_PER_PAUSE
     }
 }
 
@@ -198,6 +175,17 @@ impl Pace {
         }
     }
 
+    /// Takes the rest that the budget asks for after a piece, and any further one that is due.
+    pub(crate) fn after_piece(&mut self, rest: Duration) {
+        if !rest.is_zero() && !self.is_awaited.load(Ordering::Relaxed) {
+            let began = Instant::now();
+            std::thread::sleep(rest);
+            self.works_since += began.elapsed();
+            self.overslept = self.overslept.max(began.elapsed());
+        }
+        self.give_way();
+    }
+
     /// `sleep` returns how long it has taken.
     fn rest(&mut self, owed: Duration, sleep: impl FnOnce(Duration) -> Duration) {
         self.overslept = self.overslept.checked_sub(owed).unwrap_or_else(|| {
@@ -220,7 +208,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The speeds in the last half of 80 windows. `micros` is the time of a write beside work of a
+    /// The speeds in the last half of 80 periods. `micros` is the time of a write beside work of a
     /// speed, or during a pause.
     fn speeds(micros: impl Fn(Option<u32>) -> u64) -> (u32, u32) {
         let (mut now, mut traffic) = (Instant::now(), Traffic { bytes: 1, ..Traffic::default() });
@@ -229,10 +217,10 @@ mod tests {
             let Allowance { speed, pause } = rule.allowance(now, traffic).unwrap();
             speeds.push(speed);
             let each = micros(pause.is_zero().then_some(speed));
-            let writes = WINDOW.as_micros() as u64 / each;
-            (traffic.writes, traffic.micros) =
-                (traffic.writes + writes, traffic.micros + writes * each);
-            (traffic.bytes, now) = (traffic.bytes + 4096, now + WINDOW);
+            let writes = PERIOD.as_micros() as u64 / each;
+            (traffic.done, traffic.micros) =
+                (traffic.done + writes, traffic.micros + writes * each);
+            (traffic.bytes, now) = (traffic.bytes + 4096, now + PERIOD);
         }
         (*speeds[40..].iter().min().unwrap(), *speeds[40..].iter().max().unwrap())
     }
@@ -255,14 +243,15 @@ mod tests {
         let mut rule = Rule::new(now);
         assert_eq!(rule.allowance(now, Traffic::default()), None);
         let later = now + Duration::from_secs(60);
-        assert_eq!(rule.allowance(later, written).map(|it| it.pause), Some(WINDOW));
+        assert_eq!(rule.allowance(later, written).map(|it| it.pause), Some(PERIOD));
         assert_eq!(rule.allowance(later + QUIET_AFTER, written), None);
     }
 
     #[test]
     fn the_wait_for_a_busy_cpu_counts_as_rest() {
         let sleeps = [Duration::from_micros(300), Duration::from_millis(15)].map(|late| {
-            let (mut pace, mut sleeps) = (Pace::begin(&SpareTime::new(), Arc::default()), 0);
+            let (mut pace, mut sleeps) =
+                (Pace::begin(&SpareTime::new(Default::default()), Arc::default()), 0);
             for _ in 0..1000 {
                 pace.rest(3 * STRETCH_MIN, |time| {
                     sleeps += 1;
@@ -277,8 +266,8 @@ mod tests {
     #[test]
     fn a_rest_stays_owed_while_urgent_work_waits() {
         for is_awaited in [false, true] {
-            let spare = SpareTime::new();
-            spare.note_write(4096);
+            let spare = SpareTime::new(Default::default());
+            spare.budget.count(DiskUser::Journals, 4096);
             let mut pace = Pace::begin(&spare, Arc::new(is_awaited.into()));
             let before = Instant::now() - STRETCH_MIN;
             pace.works_since = before;

@@ -1,0 +1,34 @@
+//! The kinds of work that share a node's disk.
+
+/// The work that a read or a write is for. The runtime serves the earlier kinds first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskUser {
+    /// The writes that acknowledgements wait for.
+    Journals,
+    /// Repairs of damaged entries, and followers without which a group has no majority.
+    Repairs,
+    /// Other replicas that catch up.
+    Replicas,
+    /// Clients that read records which are no longer in memory.
+    Readers,
+    /// Jobs that a deadline, a full disk or a long journal has made urgent.
+    Urgent,
+    Backups,
+    /// Settling, compaction, and the zeros of new segments.
+    Copies,
+    Scrub,
+}
+
+impl DiskUser {
+    /// All users in their order, with their names in metrics.
+    pub const ALL: [(DiskUser, &str); 8] = [
+        (DiskUser::Journals, "journals"),
+        (DiskUser::Repairs, "repairs"),
+        (DiskUser::Replicas, "replicas"),
+        (DiskUser::Readers, "readers"),
+        (DiskUser::Urgent, "urgent"),
+        (DiskUser::Backups, "backups"),
+        (DiskUser::Copies, "copies"),
+        (DiskUser::Scrub, "scrub"),
+    ];
+}

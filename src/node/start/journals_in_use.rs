@@ -1,0 +1,129 @@
+//! Decides for a new cluster how many journals of a node take partitions.
+//!
+//! Each busy journal keeps a write in flight. So on a disk with few operations a second, each
+//! further journal only makes all of them wait longer.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::os::aligned::{AlignedMemory, open_direct};
+use hutong_core::metadata::placement::{JOURNALS_PER_NODE, REPLICAS_DEFAULT};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The operations a second for each journal. A write then waits for 2 ms at most.
+const JOURNAL_OPERATIONS: u32 = 500;
+/// Each node leads at least this many groups with partitions, so that a cluster can double.
+const LED_MIN: usize = 2;
+
+/// The measurement counts writes in slices. The first one uses up what the disk has saved.
+const SLICE: Duration = Duration::from_millis(100);
+const SLICES: usize = 7;
+const WRITERS: usize = 32;
+/// Writes are this far apart, because a disk merges neighbours into one operation.
+const STRIDE_BYTES: usize = 4 * ENTRY_ALIGN_BYTES;
+
+/// Adds the setting to those that the node gives its new cluster, if the disk calls for it.
+pub(super) fn decide(config: &mut Config, dir: &DataDir) {
+    let facts = dir.facts();
+    let least = (LED_MIN * facts.nodes.len().min(REPLICAS_DEFAULT)) as u32;
+    // In a cluster, group 0 takes no partitions.
+    let journals = facts.first_groups().count() as u32 - u32::from(facts.nodes.len() > 1);
+    if journals <= least
+        || facts.formed_level() < FeatureLevel::SHARED_DISKS
+        || config.first_settings.contains_key(JOURNALS_PER_NODE)
+    {
+        return;
+    }
+    let found = match config.disk_limits.operations {
+        Some(given) => Ok(given),
+        None => measure(dir.path(), journals * JOURNAL_OPERATIONS),
+    };
+    let (used, why) = match found {
+        Ok(limit) => (
+            ((limit + JOURNAL_OPERATIONS / 2) / JOURNAL_OPERATIONS).clamp(least, journals),
+            format!("the disk does {limit} operations a second"),
+        ),
+        Err(why) => (journals, why),
+    };
+    tracing::info!(
+        "new partitions go to {used} of this node's {journals} journals, since {why}. The \
+         cluster's setting {JOURNALS_PER_NODE} changes that"
+    );
+    if used < journals {
+        config.first_settings.insert(JOURNALS_PER_NODE.to_owned(), used.to_string());
+    }
+}
+
+/// The small writes that the disk does in a second, or why that isn't known.
+fn measure(data_dir: &Path, enough: u32) -> Result<u32, String> {
+    let path = data_dir.join("probe.tmp");
+    let rates = open_direct(&path, true, 0).and_then(|file| count_writes(&file, enough));
+    let _ = fs::remove_file(&path);
+    let rates = rates.map_err(|error| format!("the disk can't be measured ({error})"))?;
+    if rates.len() < SLICES {
+        return Err(format!("the disk does over {enough} operations a second"));
+    }
+    steady(&rates[1..]).ok_or_else(|| "the disk shows no steady limit of operations".to_owned())
+}
+
+/// The writes a second in each slice. It ends early if the disk does `enough` of them.
+fn count_writes(file: &File, enough: u32) -> io::Result<Vec<u32>> {
+    let mut memory = AlignedMemory::zeroed(WRITERS * STRIDE_BYTES);
+    // Some disks write zeros in no time.
+    memory.bytes_mut().fill(0x5a);
+    file.write_all_at(memory.bytes(), 0)?;
+    file.sync_all()?;
+    let all = (f64::from(enough) * SLICE.as_secs_f64()) as u32 * SLICES as u32;
+    let (count, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let block = &memory.bytes()[..ENTRY_ALIGN_BYTES];
+    let write = &|nth: usize| -> io::Result<()> {
+        while !is_over.load(Relaxed) && count.fetch_add(1, Relaxed) < all {
+            file.write_all_at(block, (nth * STRIDE_BYTES) as u64)?;
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let start = |nth| std::thread::Builder::new().spawn_scoped(scope, move || write(nth));
+        let (writers, mut rates) = (Vec::from_iter((0..WRITERS).map(start)), Vec::new());
+        while rates.len() < SLICES && count.load(Relaxed) < all {
+            let (before, began) = (count.load(Relaxed), Instant::now());
+            std::thread::sleep(SLICE);
+            let writes = f64::from(count.load(Relaxed) - before);
+            rates.push((writes / began.elapsed().as_secs_f64()) as u32);
+        }
+        is_over.store(true, Relaxed);
+        for writer in writers {
+            writer?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        Ok(rates)
+    })
+}
+
+/// The median, if all rates but two are within a twentieth of it. Partitions can't move, so a disk
+/// that is only disturbed must not count as slow.
+fn steady(rates: &[u32]) -> Option<u32> {
+    let mut sorted = rates.to_vec();
+    sorted.sort_unstable();
+    let median = sorted[sorted.len() / 2];
+    let far = rates.iter().filter(|rate| rate.abs_diff(median) > median / 20);
+    (median > 0 && far.count() <= 2).then_some(median)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_steady_rate_is_a_limit() {
+        assert_eq!(steady(&[2990, 2100, 3900, 3010, 3000, 3000]), Some(3000));
+        assert_eq!(steady(&[2500, 2100, 3900, 5000, 3000, 3000]), None);
+        assert_eq!(steady(&[0; 6]), None);
+    }
+}
