@@ -102,6 +102,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::Coordinator => "consumer groups",
         RunKind::Transactions => "transactions",
         RunKind::Queues => "queues",
+        RunKind::Padding => "padding",
         RunKind::Members => "members",
     };
     let run = Run {
@@ -147,8 +148,7 @@ fn the_example_is_an_entry() {
 fn the_end_of_a_dense_file_is_as_drawn() {
     let (file, class, first, next) = (DenseId(41), Class::Lasting, Offset(43), Offset(44));
     let block = Block { first, next, max_timestamp: 45, at: 0, bytes: 46, file };
-    let (blocks, cleaned) = (vec![(PartitionKey(42), block)], Vec::new());
-    let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+    let directory = Directory::new(file, class, vec![(PartitionKey(42), block)]);
     let bytes = directory.encode(GROUP);
     let pages: Vec<&[u8]> = bytes.chunks(4096).collect();
     assert!(pages.len() == 4 && pages[0] == pages[1] && pages[2] == pages[3]);
@@ -158,6 +158,7 @@ fn the_end_of_a_dense_file_is_as_drawn() {
     let crc = u64::from(checksum(pages[0]));
     let footer = [
         ("class", 2),
+        ("has remains", 0),
         ("group", 3),
         ("file", 41),
         ("directory crc", crc),

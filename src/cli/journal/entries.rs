@@ -59,6 +59,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Queues => {
             json!({ "kind": "queues", "bytes": run.bytes, "records": queue_records(data) })
         }
+        RunKind::Padding => json!({ "kind": "padding", "bytes": run.bytes }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
             "kind": "command", "bytes": run.bytes,
@@ -170,6 +171,7 @@ fn run_to_text(run: &Value) -> String {
             });
             told.collect::<Vec<_>>().join("; ")
         }
+        Some("padding") => format!("padding: {}", human_bytes(run["bytes"].as_u64().unwrap_or(0))),
         Some("log start") => format!("{}: begins at offset {}", place(), run["log_start"]),
         Some("consumer groups") => {
             let told = list(&run["records"]).iter().map(|it| {

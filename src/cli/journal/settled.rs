@@ -98,6 +98,7 @@ impl<'a> Settled<'a> {
                 "record_bytes": file.map(|file| file.batch_bytes),
                 "needed_bytes": file.map(|file| file.live_bytes),
                 "needed_blocks": file.map(|file| file.live_blocks),
+                "awaits_erasure": file.map(|file| file.unerased.is_some()),
             })
         });
         told.collect()

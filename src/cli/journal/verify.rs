@@ -250,7 +250,7 @@ impl Checked {
                 RunKind::Command => Command::decode(entry.data(data))
                     .map(drop)
                     .map_err(|error| format!("a command that can't be read: {error}")),
-                RunKind::LogStart => Ok(()),
+                RunKind::LogStart | RunKind::Padding => Ok(()),
                 RunKind::Transactions => transactions::Record::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a transaction record that can't be read: {error}")),

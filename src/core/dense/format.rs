@@ -5,6 +5,7 @@
 
 use crate::dense::block::{Block, SEAL_BYTES};
 use crate::dense::cleaned::Cleaned;
+use crate::dense::remains::Remains;
 use crate::journal::format::checksum;
 use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
@@ -56,6 +57,8 @@ pub struct Directory {
     /// In the order in which they lie in the file.
     pub blocks: Vec<(PartitionKey, Block)>,
     pub cleaned: Vec<(PartitionKey, Cleaned)>,
+    /// Only a kept segment may have them, from level 4 on.
+    pub remains: Option<Remains>,
     /// Whether one copy of the directory or of the footer is damaged.
     pub is_frail: bool,
 }
@@ -66,11 +69,18 @@ pub(crate) type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), Str
 #[derive(Clone, Copy)]
 struct Footer {
     class: Class,
+    has_remains: bool,
     directory_crc: u32,
     directory_bytes: u64,
 }
 
 impl Directory {
+    /// The directory of a file that has no length yet.
+    pub fn new(file: DenseId, class: Class, blocks: Vec<(PartitionKey, Block)>) -> Directory {
+        let (cleaned, remains) = (Vec::new(), None);
+        Directory { file, class, file_bytes: 0, blocks, cleaned, remains, is_frail: false }
+    }
+
     /// The bytes that follow the blocks, from an aligned place on.
     pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
         let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
@@ -93,8 +103,10 @@ impl Directory {
             lines.extend(key.0.to_le_bytes());
             cleaned.encode(&mut lines);
         }
+        self.remains.iter().for_each(|remains| remains.encode(&mut lines));
+        let has_remains = self.remains.is_some().into();
         lines.resize(align_up(lines.len()), 0);
-        let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, 0, 0]].concat();
+        let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, has_remains, 0]].concat();
         footer.extend(group.0.to_le_bytes());
         footer.extend(self.file.0.to_le_bytes());
         footer.extend(checksum(&lines).to_le_bytes());
@@ -126,16 +138,22 @@ impl Directory {
         })?;
         let (class, is_frail) = (footer.class, is_frail || is_damaged);
         let mut directory =
-            Directory { file, class, file_bytes, blocks: vec![], cleaned: vec![], is_frail };
+            Directory { file_bytes, is_frail, ..Directory::new(file, class, Vec::new()) };
         directory
-            .decode(&mut Reader::new(&lines), end - 2 * footer.directory_bytes)
+            .decode(&mut Reader::new(&lines), end - 2 * footer.directory_bytes, footer.has_remains)
             .map_err(|why| format!("its directory is wrong: {why}"))?;
         Ok(directory)
     }
 
-    fn decode(&mut self, reader: &mut Reader<'_>, blocks_end: u64) -> Result<(), DecodeError> {
+    fn decode(
+        &mut self,
+        reader: &mut Reader<'_>,
+        blocks_end: u64,
+        has_remains: bool,
+    ) -> Result<(), DecodeError> {
         let (file, is_kept) = (self.file, self.class.is_kept());
-        let mut end = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
+        let segment_bytes = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
+        let mut end = segment_bytes;
         for _ in 0..reader.u32()? {
             let (key, bytes) = (PartitionKey(reader.u32()?), reader.u32()?);
             let (first, next) = (Offset(reader.i64()?), Offset(reader.i64()?));
@@ -151,6 +169,9 @@ impl Directory {
         }
         for _ in 0..reader.u32()? {
             self.cleaned.push((PartitionKey(reader.u32()?), Cleaned::decode(reader)?));
+        }
+        if is_kept && has_remains {
+            self.remains = Some(Remains::decode(reader, segment_bytes)?);
         }
         Ok(())
     }
@@ -180,7 +201,7 @@ impl Footer {
         if reader.array()? != MAGIC || reader.u32()? != checksum(reader.rest) {
             return Err(DecodeError::Inconsistent("its checksum doesn't match".into()));
         }
-        let [version, tag, _, _] = reader.array()?;
+        let [version, tag, has_remains, _] = reader.array()?;
         if version != VERSION {
             return Err(DecodeError::UnknownVersion(version));
         }
@@ -189,6 +210,12 @@ impl Footer {
         if (reader.u32()?, reader.u32()?) != (group.0, file.0) {
             return Err(DecodeError::Inconsistent("it belongs to another file".into()));
         }
-        Ok(Footer { class, directory_crc: reader.u32()?, directory_bytes: reader.u64()? })
+        let has_remains = has_remains != 0;
+        Ok(Footer {
+            class,
+            has_remains,
+            directory_crc: reader.u32()?,
+            directory_bytes: reader.u64()?,
+        })
     }
 }

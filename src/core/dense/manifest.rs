@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
+use crate::dense::remains::Remains;
 use crate::dense::{Block, Class, Cleaned, Directory};
 use crate::journal::source::{GroupFiles, SegmentSource};
-use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, SegmentId};
 use hutong_protocol::model::position::Offset;
 
 /// The blocks of all partitions of a group.
@@ -47,6 +48,8 @@ pub struct File {
     pub small_run_bytes: u64,
     /// Whether its directory or footer is damaged, so that it should be written anew.
     pub is_frail: bool,
+    /// The segment that it was, as long as it has remains to erase.
+    pub unerased: Option<SegmentId>,
     /// The blocks that another node must replace, by their `at`.
     pub flaws: BTreeMap<u64, Flaw>,
     /// How far its own blocks of each partition are compacted.
@@ -85,7 +88,10 @@ impl Manifest {
             manifest.last_file = manifest.last_file.max(file.0);
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
             match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
-                Ok(directory) => manifest.add(directory),
+                Ok(mut directory) => {
+                    directory.remains.take_if(|_| Remains::are_erased(&mut read));
+                    manifest.add(directory);
+                }
                 Err(why) => drop(manifest.unreadable.insert(file, why)),
             }
         }
@@ -106,7 +112,8 @@ impl Manifest {
     /// Adds a file. Its blocks replace what files with lower numbers have of their offsets. Jobs of
     /// different lanes end in any order, so there may be higher numbers already.
     pub fn add(&mut self, directory: Directory) {
-        let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
+        let Directory { file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail } =
+            directory;
         let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
         let empty = File {
             class,
@@ -116,6 +123,7 @@ impl Manifest {
             live_blocks: 0,
             small_run_bytes: 0,
             is_frail,
+            unerased: remains.map(|it| it.segment),
             flaws: BTreeMap::new(),
             compacted: cleaned.iter().map(|(key, it)| (*key, it.reached())).collect(),
         };

@@ -1,6 +1,6 @@
 //! Dense files, in which records stay after they have left the journal.
 //!
-//! A dense file has *blocks*: batches of one partition, as they were in the journal. A file never
+//! A dense file has *blocks*: batches of one partition, as they were in the journal. A block never
 //! changes. *Jobs* make new files from the journal, from other files, or from blocks of another
 //! node. The *manifest* of a group says which block has an offset.
 //!
@@ -18,6 +18,7 @@
 //! - `outline`: the runs of each segment, noted while its entries are applied
 //! - `gather`: reads and checks scattered blocks
 //! - `jobs/keep`: makes a dense file of a segment, without a copy
+//! - `remains`, `jobs/erase`: erase the records of compacted topics in a kept segment
 //! - `jobs/settle`: sorts a stretch of the journal into files
 //! - `jobs/rewrite`, `jobs/key_map`, `jobs/outcomes`: merge and compact, without the records of
 //!   aborted transactions
@@ -31,6 +32,7 @@ pub mod jobs;
 pub mod manifest;
 pub mod outline;
 mod reader;
+pub mod remains;
 pub mod storage;
 mod writer;
 

@@ -105,6 +105,11 @@ impl Outlines {
         }
     }
 
+    /// The runs of a segment, if all are known.
+    pub(crate) fn runs(&self, segment: SegmentId) -> Option<&[Run]> {
+        self.whole.iter().find(|it| it.segment == segment)?.runs.as_deref()
+    }
+
     /// Gives a segment's outline away, and forgets the earlier ones.
     pub fn take(&mut self, segment: SegmentId) -> Option<Outline> {
         self.trim(segment);

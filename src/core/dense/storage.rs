@@ -1,5 +1,7 @@
 //! The files that jobs read and write. The runtime and the simulator provide them.
 
+use std::ops::Range;
+
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
@@ -52,6 +54,17 @@ pub trait Storage {
         file: DenseId,
         end: &[u8],
     ) -> Result<(), IoFailure>;
+
+    /// Turns these bytes of a kept segment into zeros, and puts that on disk. A crash may leave
+    /// anything in them. Returns false and changes nothing while the segment has its first name,
+    /// or could get it back by a crash. Fails if the file has any other name.
+    fn erase(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        file: DenseId,
+        extents: &[Range<u64>],
+    ) -> Result<bool, IoFailure>;
 
     /// Removes what there is of a file whose job has failed.
     fn discard(&mut self, group: RaftGroupId, file: DenseId);

@@ -71,6 +71,16 @@ impl Storage for Node {
         Err(IoFailure::Failed("there is no journal".into()))
     }
 
+    fn erase(
+        &mut self,
+        _: RaftGroupId,
+        _: SegmentId,
+        _: DenseId,
+        _: &[Range<u64>],
+    ) -> Result<bool, IoFailure> {
+        Err(IoFailure::Failed("there is no journal".into()))
+    }
+
     fn discard(&mut self, _: RaftGroupId, file: DenseId) {
         self.files.remove(&file);
     }
@@ -174,7 +184,7 @@ fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
     let blocks = vec![(KEY, Block { first, next, max_timestamp: 1, at: 0, bytes: 100, file })];
     let rounds = vec![(Offset(50), Wallclock(1))];
     let cleaned = vec![(KEY, Cleaned { rounds, ..Cleaned::default() })];
-    Directory { file, class: Class::Compacted, file_bytes: 0, blocks, cleaned, is_frail: false }
+    Directory { cleaned, ..Directory::new(file, Class::Compacted, blocks) }
 }
 
 fn manifest_of(files: &[Directory]) -> Manifest {

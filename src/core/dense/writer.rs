@@ -24,8 +24,7 @@ pub struct Writer {
 impl Writer {
     /// Writes to a file that was just created.
     pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> Writer {
-        let (blocks, cleaned) = (Vec::new(), Vec::new());
-        let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+        let directory = Directory::new(file, class, Vec::new());
         Writer { group, directory, open: None, buffer: Vec::new() }
     }
 

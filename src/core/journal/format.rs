@@ -116,6 +116,8 @@ pub enum RunKind {
     Transactions,
     /// Records about queues.
     Queues,
+    /// Zeros, so that the next run begins with a disk block.
+    Padding,
 }
 
 impl RunKind {
@@ -128,6 +130,7 @@ impl RunKind {
             RunKind::Members => 5,
             RunKind::Transactions => 6,
             RunKind::Queues => 7,
+            RunKind::Padding => 8,
         }
     }
 
@@ -140,6 +143,7 @@ impl RunKind {
             RunKind::Members,
             RunKind::Transactions,
             RunKind::Queues,
+            RunKind::Padding,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)

@@ -1,7 +1,8 @@
 //! Copies the dense files of one group while the node makes new ones and removes old ones.
 //!
-//! A dense file never changes, and it can be read for as long as it is open. So most files are
-//! copied early. Later, the few that have come since are opened, which fixes the set of one moment.
+//! The blocks of a dense file never change, and it can be read for as long as it is open. So most
+//! files are copied early. Later, the few that have come since are opened, which fixes the set of
+//! one moment.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::dense_file::{Original, copy_file};
+use super::dense_file::{Original, copy_file, directory_with_remains};
 use super::live_source::Pace;
-use super::source::{OpenFile, Source};
+use super::source::{self, OpenFile, Source, without_time};
 use super::target::Room;
 use crate::data_dir::{dense_path, remove_if_there, unless_gone};
 use hutong_core::dense::Block;
@@ -64,6 +65,7 @@ impl DenseCopy {
     /// A sentence: a file can't be read or written. The same is true for the other calls.
     pub(crate) fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
         self.wanted = self.list()?;
+        self.recognise_erased();
         self.remove_unwanted()?;
         let mut bytes = 0;
         for id in self.lacking() {
@@ -85,13 +87,15 @@ impl DenseCopy {
         let began = Instant::now();
         while began.elapsed() < LISTING_PATIENCE {
             self.held.clear();
+            self.recognise_erased();
             for id in self.lacking() {
                 let file = self.open(id)?;
                 self.held.extend(file.map(|file| (id, file)));
             }
             // One listing may miss both a merged file and those that it has replaced.
             let again = self.list()?;
-            if again == self.wanted {
+            let lasting = |(id, identity): (&DenseId, &Identity)| (*id, without_time(identity));
+            if again.iter().map(lasting).eq(self.wanted.iter().map(lasting)) {
                 return Ok(again != before);
             }
             self.wanted = again;
@@ -112,6 +116,23 @@ impl DenseCopy {
     /// The damaged blocks of the copy.
     pub(crate) fn rotten(&self) -> Vec<(PartitionKey, Block)> {
         self.rotten.values().flatten().copied().collect()
+    }
+
+    /// A file gets a new time when its remains are erased. Its directory shows that it is the same.
+    fn recognise_erased(&mut self) {
+        for id in self.lacking() {
+            let directory = |file: &dyn OpenFile| directory_with_remains(self.group, id, file);
+            let is_same = || {
+                let copy = source::open(&dense_path(self.room.path(), self.group, id)).ok()?;
+                Some(directory(&copy)? == directory(&*self.open(id).ok()??)?)
+            };
+            let identity = self.wanted[&id];
+            if self.copied.get(&id).map(without_time) == Some(without_time(&identity))
+                && is_same() == Some(true)
+            {
+                self.copied.insert(id, identity);
+            }
+        }
     }
 
     fn lacking(&self) -> Vec<DenseId> {

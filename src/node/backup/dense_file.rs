@@ -66,6 +66,8 @@ pub(crate) fn copy_file(
         let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
         window.resize((until - window_at) as usize, 0);
         read_paced(file, at, &mut window[kept..], &mut piece, pace).with_context(unreadable)?;
+        // The node may not have erased them yet, and later backups share this copy.
+        directory.remains.iter().for_each(|remains| remains.erase_in(at, &mut window[kept..]));
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
         let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
         while let Some((key, block)) = blocks.next_if(|(_, block)| is_read(block.extent())) {
@@ -88,6 +90,21 @@ pub(crate) fn copy_file(
         rotten.extend(found.is_err().then_some((key, block)));
     });
     Ok(rotten)
+}
+
+/// The directory of a kept segment that has remains, whether they are erased or not.
+pub(super) fn directory_with_remains(
+    group: RaftGroupId,
+    id: DenseId,
+    file: &dyn OpenFile,
+) -> Option<Directory> {
+    let (mut piece, mut no_progress) = (AlignedMemory::zeroed(PIECE_BYTES), |_| ());
+    let mut unpaced = Pace::new(None, &mut no_progress);
+    let [_, bytes, _] = file.identity().ok()?;
+    let directory = Directory::read(group, id, bytes, &mut |at, into| {
+        read_paced(file, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
+    });
+    directory.ok().filter(|directory| directory.remains.is_some())
 }
 
 /// Writes through aligned memory.

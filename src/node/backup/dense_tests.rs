@@ -2,14 +2,18 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use super::dense_copy::DenseCopy;
 use super::live_source::Pace;
 use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
+use hutong_core::dense::remains::Remains;
 use hutong_core::dense::{Block, Class, Directory};
 use hutong_core::journal::page::align_up;
-use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{
+    CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey, SegmentId,
+};
 use hutong_protocol::model::position::Offset;
 use hutong_testkit::TempDir;
 
@@ -47,8 +51,7 @@ impl Dirs {
             content.extend(block.seal(KEY, &batches));
             blocks.push((KEY, block));
         }
-        let (class, cleaned) = (Class::Lasting, Vec::new());
-        let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+        let directory = Directory::new(file, Class::Lasting, blocks);
         content.resize(align_up(content.len()), 0);
         content.extend(directory.encode(GROUP));
         fs::write(self.path(number), &content).unwrap();
@@ -122,4 +125,30 @@ fn a_damaged_footer_is_whole_in_the_copy() {
     fs::write(dirs.path(1), content).unwrap();
     catch_up(&mut copy);
     assert!(dirs.copied() == [whole]);
+}
+
+#[test]
+fn a_copy_has_no_remains_and_is_not_made_again_when_the_node_erases_them() {
+    let (dirs, mut copy) = Dirs::new();
+    let kept = |segment, pages: [u8; 5], seconds| {
+        // The list of one run lies behind a segment of four pages.
+        let (file, first, next, at) = (DenseId(1), Offset(0), Offset(1), (1 << 44) + 16384);
+        let blocks = vec![(KEY, Block { first, next, max_timestamp: 0, at, bytes: 100, file })];
+        let remains =
+            Some(Remains { segment: SegmentId(segment), extents: vec![4096..8192, 12288..16384] });
+        let mut content = pages.map(|byte| [byte; 4096]).concat();
+        content.extend(
+            Directory { remains, ..Directory::new(file, Class::Segment, blocks) }.encode(GROUP),
+        );
+        fs::write(dirs.path(1), &content).unwrap();
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        fs::File::open(dirs.path(1)).unwrap().set_modified(time).unwrap();
+        content
+    };
+    kept(7, [1; 5], 1);
+    assert!(catch_up(&mut copy) > 0);
+    let erased = kept(7, [0, 0, 1, 0, 1], 2);
+    assert!(catch_up(&mut copy) == 0 && dirs.copied() == [erased]);
+    let other = kept(8, [0, 0, 2, 0, 2], 3);
+    assert!(catch_up(&mut copy) > 0 && dirs.copied() == [other]);
 }

@@ -128,6 +128,11 @@ fn identity(file: &Metadata) -> Identity {
     [file.ino(), file.len(), written as u64]
 }
 
+/// The part of an identity that stays when a dense file's remains are erased.
+pub(super) fn without_time(&[inode, bytes, _]: &Identity) -> [u64; 2] {
+    [inode, bytes]
+}
+
 /// The segments and the dense files of a group in a directory.
 pub(super) fn list(data_dir: &Path, group: RaftGroupId) -> Result<Listing> {
     let mut listing = Listing::new();

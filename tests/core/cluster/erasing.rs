@@ -95,6 +95,17 @@ fn a_restart_behind_the_round_does_not_forget_the_journal() {
 }
 
 #[test]
+fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
+    let mut cluster = with_secret(3, FeatureLevel::NEWEST, &DEADLINE);
+    cluster.run_ms(1000);
+    cluster.kill(2);
+    cluster.hang(2, |output| matches!(output, Output::SetErasing { is_on: true, .. }));
+    cluster.restart(2);
+    cluster.run_ms(2000);
+    assert_eq!(cluster.take_hanging(2).len(), 1);
+}
+
+#[test]
 fn no_segment_is_closed_early_below_level_3() {
     let mut cluster = with_secret(1, FeatureLevel(2), &DEADLINE);
     cluster.run_coarsely_ms(100_000);

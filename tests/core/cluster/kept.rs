@@ -19,7 +19,7 @@ const VALUE_BYTES: usize = 16_000;
 const PER_SEGMENT: usize = 63;
 
 /// Nodes with the topics "a", "b" and "t", whose journals keep one segment.
-fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
+pub fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
@@ -55,7 +55,7 @@ fn fill(
 }
 
 /// Reads topics in common fetches, checks their records, and returns the bytes read from the disk.
-fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
+pub fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
     let (leader, mut next) = (cluster.leader(), vec![0; topics.len()]);
     let before = cluster.read_bytes(leader);
     while next.iter().any(|next| *next < count as i64) {
@@ -181,9 +181,9 @@ fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
 }
 
 #[test]
-fn no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
+fn at_level_3_no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
     for setting in ["from the start", "later", "deadline"] {
-        let mut cluster = cluster(1);
+        let mut cluster = cluster_at(FeatureLevel(3), 1);
         let compact = |cluster: &mut Cluster| {
             cluster.configure(Some("t"), "cleanup.policy", "compact");
             cluster.configure(Some("t"), "min.cleanable.dirty.ratio", "0");

@@ -26,6 +26,7 @@ mod races;
 mod racks;
 mod readiness;
 mod releases;
+mod remains;
 mod segment_end;
 mod settled;
 mod slow_disks;

@@ -12,13 +12,13 @@ use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
 use crate::waiting::wait_until;
 use hutong::kafka::record_batch::{Producer, build_batch};
 
-fn put(client: &mut RawClient, key: &str, value: &[u8]) -> i16 {
+pub fn put(client: &mut RawClient, key: &str, value: &[u8]) -> i16 {
     let batch = build_batch(&[(Some(key.as_bytes()), value)], now_ms(), Producer::NONE);
     client.produce("state", 0, batch).0
 }
 
 /// The names of the group's files that have a block full of this byte.
-fn files_with(node: &Broker, byte: u8) -> Vec<String> {
+pub fn files_with(node: &Broker, byte: u8) -> Vec<String> {
     let files = fs::read_dir(node.data_dir().join("group-0")).unwrap().map(Result::unwrap);
     let has = |bytes: Vec<u8>| bytes.chunks(4096).any(|block| block == [byte; 4096]);
     let files = files.filter(|file| fs::read(file.path()).is_ok_and(has));

@@ -44,6 +44,11 @@ impl Plan {
                 (self.crash_every, self.restart) = (20 * SECOND, 20 * SECOND);
                 (self.settling.topics, self.power_percent) = (2, 0);
             }
+            Lie::ErasesNeighbour | Lie::ErasesTooLittle | Lie::ErasesHeaderFirst => {
+                (self.settling.has_large_runs, self.settling.topics) = (true, 1);
+                (self.retained_percent, self.rot_every, self.faults_for) = (0, RARE, 30 * SECOND);
+                self.settling.crash_percent = if lie == Lie::ErasesHeaderFirst { 10 } else { 0 };
+            }
             Lie::PullsTooLittle => {
                 (self.settling.damage_every, self.scrub_bytes_per_second) = (SECOND, 8 << 20);
             }

@@ -1,6 +1,7 @@
 //! A simulated disk. It keeps the files of one group in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use hutong_core::dense::{Report, Storage};
 use hutong_core::journal::format::SegmentHeader;
@@ -36,8 +37,12 @@ pub struct Disk {
     pub space: Option<DiskSpace>,
     /// Whether its file system can't give a file a second name.
     pub lacks_links: bool,
-    /// The bytes that jobs have read, and those that they have copied into new files.
+    /// The bytes that jobs have read, and those that they have copied into new files or erased.
     pub job_bytes: (u64, u64),
+    /// The writes that have erased something.
+    pub erasures: u64,
+    /// Whether its dense files can't be changed.
+    pub refuses_erasures: bool,
 }
 
 impl SegmentSource for Disk {
@@ -140,6 +145,26 @@ impl Storage for ForJobs<'_> {
         bytes.extend(end);
         assert!(self.0.dense.insert(file, bytes).is_none(), "file {file} exists");
         Ok(())
+    }
+
+    fn erase(
+        &mut self,
+        _: RaftGroupId,
+        segment: SegmentId,
+        file: DenseId,
+        extents: &[Range<u64>],
+    ) -> Result<bool, IoFailure> {
+        if self.0.segments.contains(&segment) {
+            return Ok(false);
+        }
+        let file = self.0.dense.get_mut(&file).filter(|_| !self.0.refuses_erasures);
+        let file = file.ok_or(IoFailure::Failed("it can't be opened".into()))?;
+        for Range { start, end } in extents {
+            file[*start as usize..*end as usize].fill(0);
+            self.0.job_bytes.1 += end - start;
+            self.0.erasures += 1;
+        }
+        Ok(true)
     }
 
     fn discard(&mut self, _: RaftGroupId, file: DenseId) {

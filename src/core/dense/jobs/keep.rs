@@ -1,12 +1,16 @@
 //! Keeps a segment where it is: sorts the list of its runs into blocks, and makes a dense file of
 //! the segment by writing these lists and a directory behind it.
+//!
+//! The records of compacted topics are copied out first, and become the `remains` of that file.
 
 use std::collections::BTreeMap;
 
-use crate::dense::block::SEAL_BYTES;
+use crate::dense::block::{SEAL_BYTES, bytes_of};
+use crate::dense::gather::Gather;
 use crate::dense::jobs::settle::{Pass, Segments, Settler, Stretch};
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::outline::Run;
+use crate::dense::remains::{Erasure, Remains};
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::page::align_up;
@@ -23,11 +27,29 @@ pub struct Keep {
     pub settlers: Vec<Settler>,
     /// All runs of the segment, in its order.
     pub runs: Vec<Run>,
-    /// The group's compacted partitions, and whether each has `max.compaction.lag.ms`.
-    compacted: BTreeMap<PartitionKey, bool>,
+    compacted: Compacted,
     file: DenseId,
     /// While the runs are read from the disk: the next entry, and the checksum before it.
     reading: Option<(Window, Position, Option<u32>)>,
+    /// Once the runs are divided: the lists and the directory of those that stay.
+    staying: Option<(Vec<u8>, Directory)>,
+    /// The blocks of the others while they are read, and then until they are written.
+    sweep: Option<Gather>,
+    leaving: std::vec::IntoIter<(PartitionKey, Block, Vec<u8>)>,
+}
+
+/// The group's compacted partitions, and how they are treated.
+#[derive(Debug)]
+pub struct Compacted {
+    pub partitions: BTreeMap<PartitionKey, Erasure>,
+    /// The least erasure for which records are copied out, and their file. `None` below level 4.
+    pub copied: Option<(Erasure, DenseId)>,
+}
+
+impl Compacted {
+    fn erasure(&self, run: &Run) -> Erasure {
+        self.partitions.get(&run.key).copied().unwrap_or_default()
+    }
 }
 
 impl Keep {
@@ -38,18 +60,24 @@ impl Keep {
         stretch: Stretch,
         settlers: Vec<Settler>,
         runs: Option<Vec<Run>>,
-        compacted: BTreeMap<PartitionKey, bool>,
+        compacted: Compacted,
     ) -> Keep {
         let Stretch { until, limit, segment_bytes, .. } = stretch;
         let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
         let reading =
             runs.is_none().then(|| (Window::new(group, segment_bytes, limit), first, None));
-        Keep { stretch, settlers, runs: runs.unwrap_or_default(), compacted, file, reading }
+        let (runs, (staying, sweep, leaving)) = (runs.unwrap_or_default(), Default::default());
+        Keep { stretch, settlers, runs, compacted, file, reading, staying, sweep, leaving }
     }
 
     /// Whether it has next to nothing to read and to write.
     pub fn is_brief(&self) -> bool {
-        self.reading.is_none()
+        let copies = |(from, _)| self.runs.iter().any(|run| self.compacted.erasure(run) >= from);
+        self.reading.is_none() && !self.compacted.copied.is_some_and(copies)
+    }
+
+    fn segment(&self) -> SegmentId {
+        SegmentId(self.stretch.until.0 / self.stretch.segment_bytes - 1)
     }
 
     pub(super) fn advance(
@@ -60,25 +88,23 @@ impl Keep {
         if self.reading.is_some() {
             return self.read_entry(storage);
         }
-        // The values that compaction removes would stay on the disk with their neighbours.
-        let has_deadline = self.runs.iter().filter_map(|run| self.compacted.get(&run.key)).max();
-        let class = match has_deadline {
-            Some(true) => return Ok(Progress::Done(Done::Unkept(None))),
-            Some(false) => Class::SegmentWithCompacted,
-            None => Class::Segment,
-        };
+        if let Some(sweep) = self.sweep.take() {
+            return self.gather(sweep, job_files, storage);
+        }
+        if let Some((writer, (key, block, batches))) =
+            job_files.writer.as_mut().zip(self.leaving.next())
+        {
+            writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
+            return Ok(Progress::Bytes(batches.len()));
+        }
+        let Some((mut end, mut directory)) = self.staying.take() else { return Ok(self.divide()) };
+        job_files.finish(storage, Vec::new())?;
         let (group, Stretch { until, segment_bytes, .. }) = (job_files.group, self.stretch);
-        let (mut end, blocks) = self.list_blocks();
-        if !blocks.is_empty() {
-            let (file, cleaned) = (self.file, Vec::new());
-            let mut directory =
-                Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+        if !directory.blocks.is_empty() {
             end.resize(align_up(end.len()), 0);
             end.extend(directory.encode(group));
             directory.file_bytes = segment_bytes + end.len() as u64;
-            if let Err(why) =
-                storage.keep(group, SegmentId(until.0 / segment_bytes - 1), file, &end)
-            {
+            if let Err(why) = storage.keep(group, self.segment(), self.file, &end) {
                 return Ok(Progress::Done(Done::Unkept(Some(why))));
             }
             job_files.files.push(directory);
@@ -86,6 +112,68 @@ impl Keep {
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);
         Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage: None })))
+    }
+
+    /// Decides which runs stay, and which are copied out.
+    fn divide(&mut self) -> Progress {
+        let Stretch { segment_bytes, memory_bytes, .. } = self.stretch;
+        let (mut runs, compacted) = (std::mem::take(&mut self.runs), &self.compacted);
+        runs.sort_unstable_by_key(|run| run.at);
+        let has_deadline = compacted.partitions.values().any(|it| *it == Erasure::ByDeadline);
+        // An entry may be from before its topics had their settings, and lack the padding.
+        let mut choices = compacted.copied.iter().flat_map(|it| [it.0, Erasure::ByDeadline]);
+        let chosen = choices.find_map(|from| {
+            let leaves = |run: &Run| compacted.erasure(run) >= from;
+            let bytes: usize =
+                runs.iter().filter(|it| leaves(it)).map(|it| it.bytes as usize).sum();
+            let places = runs.iter().map(|run| (run.at, run.bytes, leaves(run)));
+            let remains = Remains::of(self.segment(), segment_bytes, places)?;
+            ((bytes > 0 || has_deadline) && bytes <= memory_bytes).then_some((from, remains))
+        });
+        let (from, remains) = chosen.unzip();
+        let leaves = |run: &mut Run| from.is_some_and(|from| compacted.erasure(run) >= from);
+        let leaving = runs.extract_if(.., leaves).collect();
+        let class = match runs.iter().map(|run| compacted.erasure(run)).max().unwrap_or_default() {
+            // The values that compaction removes would stay on the disk with their neighbours.
+            Erasure::ByDeadline => return Progress::Done(Done::Unkept(None)),
+            Erasure::InSpareTime => Class::SegmentWithCompacted,
+            Erasure::Never => Class::Segment,
+        };
+        let (lists, blocks) = self.list_blocks(leaving);
+        for (key, block) in blocks {
+            let extent = &lists[(block.extent().0 - segment_bytes) as usize..];
+            self.sweep.get_or_insert_default().add(key, block, extent);
+        }
+        let (lists, blocks) = self.list_blocks(runs);
+        self.staying =
+            Some((lists, Directory { remains, ..Directory::new(self.file, class, blocks) }));
+        Progress::Bytes(0)
+    }
+
+    /// Does the next read of the runs that are copied out. Begins their file after the last one.
+    fn gather(
+        &mut self,
+        mut sweep: Gather,
+        job_files: &mut JobFiles,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
+        if let Some(read) = sweep.next_read() {
+            let mut bytes = vec![0; read.bytes];
+            storage.read_journal(job_files.group, self.segment(), read.at, &mut bytes)?;
+            sweep.fill(&read, &bytes);
+            self.sweep = Some(sweep);
+            return Ok(Progress::Bytes(read.bytes));
+        }
+        let blocks = sweep.finish().map(|(key, block, batches)| Some((key, block, batches?)));
+        // A copy of the whole segment reports the damage, so that it is repaired.
+        let Some((blocks, (_, file))) =
+            blocks.collect::<Option<Vec<_>>>().zip(self.compacted.copied)
+        else {
+            return Ok(Progress::Done(Done::Unkept(None)));
+        };
+        let bytes = bytes_of(blocks.iter().map(|(_, block, _)| block));
+        self.leaving = blocks.into_iter();
+        job_files.create(storage, NewFile { file, class: Class::Compacted }, bytes, true)
     }
 
     fn read_entry(&mut self, storage: &mut dyn Storage) -> Result<Progress, Stop> {
@@ -108,10 +196,9 @@ impl Keep {
         Ok(Progress::Bytes((end.0 - position.0) as usize))
     }
 
-    /// Moves the settlers past the segment. Returns the lists of their blocks, and the blocks.
-    fn list_blocks(&mut self) -> (Vec<u8>, Vec<(PartitionKey, Block)>) {
+    /// Moves the settlers past these runs. Returns the lists of their blocks, and the blocks.
+    fn list_blocks(&mut self, mut runs: Vec<Run>) -> (Vec<u8>, Vec<(PartitionKey, Block)>) {
         let Stretch { until, segment_bytes, .. } = self.stretch;
-        let mut runs = std::mem::take(&mut self.runs);
         runs.sort_unstable_by_key(|run| (run.key, run.at));
         self.settlers.sort_unstable_by_key(|settler| settler.key);
         runs.retain(|run| {

@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod copy;
+pub mod erase;
 pub mod keep;
 pub mod key_map;
 pub mod outcomes;
@@ -55,6 +56,7 @@ pub enum Task {
     Keep(keep::Keep),
     Rewrite(rewrite::Rewrite),
     Check(check::Check),
+    Erase(erase::Erase),
     Give(copy::Give),
     Store(copy::Store),
 }
@@ -91,6 +93,7 @@ pub enum Done {
         still_reads: BTreeSet<DenseId>,
     },
     Checked(check::Checked),
+    Erased(erase::Erased),
     Given(copy::Given),
     Stored,
 }
@@ -141,7 +144,7 @@ impl Job {
     pub fn lane(&self) -> Lane {
         match self.task {
             Task::Settle(_) | Task::Keep(_) => Lane::Settle,
-            Task::Rewrite(_) | Task::Check(_) | Task::Store(_) => Lane::Rewrite,
+            Task::Rewrite(_) | Task::Check(_) | Task::Erase(_) | Task::Store(_) => Lane::Rewrite,
             Task::Give(_) => Lane::Answer,
         }
     }
@@ -156,6 +159,7 @@ impl Job {
                 Task::Keep(task) => task.advance(job_files, storage),
                 Task::Rewrite(task) => task.advance(job_files, storage, now),
                 Task::Check(task) => Ok(task.advance(job_files, storage)),
+                Task::Erase(task) => Ok(task.advance(self.group, storage)),
                 Task::Give(task) => Ok(task.advance(job_files, storage)),
                 Task::Store(task) => task.advance(job_files, storage),
             };

@@ -6,7 +6,8 @@
 //!
 //! - `request_queue`: checked batches that wait to be appended
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions`
-//!   the markers, and `own` the broker's own batches
+//!   the markers, `own` the broker's own batches, and `padding` sets compacted runs apart
+//! - `erasures`: the partitions whose runs are set apart
 //! - `states`: the stores and leaders of consumer groups, transactions and queues
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
 //! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
@@ -59,6 +60,7 @@ pub mod checkpoint;
 pub mod clocks;
 pub mod disk_space;
 pub mod entry;
+pub mod erasures;
 pub mod marker;
 pub mod outcome;
 pub mod partitions;

@@ -86,6 +86,7 @@ fn runs(
                 let members = members.map_err(|why| format!("in a list of members, {why}"))?;
                 appended.control.push(ControlItem::Members(members));
             }
+            RunKind::Padding => {}
             other => {
                 let kind = StateKind::ALL.into_iter().find(|kind| kind.run() == other);
                 let kind = kind.expect("each other run is of a replicated state");

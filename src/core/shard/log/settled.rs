@@ -1,6 +1,6 @@
 //! The records of a group that have left its journal for dense files. `shard/settle` moves them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
@@ -9,9 +9,12 @@ use crate::dense::outline::Outlines;
 use crate::dense::{Block, Cleaned, Manifest};
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
+use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
+use crate::shard::boundary::output::Output;
 use crate::shard::log::Log;
+use crate::shard::log::erasures::Erasures;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::write_throttle::WriteThrottle;
 use hutong_protocol::model::ids::PartitionKey;
@@ -31,6 +34,7 @@ pub struct Settled {
     /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
     pub is_keeping: bool,
     pub outlines: Outlines,
+    pub(crate) erasures: Erasures,
     pub write_throttle: WriteThrottle,
     /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
     /// the partitions of which the checkpoint that is being written knows better.
@@ -262,6 +266,14 @@ impl Settled {
 }
 
 impl<P: Page> Log<P> {
+    /// Learns which partitions are compacted, and tells the runtime whether it may keep spares.
+    #[inline(always)]
+    pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output<P>>) {
+        if let Some(is_on) = self.settled.erasures.follow(catalog, self.id) {
+            outputs.push_back(Output::SetErasing { group: self.id, is_on });
+        }
+    }
+
     /// Notes the runs of the entry that is applied next, and ends here. They get a quarter as much
     /// memory as the cache.
     pub(super) fn outline(&mut self, end: Position) {

@@ -6,12 +6,15 @@
 use std::time::Duration;
 
 use crate::dense::jobs::Task;
-use crate::dense::jobs::keep::Keep;
+use crate::dense::jobs::keep::{Compacted, Keep};
 use crate::dense::jobs::settle::{Settler, Stretch};
 use crate::dense::manifest::File;
+use crate::dense::outline::Run;
+use crate::dense::remains::Erasure;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::settle::{COMPLAINT_PAUSE, Settle, settings};
 use hutong_protocol::limits::{KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES};
 use hutong_protocol::model::failure::IoFailure;
@@ -24,6 +27,10 @@ use hutong_protocol::model::time::Time;
 const KEEPING_FROM: FeatureLevel = FeatureLevel(3);
 /// Once copies have fallen far behind, no segment is copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
+/// A copy that a deadline had to hurry is followed by a pause of this many times its duration.
+const HURRIED_PAUSE_TIMES: u32 = 20;
+/// Copies out of kept segments give way to deadlines for at most this long.
+const GIVING_WAY_MAX: Duration = Duration::from_secs(600);
 
 /// The state of a group's choice.
 #[derive(Debug, Default)]
@@ -32,12 +39,22 @@ pub(crate) struct Keeping {
     /// The end of the last segment that couldn't be kept.
     refused: Position,
     next_complaint: Time,
+    /// When the running copy out of a kept segment began, and when the next one may.
+    pub thinning_since: Option<Time>,
+    next_thinning: Time,
 }
 
 impl Keeping {
     /// The journal is so long that the disk's spare time isn't enough for copies.
     pub(crate) fn fell_behind(&mut self, now: Time) {
         self.no_copies_until = now + NO_COPIES_FOR;
+    }
+
+    /// A deadline hurries the job in its way. That must not get all copies done at full speed.
+    pub(crate) fn on_deadline(&mut self, now: Time) {
+        if let Some(since) = self.thinning_since.take() {
+            self.next_thinning = now + GIVING_WAY_MAX.min(HURRIED_PAUSE_TIMES * now.since(since));
+        }
     }
 }
 
@@ -58,26 +75,75 @@ impl<P: Page> Settle<'_, P> {
             return Some(settlers);
         }
         let segment = SegmentId(stretch.until.0 / stretch.segment_bytes - 1);
-        let outline = self.group.log.settled.outlines.take(segment);
+        let settled = &mut self.group.log.settled;
+        // A deadline would hurry the copy. The small runs of a kept segment wait for spare time.
+        let runs = settled.outlines.runs(segment).filter(|_| settled.erasures.has_deadline());
+        let all_bytes = runs.map(|runs| runs.iter().map(|run| u64::from(run.bytes)).sum());
+        let outline = settled.outlines.take(segment);
         let is_dense = match &outline {
-            Some(outline) => 2 * outline.large_bytes >= stretch.segment_bytes,
+            Some(outline) => 2 * all_bytes.unwrap_or(outline.large_bytes) >= stretch.segment_bytes,
             None => self.is_mostly_records(stretch),
         };
-        if !is_dense && self.now.time >= self.plan.keeping.no_copies_until {
+        let has_time = self.now.time >= self.plan.keeping.no_copies_until;
+        // A segment that was closed early says nothing about the load.
+        if is_dense || stretch.until > self.plan.passes.erased {
+            self.group.log.settled.erasures.is_busy = is_dense && has_time;
+        }
+        if !is_dense && has_time {
             return Some(settlers);
         }
-        let compacted = self.group.log.partitions.iter().filter_map(|partition| {
-            let rules = settings(self.catalog, partition.key)?.compaction?;
-            Some((partition.key, rules.max_lag_ms < i64::MAX))
-        });
-        let (compacted, runs) = (compacted.collect(), outline.and_then(|it| it.runs));
+        let copied = if has_time { Erasure::InSpareTime } else { Erasure::ByDeadline };
+        self.begin_keeping(stretch, settlers, outline.and_then(|it| it.runs), copied, is_urgent);
+        None
+    }
+
+    /// Begins to copy partitions with a deadline out of the first segment of the stretch, without
+    /// a read of their neighbours. The settlers are returned if the journal must be read instead.
+    pub(super) fn pick_out(
+        &mut self,
+        stretch: Stretch,
+        mut settlers: Vec<Settler>,
+        is_urgent: bool,
+    ) -> Option<Vec<Settler>> {
+        let (settled, segment) = (&self.group.log.settled, stretch.from.0 / stretch.segment_bytes);
+        let until = Position((segment + 1) * stretch.segment_bytes);
+        let may_pick = settled.erasures.has_deadline()
+            && settlers.iter().all(|it| settled.erasures.part_of(it.key) == Erasure::ByDeadline)
+            && until < stretch.until
+            && until != self.plan.keeping.refused;
+        let Some(runs) = settled.outlines.runs(SegmentId(segment)).filter(|_| may_pick) else {
+            return Some(settlers);
+        };
+        // No run stays, so the job leaves the segment as it is.
+        let runs = runs.iter().filter(|it| settled.erasures.part_of(it.key) == Erasure::ByDeadline);
+        let (runs, stretch) = (runs.cloned().collect(), Stretch { until, ..stretch });
+        settlers.retain(|settler| settler.from < until);
+        self.plan.passes.stretch = Some(stretch);
+        self.begin_keeping(stretch, settlers, Some(runs), Erasure::ByDeadline, is_urgent);
+        None
+    }
+
+    fn begin_keeping(
+        &mut self,
+        stretch: Stretch,
+        settlers: Vec<Settler>,
+        runs: Option<Vec<Run>>,
+        copied: Erasure,
+        is_urgent: bool,
+    ) {
         let settled = &mut self.group.log.settled;
+        let mut partitions = settled.erasures.partitions.clone();
+        // The catalog may lag behind this journal.
+        let unknown = settlers.iter().filter(|it| settings(self.catalog, it.key).is_none());
+        partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
+        let may_copy = self.catalog.level() >= ERASING_FROM && !partitions.is_empty();
+        let copied = may_copy.then(|| (copied, settled.manifest.next_file()));
         settled.is_keeping = true;
         let (group, file) = (self.group.log.id, settled.manifest.next_file());
-        let task = Keep::new(group, file, stretch, settlers, runs, compacted);
+        let task =
+            Keep::new(group, file, stretch, settlers, runs, Compacted { partitions, copied });
         let is_urgent = is_urgent || task.is_brief();
         self.run(Task::Keep(task), is_urgent);
-        None
     }
 
     /// A guess for the segments from before the start, by the journal as a whole.
@@ -100,8 +166,21 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
+    /// Begins to copy the blocks of a kept segment that are worth it. `is_late` says that a
+    /// deadline waits, which would hurry the job.
+    pub(super) fn thin_out(&mut self, is_late: bool) -> bool {
+        let (now, next) = (self.now.time, self.plan.keeping.next_thinning);
+        let gives_way = now < if is_late { next + GIVING_WAY_MAX } else { next };
+        let file = self.kept_to_thin_out().filter(|_| !gives_way || self.is_crowded());
+        let has_begun = file.is_some_and(|file| self.copy_blocks(&[file], is_worth_a_copy, false));
+        if has_begun {
+            (self.plan.keeping.thinning_since, self.plan.keeping.next_thinning) = (Some(now), now);
+        }
+        has_begun
+    }
+
     /// The oldest kept segment with blocks that should be copied.
-    pub(super) fn kept_to_thin_out(&self) -> Option<DenseId> {
+    fn kept_to_thin_out(&self) -> Option<DenseId> {
         let mut files = self.group.log.settled.manifest.files().iter();
         let found = files.find(|(_, file)| {
             let is_due = file.small_run_bytes > 0
@@ -129,7 +208,7 @@ fn blocks_too_many(file: &File) -> u64 {
 }
 
 /// Whether a block should be copied out of a kept segment that may stay otherwise.
-pub(super) fn is_worth_a_copy(block: &Block, file: &File) -> bool {
+fn is_worth_a_copy(block: &Block, file: &File) -> bool {
     block.has_small_runs()
         || file.class == Class::SegmentWithCompacted
         || (blocks_too_many(file) > 0 && u64::from(block.bytes) < SMALL_BLOCK_BYTES)

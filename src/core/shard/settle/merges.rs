@@ -1,4 +1,5 @@
-//! Chooses the next rewrite of a group's files: a merge, a round of compaction, or the scrub.
+//! Chooses the next rewrite of a group's files: a merge, a round of compaction, the scrub, or an
+//! erasure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,6 @@ use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
-use crate::shard::settle::keeping::is_worth_a_copy;
 use crate::shard::settle::{PAUSE, Settle, class_of, settings};
 use hutong_protocol::limits::{DENSE_MERGE_FILES, SMALL_BLOCK_BYTES};
 use hutong_protocol::model::failure::IoFailure;
@@ -67,16 +67,18 @@ fn frees_over(part: u64, file: &File) -> bool {
 
 impl<P: Page> Settle<'_, P> {
     /// Begins the next job of the lane. `rounds` are the partitions whose compaction is due.
-    pub(super) fn rewrite(&mut self, mut rounds: Vec<Source>) {
+    /// `is_late` says that a deadline waits for the lane.
+    pub(super) fn rewrite(&mut self, mut rounds: Vec<Source>, is_late: bool) {
         if !self.has_come(self.plan.merges.not_before) {
             return;
         }
-        for _ in 0..3 {
+        for _ in 0..4 {
             self.plan.merges.turn += 1;
-            let has_begun = match self.plan.merges.turn % 3 {
+            let has_begun = match self.plan.merges.turn % 4 {
                 0 => self.scrub(),
                 1 => self.compact(std::mem::take(&mut rounds)),
-                _ => self.merge(),
+                2 => self.merge(is_late),
+                _ => self.erase_remains(),
             };
             if has_begun {
                 return;
@@ -96,20 +98,19 @@ impl<P: Page> Settle<'_, P> {
         self.copy_blocks(&[file], |_, _| true, frees_space)
     }
 
-    fn merge(&mut self) -> bool {
+    fn merge(&mut self, is_late: bool) -> bool {
         if let Some(file) = self.wasteful_file() {
             self.copy_file(file)
         } else if let Some(files) = self.thin_files() {
             self.copy_blocks(&files, |_, _| true, false)
         } else {
-            let kept = self.kept_to_thin_out();
-            kept.is_some_and(|file| self.copy_blocks(&[file], is_worth_a_copy, false))
+            self.thin_out(is_late)
         }
     }
 
     /// Begins to copy the wanted blocks of these files into one. A kept segment has records of all
     /// classes, and takes a job for each.
-    fn copy_blocks(
+    pub(super) fn copy_blocks(
         &mut self,
         chosen: &[DenseId],
         is_wanted: fn(&Block, &File) -> bool,

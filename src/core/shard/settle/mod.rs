@@ -72,6 +72,8 @@ pub struct Plan {
     dirty: ages::Ages,
     merges: merges::Merges,
     erasing: Option<erasing::Erasing>,
+    /// No remains are erased before this time.
+    next_erasure: Time,
     scrub: damage::Scrub,
     pull: pull::Pull,
     refetch: room::Refetch,
@@ -138,15 +140,20 @@ impl<P: Page> Settle<'_, P> {
         if self.allowed < Allowed::Settling {
             return;
         }
+        self.group.log.follow_erasures(self.catalog, self.outputs);
         self.erase_journal();
         self.settle();
         self.ask_about_tombstones();
         let (rounds, is_late) = self.due_rounds();
+        let is_late = is_late || self.is_erasing_late();
         // A merge would hide the flaws that a pull finds in its sources.
         if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
-            self.rewrite(rounds);
+            self.rewrite(rounds, is_late);
         }
-        if is_late || self.is_disk_full() || self.is_crowded() || self.is_erasing_late() {
+        if is_late {
+            self.plan.keeping.on_deadline(self.now.time);
+        }
+        if is_late || self.is_disk_full() || self.is_crowded() {
             self.hurry(Lane::Rewrite);
         }
     }
@@ -177,12 +184,15 @@ impl<P: Page> Settle<'_, P> {
         }
         let Report { lane, files, outcome, .. } = report;
         let written: u64 = files.iter().map(|file| file.file_bytes).sum();
-        let is_kept = files.iter().any(|file| file.class.is_kept());
+        let kept = files.iter().find(|file| file.class.is_kept()).map_or(0, |file| file.file_bytes);
         files.into_iter().for_each(|file| self.list_in_manifest(file));
         let settled = &mut self.group.log.settled;
         match lane {
             Lane::Settle => (settled.reading, settled.is_keeping) = (None, false),
-            Lane::Rewrite => self.plan.in_use.clear(),
+            Lane::Rewrite => {
+                self.plan.in_use.clear();
+                self.plan.keeping.thinning_since = None;
+            }
             Lane::Answer => {}
         }
         if lane != Lane::Answer {
@@ -191,7 +201,7 @@ impl<P: Page> Settle<'_, P> {
         match outcome {
             Ok(Done::Settled(pass)) => {
                 settled.metrics.settled_bytes += written;
-                settled.metrics.kept_bytes += if is_kept { written } else { 0 };
+                settled.metrics.kept_bytes += kept;
                 self.on_pass(&pass);
             }
             Ok(Done::Unkept(failure)) => self.on_unkept(self.plan.passes.until(), failure),
@@ -202,9 +212,11 @@ impl<P: Page> Settle<'_, P> {
             }
             Ok(Done::Stored) => {
                 settled.metrics.pulled_bytes += written;
+                self.note_early_blocks();
                 self.on_stored(None);
             }
             Ok(Done::Checked(checked)) => self.on_checked(&checked),
+            Ok(Done::Erased(erased)) => self.on_erased(erased),
             Ok(Done::Given(given)) => self.on_given(given),
             Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
             Err(Stop::Io(failure)) => self.on_failure(lane, &failure),

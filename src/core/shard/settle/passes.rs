@@ -14,6 +14,7 @@ use crate::partition::Partition;
 use crate::partition::index::{Landmark, Retention};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::ages::Ages;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
@@ -47,7 +48,7 @@ pub(crate) struct Passes {
     /// The position and the end of the journal's last entry, if a pass has ended there.
     last_entry: Option<(Position, Position)>,
     /// The stretch of the last pass, and when it was given out if it is a copy.
-    stretch: Option<Stretch>,
+    pub stretch: Option<Stretch>,
     began: Option<Time>,
     /// The bytes a second of the last copy, if it has got anywhere.
     speed: Option<u64>,
@@ -60,7 +61,7 @@ impl Passes {
         self.stretch.map_or(Position(0), |stretch| stretch.until)
     }
 
-    /// The end of the segments that are copied and removed, however short the journal is.
+    /// The end of the segments that are settled and removed, however short the journal is.
     fn must_go(&self) -> Position {
         self.doomed.max(self.erased)
     }
@@ -138,7 +139,8 @@ impl<P: Page> Settle<'_, P> {
             return;
         }
         let is_doomed = oldest < self.plan.passes.must_go();
-        let (keys, until) = match behind > size || is_doomed {
+        let is_whole = behind > size || is_doomed;
+        let (keys, until) = match is_whole {
             true => (self.group.log.partitions.iter().map(|it| it.key).collect(), segment_end),
             false => (self.due_early(), limit.0),
         };
@@ -152,9 +154,15 @@ impl<P: Page> Settle<'_, P> {
         (self.group.log.settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
         self.plan.passes.began = None;
         let is_urgent = is_late || !self.plan.passes.urged.is_empty();
-        let settlers = match behind > size && until.0 == segment_end && !is_doomed {
-            true => self.keep(stretch, settlers, is_urgent),
-            false => Some(settlers),
+        let must_copy =
+            oldest < self.plan.passes.doomed || (is_doomed && self.catalog.level() < ERASING_FROM);
+        let settlers = if !is_whole {
+            self.note_early_blocks();
+            self.pick_out(stretch, settlers, is_urgent)
+        } else if behind > 0 && until.0 == segment_end && !must_copy {
+            self.keep(stretch, settlers, is_urgent)
+        } else {
+            Some(settlers)
         };
         let Some(settlers) = settlers else { return };
         let files = [(); 3].map(|()| self.group.log.settled.manifest.next_file());

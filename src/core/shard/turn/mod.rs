@@ -118,6 +118,7 @@ impl<P: Page> Shard<P> {
         }
         consumer_groups::append(&mut self.groups);
         for index in self.groups.indexes() {
+            self.follow_erasures(index);
             self.turn_group(index, now);
         }
     }

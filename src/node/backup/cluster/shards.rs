@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
 
-use crate::backup::source::{OpenFile, Source};
+use crate::backup::source::{OpenFile, Source, without_time};
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
 use hutong_core::shard::peers::backup_wire::{self, GroupCut};
@@ -139,7 +139,13 @@ impl OpenFile for FarFile {
 
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
         let (identity, read) = self.shard.read(self.group, self.file, at, into)?;
-        match identity == self.identity || matches!(self.file, GroupFile::Segment(_)) {
+        let is_same = match self.file {
+            GroupFile::Segment(_) => true,
+            // The blocks of another file wouldn't fit the directory that was read first.
+            GroupFile::Dense(_) => without_time(&identity) == without_time(&self.identity),
+            GroupFile::Checkpoint => identity == self.identity,
+        };
+        match is_same {
             true => Ok(read),
             false => Err(io::Error::other("it was replaced while it was read")),
         }

@@ -3,11 +3,13 @@
 //! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No segment stays
 //! open from one job to the next. So a segment that was recycled is never taken for the old one.
 
+mod erase;
 mod read_ahead;
 mod write_behind;
 
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -306,6 +308,18 @@ impl Storage for DenseFiles {
         self.link(&path, group, file, end).map_err(|error| failure("keep", &path, &error))
     }
 
+    fn erase(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        file: DenseId,
+        extents: &[Range<u64>],
+    ) -> Result<bool, IoFailure> {
+        let segment = segment_path(&self.data_dir, group, segment);
+        let path = dense_path(&self.data_dir, group, file);
+        self.erase_file(&segment, &path, extents).map_err(|error| failure("erase", &path, &error))
+    }
+
     fn discard(&mut self, group: RaftGroupId, file: DenseId) {
         self.begun.remove(&(group, file));
         remove_or_warn(&self.half_made(group, file), remove_if_there);
@@ -385,6 +399,25 @@ mod tests {
             assert!(spare.is_none_or(|it| fs::read(path.with_file_name(it)).unwrap() == content));
             assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == segment_bytes + 8192));
         }
+    }
+
+    #[test]
+    fn a_kept_segment_is_only_erased_while_it_has_one_name() {
+        let (dir, mut files) = new_files();
+        let (segment, path, mut content) =
+            (SegmentId(5), dense_path(&dir, GROUP, FILE), vec![1; 2 << 20]);
+        let (first_name, elsewhere) = (segment_path(&dir, GROUP, segment), dir.join("link"));
+        fs::write(&path, &content).unwrap();
+        fs::hard_link(&path, &first_name).unwrap();
+        let extents = [4096..12288, 16384..3 << 19];
+        assert_eq!(files.erase(GROUP, segment, FILE, &extents), Ok(false));
+        fs::rename(first_name, &elsewhere).unwrap();
+        assert!(files.erase(GROUP, segment, FILE, &extents).is_err());
+        assert!(fs::read(&path).unwrap() == content);
+        fs::remove_file(elsewhere).unwrap();
+        assert_eq!(files.erase(GROUP, segment, FILE, &extents), Ok(true));
+        extents.iter().for_each(|it| content[it.start as usize..it.end as usize].fill(0));
+        assert!(fs::read(&path).unwrap() == content);
     }
 
     #[test]

@@ -69,6 +69,12 @@ pub enum Lie {
     KeepsWrongRun,
     /// A kept segment becomes a spare when it leaves the journal, and is overwritten.
     ReusesKeptSegment,
+    /// An erasure also hits the disk block in front of an extent.
+    ErasesNeighbour,
+    /// An erasure leaves out the last disk block of each extent.
+    ErasesTooLittle,
+    /// A kept segment counts as erased before it is, so a restart forgets the rest.
+    ErasesHeaderFirst,
     /// A bit flips in the head of a batch, and the checksum of its block doesn't show that.
     SealsWithoutHead,
     /// Compaction doesn't spare the last record of a partition.

@@ -343,8 +343,11 @@ impl Plan {
             self.settling.has_large_runs = true;
             // The runs must outweigh the padding of transactions.
             self.think = if self.transactions.is_some() { 40 * MS } else { 150 * MS };
-            // A segment with records of a compacted topic is soon rewritten.
-            self.settling.topics *= random.below(2) as u32;
+            if random.chance(70) {
+                self.think = self.think.min(80 * MS);
+            } else {
+                self.settling.topics = 0;
+            }
         }
     }
 

@@ -122,6 +122,11 @@ counts! {
         settled: "dense files settled",
         /// Segments that were kept as dense files.
         kept: "kept",
+        /// Runs of kept segments that had padding in front of them.
+        padded: "padded runs",
+        /// Kept segments whose remains were erased.
+        erased: "erased",
+        torn: "erasures torn",
         merged: "merged",
         compacted: "compacted",
         /// Files of compaction that were reported while their job went on.

@@ -167,10 +167,12 @@ impl Checker<'_> {
         if !is_on || !self.plan.is_cluster() && self.hosts[0].is_damaged() {
             return None;
         }
-        replicas(self.hosts).find_map(|(node, group)| {
-            let why = self.unfinished(node, group)?;
-            Some(format!("node {node}, group {}: {why}", group.log.id))
-        })
+        replicas(self.hosts)
+            .find_map(|(node, group)| {
+                let why = self.unfinished(node, group)?;
+                Some(format!("node {node}, group {}: {why}", group.log.id))
+            })
+            .or_else(|| self.unerased())
     }
 
     fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {

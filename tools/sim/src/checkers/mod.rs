@@ -8,12 +8,14 @@
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
+//! `erasure` searches the disks for values that compaction has removed.
 
 pub mod access;
 pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
 pub mod durability;
+pub mod erasure;
 pub mod full_disks;
 pub mod groups;
 pub mod idempotence;

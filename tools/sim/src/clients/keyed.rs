@@ -54,12 +54,15 @@ impl Writer {
         let random = &mut world.random;
         self.compacts = !world.releases.may_rise() && !self.changes_policy;
         let (partitions, retained) = (random.between(1, 3) as i32, random.chance(20));
-        let keyed = Keyed {
+        let mut keyed = Keyed {
             may_compact: self.compacts,
             delete_retention_ms: random.pick(&[0, 500, 3000, 15_000]),
             min_lag_ms: random.pick(&[0, 0, 0, 2000, 12_000]),
+            has_deadline: false,
         };
-        let max_lag_ms = random.pick(&[keyed.min_lag_ms + 3000, i64::MAX]);
+        let lags = [keyed.min_lag_ms + 3000, i64::MAX, keyed.min_lag_ms + 20_000];
+        let max_lag_ms = random.pick(&lags[..2 + usize::from(world.plan.settling.has_large_runs)]);
+        keyed.has_deadline = self.compacts && max_lag_ms < i64::MAX;
         let retention_ms = if retained { random.between(10_000, 60_000) as i64 } else { -1 };
         let configs = [
             ("cleanup.policy", policy(self.compacts, retained).to_string()),
@@ -125,8 +128,10 @@ impl Behaviour for Writer {
         if !world.is_loaded() {
             return Ok(None);
         }
-        // Transactions write most of the records in their runs.
-        let think = if world.plan.transactions.is_some() { 300 * MS } else { self.think };
+        // Transactions write most of the records in their runs. So must large runs, or no segment
+        // would be kept.
+        let is_slow = world.plan.transactions.is_some() || world.plan.settling.has_large_runs;
+        let think = if is_slow { 300 * MS } else { self.think };
         let again = Ok(Some(world.random.around(think)));
         if link.is_waiting(world) {
             return again;

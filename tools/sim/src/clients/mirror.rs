@@ -56,7 +56,12 @@ impl Owner {
         ];
         let settings = settings.map(|(name, value)| (name, value.to_owned()));
         let topic = create_topic(world, id, &name, 1, &settings, (TIMEOUT / MS) as i32);
-        topic.keyed = Some(Keyed { may_compact, delete_retention_ms: 3000, min_lag_ms: 0 });
+        topic.keyed = Some(Keyed {
+            may_compact,
+            delete_retention_ms: 3000,
+            min_lag_ms: 0,
+            has_deadline: false,
+        });
         self.topic = Some((name, world.now));
         self.promotes_at = world.plan.faults_for / 2 + world.random.below(world.plan.faults_for);
     }

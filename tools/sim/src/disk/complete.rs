@@ -175,7 +175,7 @@ impl Disk {
     fn apply_remove(&mut self, group: RaftGroupId, segment: SegmentId) {
         let files = self.files(group);
         let Some(file) = files.segments.remove(&segment.0) else { return };
-        if files.spares.len() < SPARES_MAX {
+        if files.spares.len() < SPARES_MAX && !files.is_erasing {
             files.spares.push_back((segment.0, file));
         }
         // Spares count as room, too.

@@ -5,12 +5,14 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use crate::base::Random;
+use crate::base::{Lie, Random};
 use crate::disk::Disk;
+use crate::disk::faults::SECTOR_BYTES;
 use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::remains::HEADER;
 use hutong_core::dense::{Block, Directory, Storage};
-use hutong_core::journal::format::SegmentHeader;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::shard::input::IoFailure;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
@@ -56,7 +58,7 @@ impl DenseFiles {
 
     /// Whether a file is a kept segment.
     pub fn is_kept(&self, name: Name) -> bool {
-        self.files.get(&name).is_some_and(|file| SegmentHeader::decode(file).is_ok())
+        self.directory(name).is_some_and(|directory| directory.class.is_kept())
     }
 
     /// The directory of a file, if all its copies are intact.
@@ -81,6 +83,11 @@ impl DenseFiles {
         }
         let extent = self.files.get(&name)?.get(block.extent().0 as usize..)?;
         block.is_intact(key, extent).then(|| extent[block.batches(extent)].into())
+    }
+
+    fn intact_blocks(&self, name: Name) -> usize {
+        let blocks = self.directory(name).into_iter().flat_map(|directory| directory.blocks);
+        blocks.filter(|(key, block)| self.batches(name.0, *key, block).is_some()).count()
     }
 
     /// Removes a file, if it exists.
@@ -131,6 +138,14 @@ pub struct JobDisk<'a> {
     pub kept: Option<SegmentId>,
     /// A file to remove after the step. It is checked first, because a crash may bring it back.
     pub discarded: Option<Name>,
+    pub erased: Option<Erased>,
+}
+
+/// The effect of a step that has erased bytes.
+pub struct Erased {
+    pub file: DenseId,
+    pub is_torn: bool,
+    pub has_hit_block: bool,
 }
 
 impl JobDisk<'_> {
@@ -230,6 +245,45 @@ impl Storage for JobDisk<'_> {
             self.disk.dense.unfinished.remove(&(group, file));
             self.discarded = Some((group, file));
         })
+    }
+
+    fn erase(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        file: DenseId,
+        extents: &[Range<u64>],
+    ) -> Result<bool, IoFailure> {
+        if self.disk.files(group).segments.contains_key(&segment.0) {
+            return Ok(false);
+        }
+        let (name, lie) = ((group, file), self.disk.lie);
+        let intact = self.disk.dense.intact_blocks(name);
+        // The writes and the sync.
+        let result = (0..=extents.len()).try_for_each(|_| self.call());
+        let bytes = self.disk.dense.files.get_mut(&name);
+        let bytes = bytes.ok_or(IoFailure::Failed("no such file".into()))?;
+        let mut random = Random::new(segment.0 ^ u64::from(file.0) << 32);
+        for extent in extents {
+            let (mut start, mut end) = (extent.start as usize, extent.end as usize);
+            match lie {
+                _ if *extent == HEADER => {}
+                Lie::ErasesNeighbour => start -= ENTRY_ALIGN_BYTES,
+                Lie::ErasesTooLittle => end -= ENTRY_ALIGN_BYTES,
+                Lie::ErasesHeaderFirst => bytes[..HEADER.end as usize].fill(0),
+                _ => {}
+            }
+            assert_aligned(start as u64, &bytes[start..end]);
+            // A torn write leaves each sector as it was, erased, or with other bytes.
+            let fates: &[_] =
+                if result.is_ok() { &[Some(0)] } else { &[None, Some(0), Some(0xEE)] };
+            for sector in bytes[start..end].chunks_mut(SECTOR_BYTES) {
+                random.pick(fates).into_iter().for_each(|byte| sector.fill(byte));
+            }
+        }
+        let has_hit_block = self.disk.dense.intact_blocks(name) < intact;
+        self.erased = Some(Erased { file, is_torn: result.is_err(), has_hit_block });
+        result.map(|()| true)
     }
 
     fn discard(&mut self, group: RaftGroupId, file: DenseId) {

@@ -13,7 +13,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 /// The unit that a disk writes atomically.
-const SECTOR_BYTES: usize = 512;
+pub(super) const SECTOR_BYTES: usize = 512;
 
 impl Disk {
     /// Reports a journal write before it is done, if the disk lies about that.
@@ -77,6 +77,7 @@ impl Disk {
             }
         }
         self.helper.clear();
+        self.groups.values_mut().for_each(|files| files.is_erasing = false);
         self.break_promise(random);
     }
 

@@ -64,6 +64,8 @@ struct Files {
     segments: BTreeMap<u64, Segment>,
     /// Removed segments with their former numbers.
     spares: VecDeque<(u64, Segment)>,
+    /// Whether the running process keeps no spares.
+    is_erasing: bool,
     vote: Vec<u8>,
     checkpoint: Option<Vec<u8>>,
     /// Whether other nodes hold the group now, so that only its vote is left.
@@ -90,6 +92,26 @@ impl Disk {
 
     fn files(&mut self, group: RaftGroupId) -> &mut Files {
         self.groups.get_mut(&group.0).expect("a group of this node")
+    }
+
+    /// Says whether a group's removed files must go at once.
+    pub fn set_erasing(&mut self, group: RaftGroupId, is_on: bool) {
+        let files = self.files(group);
+        files.is_erasing = is_on;
+        files.spares.retain(|_| !is_on);
+    }
+
+    /// The name and the bytes of each of a group's files that can have records.
+    pub fn contents(&self, group: RaftGroupId) -> impl Iterator<Item = (String, Vec<u8>)> {
+        let files = &self.groups[&group.0];
+        let spares = files.spares.iter().map(|(number, file)| (number, file));
+        let segments = files.segments.iter().chain(spares).map(|(number, file)| {
+            let mut bytes = vec![0; file.bytes()];
+            file.read(0, &mut bytes);
+            (format!("segment {number}"), bytes)
+        });
+        let dense = self.dense.files.iter().filter(move |((of, _), _)| *of == group);
+        segments.chain(dense.map(|((_, id), bytes)| (format!("dense file {id}"), bytes.clone())))
     }
 
     /// The size of its segments.

@@ -35,6 +35,8 @@ pub struct Keyed {
     pub may_compact: bool,
     pub delete_retention_ms: i64,
     pub min_lag_ms: i64,
+    /// Whether it is always compacted, and has `max.compaction.lag.ms`.
+    pub has_deadline: bool,
 }
 
 impl Topic {

@@ -1,13 +1,14 @@
 //! The driver's part for dense files: runs jobs step by step, and reads and removes files.
 
 use crate::base::{Lie, MS, Place, ShardEvent};
-use crate::disk::dense::{JobDisk, Name};
+use crate::disk::dense::{Erased, JobDisk, Name};
 use crate::machine::Work;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
 use hutong_core::dense::{Job, Lane, Report};
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
@@ -31,6 +32,22 @@ impl World {
         }
         if self.checks.consensus.level() < FeatureLevel(3) && matches!(job.task, Task::Keep(_)) {
             return Err(format!("group {group} keeps a segment below level 3"));
+        }
+        match &job.task {
+            Task::Erase(_) if self.checks.consensus.level() < FeatureLevel(4) => {
+                return Err(format!("group {group} erases below level 4"));
+            }
+            // An erasure is short, so other crashes would seldom tear one.
+            Task::Erase(_) if self.random.chance(5 * self.plan.settling.crash_percent) => {
+                let at = self.now + self.random.around(self.plan.write);
+                self.crash_at(at, place.node);
+            }
+            Task::Keep(task) => {
+                let padded =
+                    task.runs.iter().filter(|it| it.at.is_multiple_of(ENTRY_ALIGN_BYTES as u32));
+                self.report.dense.padded += padded.count() as u64;
+            }
+            _ => {}
         }
         self.bend_job(place.node, &mut job);
         self.begin_work(place, Work::Job(job));
@@ -135,11 +152,17 @@ impl World {
         if self.lie == Lie::KeepsNoReserve {
             disk.dense.reserve = 0;
         }
-        let (finished, kept, discarded) = Default::default();
+        let (finished, kept, discarded, erased) = Default::default();
         let mut disk =
-            JobDisk { disk, is_full, calls, has_failed: false, finished, kept, discarded };
+            JobDisk { disk, is_full, calls, has_failed: false, finished, kept, discarded, erased };
         let report = job.step(&mut disk, wallclock);
-        let JobDisk { has_failed, finished, kept, discarded, .. } = disk;
+        let JobDisk { has_failed, finished, kept, discarded, erased, .. } = disk;
+        if let Some(Erased { file, is_torn, has_hit_block }) = erased {
+            self.report.dense.torn += u64::from(is_torn);
+            if has_hit_block {
+                return Err(format!("dense: node {node} erases records that file {file} lists"));
+            }
+        }
         let segment = |at: &Position| SegmentId(at.0 / self.plan.segment_bytes);
         let is_rotten =
             host.rotten.iter().any(|(group, at)| *group == job.group && kept == Some(segment(at)));
@@ -177,6 +200,10 @@ impl World {
             Ok(Done::Merged) => counts.merged += files,
             Ok(Done::Compacted { .. }) => counts.compacted += files,
             Ok(Done::Stored) => counts.pulled += files,
+            Ok(Done::Erased(ref files)) => {
+                counts.erased +=
+                    files.iter().filter(|(_, result)| *result == Ok(true)).count() as u64;
+            }
             Ok(_) => {}
             Err(_) => counts.failed += 1,
         }

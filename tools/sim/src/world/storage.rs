@@ -72,8 +72,9 @@ impl World {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
             Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
-            // No simulated file outlives its removal.
-            Output::SetErasing { .. } => {}
+            Output::SetErasing { group, is_on } => {
+                self.hosts[place.node].disk.set_erasing(group, is_on)
+            }
             Output::RemoveDense { group, file } => self.remove_dense(place.node, (group, file)),
             Output::ReadDense { group, file, read, at, bytes } => {
                 let found = self.hosts[place.node].disk.dense.files.get(&(group, file));

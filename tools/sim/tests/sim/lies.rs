@@ -145,6 +145,21 @@ mod dense {
     }
 
     #[test]
+    fn erasing_a_disk_block_of_another_topic() {
+        breaks(nodes(1), Lie::ErasesNeighbour, 1, "erases records");
+    }
+
+    #[test]
+    fn erasing_too_little() {
+        breaks(nodes(1), Lie::ErasesTooLittle, 2, "has the removed value");
+    }
+
+    #[test]
+    fn noting_an_erasure_before_it_is_done() {
+        breaks(nodes(1), Lie::ErasesHeaderFirst, 9, "has the removed value");
+    }
+
+    #[test]
     fn using_a_kept_segment_again() {
         breaks(nodes(1), Lie::ReusesKeptSegment, 3, "KAFKA_STORAGE_ERROR in answer");
     }

@@ -4,6 +4,7 @@
 //! side by side, so that consumers get them as one piece. There is no batching timer. While a write
 //! is under way more requests arrive, and these make the next entry.
 
+use crate::dense::remains::Erasure;
 use crate::journal::Blocked;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
 use crate::journal::page::{Page, align_up};
@@ -28,6 +29,7 @@ use hutong_protocol::model::time::Now;
 mod control;
 mod mirror;
 mod own;
+mod padding;
 mod transactions;
 
 /// Buffers that are reused in every turn, so that requests need no allocations.
@@ -69,6 +71,16 @@ struct RunInProgress {
     line: Run,
     /// How many of its offsets have no record.
     unused: i64,
+    /// Its part of the entry, and the number of zeros in front of it.
+    part: Erasure,
+    padding: u16,
+}
+
+impl RunInProgress {
+    fn new(partition: PartitionSlot, first: u32, line: Run) -> RunInProgress {
+        let (last, part) = (first, Erasure::Never);
+        RunInProgress { partition, first, last, line, unused: 0, part, padding: 0 }
+    }
 }
 
 const NONE: u32 = u32::MAX;
@@ -93,7 +105,9 @@ pub fn append<P: Page>(
         if log.has_enough_under_way() {
             return;
         }
-        let (count, bytes) = next_entry_size(log, is_held);
+        let padding = if log.settled.erasures.pads() { padding::BYTES_MAX } else { 0 };
+        let (count, unpadded) = next_entry_size(log, is_held);
+        let bytes = unpadded + padding;
         match log.room_for_requests(bytes) {
             Ok(()) => {}
             Err(Blocked::NoSegment) if log.refuses_records(bytes) => {}
@@ -107,14 +121,14 @@ pub fn append<P: Page>(
                 answered(batch, ProduceOutcome::NoSpace);
             }
             if log.control.is_empty()
-                || log.room_for_requests(next_entry_size(log, is_held).1).is_err()
+                || log.room_for_requests(next_entry_size(log, is_held).1 + padding).is_err()
             {
                 return;
             }
         }
         append_entry(log, workspace, EntryPlan { term, index, count, now }, &mut answered);
         if count > 0 {
-            log.settled.write_throttle.charge(bytes, now.time);
+            log.settled.write_throttle.charge(unpadded, now.time);
         }
     }
 }
@@ -166,7 +180,11 @@ fn append_entry<P: Page>(
     workspace.lines.clear();
     let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
     workspace.lines.extend(control_runs);
-    workspace.lines.extend(workspace.runs.iter().map(|run| run.line));
+    if log.settled.erasures.pads() {
+        padding::add_lines(workspace, &log.settled.erasures);
+    } else {
+        workspace.lines.extend(workspace.runs.iter().map(|run| run.line));
+    }
     if !workspace.lines.is_empty() {
         write_entry(log, workspace, &plan, control, &commands);
     }
@@ -257,8 +275,7 @@ fn place(
             last_offset,
             max_timestamp,
         };
-        let (partition, first, last) = (batch.partition, number, number);
-        workspace.runs.push(RunInProgress { partition, first, last, line, unused: 0 });
+        workspace.runs.push(RunInProgress::new(batch.partition, number, line));
     } else {
         let run = &mut workspace.runs[*slot as usize];
         match workspace.fates.get_mut(run.last as usize) {
@@ -355,6 +372,7 @@ fn grow_partitions<P: Page>(
     for run in workspace.runs.drain(..) {
         workspace.run_of_slot[run.partition.0 as usize] = NONE;
         let partition = log.partitions.get_mut(run.partition).expect("it was just seen");
+        at += usize::from(run.padding);
         partition.append(
             term,
             RunPlace {

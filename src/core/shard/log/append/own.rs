@@ -9,6 +9,7 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::{PartitionSlot, Partitions};
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Now;
@@ -20,6 +21,8 @@ pub(super) enum OwnBatch {
     Marker([u8; MARKER_BYTES]),
     Letters(Vec<u8>),
     Mirrored(Bytes),
+    /// The zeros in front of a run that begins with a disk block.
+    Padding(u16),
 }
 
 impl OwnBatch {
@@ -34,6 +37,7 @@ impl OwnBatch {
             OwnBatch::Marker(bytes) => copy(bytes),
             OwnBatch::Letters(bytes) => copy(bytes),
             OwnBatch::Mirrored(batches) => mirror::copy(batches, into, epoch),
+            OwnBatch::Padding(bytes) => copy(&[0; ENTRY_ALIGN_BYTES][..usize::from(*bytes)]),
         }
     }
 }
@@ -105,13 +109,7 @@ pub(super) fn run_of(
             last_offset: Offset(base_offset.0 - 1),
             max_timestamp: i64::MIN,
         };
-        workspace.runs.push(RunInProgress {
-            partition: slot,
-            first: NONE,
-            last: NONE,
-            line,
-            unused: 0,
-        });
+        workspace.runs.push(RunInProgress::new(slot, NONE, line));
     }
     *run
 }

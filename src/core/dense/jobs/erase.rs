@@ -1,0 +1,79 @@
+//! Erases the remains of kept segments.
+//!
+//! A file's own directory says which bytes these are. Its header goes last, when all the others are
+//! on disk. So a job that is cut short is simply done again.
+
+use crate::dense::jobs::{Done, Progress, STEP_BYTES};
+use crate::dense::remains::{HEADER, Remains, cost_of};
+use crate::dense::{Directory, Storage};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, RaftGroupId};
+
+/// The task.
+#[derive(Debug)]
+pub struct Erase {
+    /// The files with their lengths. The last one is being erased.
+    files: Vec<(DenseId, u64)>,
+    /// The rest of that file's remains, once its directory is read.
+    left: Option<Remains>,
+    erased: Erased,
+}
+
+/// For each file, whether its remains are gone. They stay while it has its name as a segment.
+pub type Erased = Vec<(DenseId, Result<bool, IoFailure>)>;
+
+impl Erase {
+    /// A task for these files and their lengths. It begins with the last one.
+    pub fn new(files: Vec<(DenseId, u64)>) -> Erase {
+        Erase { files, left: None, erased: Vec::new() }
+    }
+
+    pub(super) fn advance(&mut self, group: RaftGroupId, storage: &mut dyn Storage) -> Progress {
+        let Some(&(file, bytes)) = self.files.last() else {
+            return Progress::Done(Done::Erased(std::mem::take(&mut self.erased)));
+        };
+        let result = match self.left.take() {
+            Some(left) => Ok(left),
+            None => read_remains(group, file, bytes, storage),
+        };
+        let result = result.and_then(|left| self.erase_some(group, file, left, storage));
+        if self.left.is_none() {
+            self.files.pop();
+            self.erased.push((file, result));
+        }
+        Progress::Bytes(STEP_BYTES)
+    }
+
+    fn erase_some(
+        &mut self,
+        group: RaftGroupId,
+        file: DenseId,
+        mut left: Remains,
+        storage: &mut dyn Storage,
+    ) -> Result<bool, IoFailure> {
+        if left.extents.is_empty() {
+            return storage.erase(group, left.segment, file, &[HEADER]);
+        }
+        let (mut first, mut cost) = (left.extents.len(), 0);
+        while first > 0 && cost < STEP_BYTES as u64 {
+            first -= 1;
+            cost += cost_of(&left.extents[first]);
+        }
+        let goes_on = storage.erase(group, left.segment, file, &left.extents.split_off(first))?;
+        self.left = goes_on.then_some(left);
+        Ok(false)
+    }
+}
+
+fn read_remains(
+    group: RaftGroupId,
+    file: DenseId,
+    bytes: u64,
+    storage: &mut dyn Storage,
+) -> Result<Remains, IoFailure> {
+    let directory = Directory::read(group, file, bytes, &mut |at, into| {
+        storage.read(group, file, at, into).map_err(|failure| failure.to_string())
+    });
+    let remains = directory.and_then(|it| it.remains.ok_or("its directory has changed".into()));
+    remains.map_err(IoFailure::Failed)
+}

@@ -1,0 +1,50 @@
+//! Sets the runs of compacted topics apart in a new entry, so that they share no disk block with
+//! other records. They come last and together, so one write erases them all.
+
+use super::Workspace;
+use super::own::OwnBatch;
+use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
+use crate::journal::page::align_up;
+use crate::shard::log::erasures::Erasures;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+
+/// The most that an entry grows by. It has up to three parts, and each border needs a line, too.
+pub(super) const BYTES_MAX: usize = 3 * ENTRY_ALIGN_BYTES;
+
+const PADDING: Run = Run {
+    kind: RunKind::Padding,
+    partition: PartitionKey(0),
+    bytes: 0,
+    batches: 0,
+    base_offset: Offset(0),
+    last_offset: Offset(0),
+    max_timestamp: -1,
+};
+
+/// Sorts the runs of records into their parts, and adds their lines to those of the control items.
+#[inline(never)]
+pub(super) fn add_lines(workspace: &mut Workspace, erasures: &Erasures) {
+    let Workspace { runs, lines, run_of_slot, own, .. } = workspace;
+    runs.iter_mut().for_each(|run| run.part = erasures.part_of(run.line.partition));
+    // A run's slot stands in for its index while the runs move.
+    own.iter_mut().for_each(|(run, _)| *run = runs[*run as usize].partition.0);
+    runs.sort_by_key(|run| run.part);
+    (0..).zip(&*runs).for_each(|(index, run)| run_of_slot[run.partition.0 as usize] = index);
+    own.iter_mut().for_each(|(slot, _)| *slot = run_of_slot[*slot as usize]);
+    let borders = runs.windows(2).filter(|pair| pair[0].part != pair[1].part).count();
+    let mut at = ENTRY_HEADER_BYTES + (lines.len() + runs.len() + borders) * RUN_BYTES;
+    at += lines.iter().map(|line| line.bytes as usize).sum::<usize>();
+    let mut part = None;
+    for (index, run) in (0..).zip(runs) {
+        if part.replace(run.part).is_some_and(|before| before != run.part) {
+            run.padding = (align_up(at) - at) as u16;
+            lines.push(Run { bytes: run.padding.into(), ..PADDING });
+            own.insert(0, (index, OwnBatch::Padding(run.padding)));
+        }
+        lines.push(run.line);
+        at += usize::from(run.padding) + run.line.bytes as usize;
+    }
+    own.sort_by_key(|(run, _)| *run);
+}

@@ -1,0 +1,79 @@
+//! The compacted partitions of a group. Their runs get disk blocks of their own in an entry, so
+//! that they can be erased in a kept segment.
+
+use std::collections::BTreeMap;
+
+use crate::dense::remains::Erasure;
+use crate::metadata::Catalog;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The cluster level from which on followers accept a segment that is closed early.
+pub const CLOSING_FROM: FeatureLevel = FeatureLevel(3);
+/// The cluster level from which on entries have padding, and kept segments have remains.
+pub const ERASING_FROM: FeatureLevel = FeatureLevel(4);
+
+/// A group's extract of the catalog.
+#[derive(Debug, Default)]
+pub(crate) struct Erasures {
+    pub partitions: BTreeMap<PartitionKey, Erasure>,
+    /// Whether the journal keeps its segments. Only then does padding save a topic without a
+    /// deadline anything: the rewrite of these segments.
+    pub is_busy: bool,
+    /// The largest erasure of any partition, if the cluster's level allows padding.
+    largest: Erasure,
+    forbids_spares: bool,
+    /// Whether there may be a deadline that the catalog doesn't know of.
+    pub is_in_doubt: bool,
+    /// The catalog's version and that doubt, when the catalog was last read.
+    seen: (u64, bool),
+}
+
+impl Erasures {
+    /// Catches up with the catalog. Returns whether the group must do without spares, if that is
+    /// news.
+    #[inline(always)]
+    pub fn follow(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
+        if self.seen == (catalog.version, self.is_in_doubt) {
+            None
+        } else {
+            self.read(catalog, group)
+        }
+    }
+
+    #[cold]
+    fn read(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
+        self.seen = (catalog.version, self.is_in_doubt);
+        self.partitions.clear();
+        for topic in catalog.topics() {
+            let erasure = match topic.config.compaction {
+                Some(rules) if rules.max_lag_ms < i64::MAX => Erasure::ByDeadline,
+                Some(_) => Erasure::InSpareTime,
+                None => continue,
+            };
+            let here = topic.partitions.iter().filter(|it| it.group == group);
+            self.partitions.extend(here.map(|it| (it.key, erasure)));
+        }
+        let largest = self.partitions.values().copied().max();
+        self.largest = largest.filter(|_| catalog.level() >= ERASING_FROM).unwrap_or_default();
+        let is_on = self.is_in_doubt
+            || (largest == Some(Erasure::ByDeadline) && catalog.level() >= CLOSING_FROM);
+        (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
+    }
+
+    /// Whether runs with a deadline are set apart.
+    pub fn has_deadline(&self) -> bool {
+        self.largest == Erasure::ByDeadline
+    }
+
+    /// Whether any runs are set apart.
+    pub fn pads(&self) -> bool {
+        self.largest > Erasure::Never && (self.is_busy || self.has_deadline())
+    }
+
+    /// The part of an entry in which a partition's run lies.
+    pub fn part_of(&self, key: PartitionKey) -> Erasure {
+        let erasure = self.partitions.get(&key).copied();
+        erasure.filter(|it| self.is_busy || *it == Erasure::ByDeadline).unwrap_or_default()
+    }
+}

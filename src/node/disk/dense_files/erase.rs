@@ -1,0 +1,59 @@
+//! Erases bytes of a kept segment in place.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+use nix::fcntl::{FallocateFlags, fallocate};
+
+use super::DenseFiles;
+use crate::os::aligned::{open_direct, sync_dir};
+use hutong_core::dense::Storage;
+
+/// An extent of this size becomes a hole. Smaller holes would scatter the disk's free space.
+const HOLE_BYTES_MIN: u64 = 1 << 20;
+
+impl DenseFiles {
+    /// Erases extents of the file at `path`, unless its name as a `segment` still exists.
+    pub(super) fn erase_file(
+        &mut self,
+        segment: &Path,
+        path: &Path,
+        extents: &[Range<u64>],
+    ) -> io::Result<bool> {
+        if segment.try_exists()? {
+            return Ok(false);
+        }
+        // After a loss of power, the journal must not get a segment back whose entries are broken.
+        sync_dir(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
+        let file = open_direct(path, false, 0)?;
+        // A copy of the directory that was made of links may have it in its journal.
+        if file.metadata()?.nlink() > 1 || path.is_symlink() {
+            return Err(io::Error::other("it has a second name"));
+        }
+        for extent in extents {
+            if extent.end - extent.start < HOLE_BYTES_MIN || punch(&file, extent).is_err() {
+                self.write_zeros(&file, extent)?;
+            }
+        }
+        file.sync_data().map(|()| true)
+    }
+
+    fn write_zeros(&mut self, file: &File, extent: &Range<u64>) -> io::Result<()> {
+        let piece_bytes = self.piece_bytes();
+        for at in extent.clone().step_by(piece_bytes) {
+            let zeros = &mut self.piece.bytes_mut()[..piece_bytes.min((extent.end - at) as usize)];
+            zeros.fill(0);
+            file.write_all_at(zeros, at)?;
+            self.give_way();
+        }
+        Ok(())
+    }
+}
+
+fn punch(file: &File, extent: &Range<u64>) -> nix::Result<()> {
+    let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    fallocate(file, flags, extent.start as i64, (extent.end - extent.start) as i64)
+}
