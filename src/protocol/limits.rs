@@ -375,15 +375,18 @@ pub const SHARE_OFFSETS_PER_REQUEST_MAX: usize = 200_000;
 /// How many queues a Raft group may have. Each is one share group's state in one partition.
 pub const QUEUES_MAX: usize = 100_000;
 
-/// How many records of one priority may wait in a queue for a retry or a dead letter. Beyond that,
-/// new records aren't delivered.
+/// Up to this product of a share group's members and a topic's partitions, each member gets all.
+pub const SHARE_ASSIGNED_MAX: usize = 1_000;
+
+/// How many records of one priority may wait in a queue for a retry, their key or a dead letter.
+/// Beyond that, new records aren't delivered.
 pub const QUEUE_UNFINISHED_MAX: u64 = 100_000;
 
 /// How many stretches of delayed records a queue may have for one priority. Beyond that, new
 /// records aren't looked at.
-pub const QUEUE_STRETCHES_MAX: usize = 50_000;
+pub const QUEUE_STRETCHES_MAX: usize = 70_000;
 
-/// How many bytes of a partition one stretch of delayed records covers.
+/// How many bytes of a partition one stretch of delayed records covers, while there are few.
 pub const QUEUE_STRETCH_BYTES: usize = 256 << 10;
 
 /// How many ranges of unfinished records all queues of a Raft group may have, and how many

@@ -237,7 +237,7 @@ test("a share group shows what its records wait for", async () => {
   await open("group?group=workers");
   await see("Oldest record");
   const cells = await page.getByRole("row", { name: "jobs" }).locator("td").allTextContents();
-  assert.deepEqual(cells.slice(-6, -1), ["23", "0", "17", "0", "0"]);
+  assert.deepEqual(cells.slice(-7, -2), ["23", "0", "17", "0", "0"]);
   await look("queue");
 });
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cli::output::{Column, columns, human_age, or_dash};
 use hutong_client::queue::describe::{Queue, Queues};
+use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::text::printable;
 
 /// A table, or nothing if there are no queues.
@@ -26,7 +27,24 @@ pub fn to_text(queues: &Queues) -> String {
             or_dash(age_ms.map(|ms| human_age(Duration::from_millis(ms as u64))))
         }),
     ];
-    if queues.is_empty() { String::new() } else { columns(2, &Vec::from_iter(queues), all) }
+    if queues.is_empty() { return String::new(); }
+let mut text = columns(2, &Vec::from_iter(queues), all);
+for ((topic, partition), queue) in queues {
+    for trouble in queue.state.into_iter().flat_map(troubles) {
+        text += &format!("  Partition {partition} of {} {trouble}.\n", printable(topic));
+    }
+}
+text
+}
+
+fn troubles(state: QueueState) -> impl Iterator<Item = String> {
+    let QueueState { lost, stalled, key_backlog, key_offset, .. } = state;
+    let all = [
+        (lost, format!("has lost {lost} unfinished records: see hutong.retention.queues")),
+        (stalled, "is stalled and takes no new records: the broker's log names the bound".into()),
+        (key_backlog, format!("has {key_backlog} records with the key of offset {key_offset}")),
+    ];
+    all.into_iter().filter(|(count, _)| *count > 0).map(|(_, words)| words)
 }
 
 /// An object for each queue.
@@ -43,6 +61,11 @@ pub fn to_json(queues: &Queues) -> impl Iterator<Item = Value> {
             "dying": state.map(|it| it.dying),
             "dead": state.map(|it| it.dead),
             "oldest_age_ms": state.map(|it| it.age_ms),
+            "due_wait_ms": state.map(|it| it.wait_ms),
+            "lost": state.map(|it| it.lost),
+            "stalled": state.map(|it| it.stalled > 0),
+            "key_backlog": state.map(|it| it.key_backlog),
+            "key_offset": state.filter(|it| it.key_backlog > 0).map(|it| it.key_offset),
         })
     })
 }

@@ -12,7 +12,7 @@ use super::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Tables, boolean,
     change_settings, find, int,
 };
-use super::share_config::{SHARE_SETTINGS, ShareConfig};
+use super::share_config::{ORDER, SHARE_SETTINGS, ShareConfig};
 use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 use hutong_protocol::model::release::FeatureLevel;
@@ -101,7 +101,8 @@ impl GroupConfigs {
             let of_brokers = format!("group.{}", setting.name);
             let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
                 Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
-                Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
+                Err(_) if setting.name == ORDER && level < FeatureLevel::JOBS => return None,
+Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
                 Err(_) => own.map(|_| setting.describe(None))?,
             };
             if let Some(value) = own {

@@ -20,6 +20,7 @@ const BACKOFF_MAX_MS: &str = "hutong.backoff.max.ms";
 const DELAY_MS: &str = "hutong.delay.ms";
 const PAUSED: &str = "hutong.paused";
 const FILTER: &str = "hutong.filter";
+pub(super) const ORDER: &str = "hutong.order";
 
 const READ_COMMITTED: &str = "read_committed";
 
@@ -73,6 +74,10 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
         "With NAME=A,B the group only gets records whose header NAME is A or B, and passes over \
          all others.",
     ),
+    text(ORDER, "none", Rule::OneOf(&["none", "key"])).about(
+        "With key, a record is only delivered once the earlier ones with its key are finished. It \
+         needs level 4 of the cluster.",
+    ),
 ];
 
 /// Where a share group begins to read a topic.
@@ -100,7 +105,7 @@ pub struct ShareConfig {
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
     pub delay_ms: u32,
-    pub is_paused: bool,
+    pub is_paused: bool, pub is_ordered: bool,
     /// The name of a header, and the values that pass.
     pub filter: Option<(String, Vec<String>)>,
 }
@@ -154,7 +159,7 @@ impl ShareConfig {
             backoff_ms: number(BACKOFF_MS),
             backoff_max_ms: number(BACKOFF_MAX_MS),
             delay_ms: number(DELAY_MS),
-            is_paused: is_on(PAUSED),
+            is_paused: is_on(PAUSED), is_ordered: value(ORDER) == "key",
             filter: match value(FILTER).as_str() {
                 "" => None,
                 filter => Some(filter_of(filter).ok_or_else(|| invalid(FILTER, filters))?),

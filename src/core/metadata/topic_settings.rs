@@ -29,6 +29,7 @@ pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(super) const DELAY_MS: &str = "hutong.delay.ms";
 pub(super) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
 pub(super) const PRIORITIES: &str = "hutong.priorities";
+pub(super) const RETENTION_QUEUES: &str = "hutong.retention.queues";
 pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// The items of [`CLEANUP_POLICY`].
@@ -53,7 +54,8 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[TOPIC_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
-        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS],
+        _ if level < FeatureLevel::JOBS => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS],
+_ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, OF_LEVEL_4, KEPT_LATER, TOPIC_SETTINGS],
     }
 }
 
@@ -82,6 +84,13 @@ pub(super) const OF_LEVEL_3: &[Setting] = &[
          removes it.",
     ),
 ];
+
+pub(super) const OF_LEVEL_4: &[Setting] =
+    &[text(RETENTION_QUEUES, "ignore", Rule::OneOf(&["ignore", "wait", "follow"])).about(
+        "With wait, retention only deletes records that all share groups of the topic have \
+         finished. With follow, it deletes these at once, however young they are. Both keep all \
+         records while the topic has no share group. It needs level 4 of the cluster.",
+    )];
 
 /// The settings of compaction, which the first level accepts without effect or with fewer values.
 /// They keep all earlier values, because topics may have them already.

@@ -1,10 +1,14 @@
 //! The ends of deliveries: a consumer's verdict, a lock that runs out, and a session that is lost.
+//!
+//! A lock that has ended with its connection or its leader leaves a *claim*. Until the record is
+//! delivered again, its consumer's next verdict or renewal brings the lock back.
 
 use std::ops::Range;
 
+use super::lane::Claim;
 use super::live::{Env, Live, Lock, Owner};
 use super::ranges::size;
-use super::record::{Cause, Span};
+use super::record::{Cause, GIVEN_BACK, Span};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::time::Time;
@@ -74,19 +78,21 @@ impl Live {
     pub fn acknowledge(
         &mut self,
         env: &Env<'_>,
-        owner: Owner,
-        start: i64,
+        (owner, member): (Owner, u64), start: i64,
         all: &[Acknowledgement],
     ) -> Result<bool, Refusal> {
         let start = start.max(self.log_start);
         let counted = all.iter().map(|(it, verdict)| (it.start.max(start)..it.end, *verdict));
         let counted = counted.filter(|(offsets, _)| !offsets.is_empty());
         let seen = self.lanes.iter().map(|lane| lane.next).fold(0, i64::max);
-        for (offsets, verdict) in counted.clone() {
+        let mut has_claims = false;
+for (offsets, verdict) in counted.clone() {
             let own = self.locks.within(offsets.clone()).filter(|(_, lock)| lock.owner == owner);
-            if offsets.end > seen && self.locks.count() > 0 {
+            let missing = size(&offsets) - own.map(|(part, _)| size(&part)).sum::<u64>();
+has_claims |= missing > 0;
+if offsets.end > seen && self.locks.count() > 0 {
                 return Err(invalid("An acknowledgement names records that weren't delivered."));
-            } else if own.map(|(part, _)| size(&part)).sum::<u64>() != size(&offsets) {
+            } else if missing > 0 && missing != self.claimed(member, &offsets) {
                 return Err(NOT_LOCKED);
             } else if verdict == Verdict::Renew && !env.rules.may_renew {
                 let why = "The group's share.renew.acknowledge.enable is false.";
@@ -94,14 +100,34 @@ impl Live {
             }
         }
         for (offsets, verdict) in counted.clone() {
-            for (offsets, lock) in self.locks.take(offsets) {
+            if has_claims { self.lock_again(owner, &offsets); }
+for (offsets, lock) in self.locks.take(offsets) {
                 self.judge(env, offsets, lock, verdict);
             }
         }
         Ok(counted.into_iter().any(|(_, verdict)| verdict != Verdict::Renew))
     }
 
-    fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Verdict) {
+    /// On how many of these offsets a member has a claim.
+fn claimed(&self, member: u64, offsets: &Range<i64>) -> u64 {
+    let claims = self.lanes.iter().flat_map(|lane| lane.claims.within(offsets.clone()));
+    let own = claims.filter(|(_, claim)| claim.member.is_none_or(|it| it == member));
+    own.map(|(part, _)| size(&part)).sum()
+}
+
+/// Turns the claims on these offsets into locks, for the verdict that follows.
+fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
+    for (lane, at) in self.lanes.iter_mut().zip(0..) {
+        for (offsets, Claim { deliveries, due, .. }) in lane.claims.take(offsets.clone()) {
+            lane.take_ready(offsets.clone());
+            lane.take_later(offsets.clone(), due);
+            lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
+            self.locks.put(offsets, Lock { owner, until: Time(0), lane: at, deliveries });
+        }
+    }
+}
+
+fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Verdict) {
         let count = size(&offsets);
         let span = match verdict {
             Verdict::Gap => None,
@@ -111,7 +137,7 @@ impl Live {
             }
             Verdict::Release => {
                 self.counts.released += count;
-                self.after_failure(env, count, lock, true)
+                self.after_failure(env, count, lock, GIVEN_BACK)
             }
             Verdict::Reject => {
                 self.counts.rejected += count;
@@ -126,13 +152,13 @@ impl Live {
         self.lanes[usize::from(lock.lane)].put(offsets, span);
     }
 
-    /// What becomes of records whose delivery has failed.
+    /// What becomes of records whose delivery has failed. Without a backoff, they are due `at_once`.
     fn after_failure(
         &mut self,
         env: &Env<'_>,
         count: u64,
         lock: Lock,
-        waits: bool,
+        at_once: i64,
     ) -> Option<Span> {
         let (rules, deliveries) = (&env.rules, lock.deliveries);
         if u32::from(deliveries) >= rules.deliveries_max {
@@ -141,7 +167,7 @@ impl Live {
         let doubled = i64::from(rules.backoff_ms) << (deliveries - 1).min(31);
         let backoff = doubled.min(rules.backoff_max_ms.into());
         // A part of this millisecond has passed already.
-        let due = if waits && backoff > 0 { env.now.wallclock.0 + backoff + 1 } else { 0 };
+        let due = if backoff > 0 { env.now.wallclock.0 + backoff + 1 } else { at_once };
         Some(Span::Open { deliveries, due })
     }
 
@@ -152,22 +178,27 @@ impl Live {
 
     /// Ends the locks whose time is up.
     pub fn expire(&mut self, env: &Env<'_>) {
-        self.unlock(env, true, |lock| lock.until <= env.now.time);
+        self.unlock(env, None, |lock| lock.until <= env.now.time);
         let next = self.locks.iter().map(|(_, lock)| lock.until).fold(Time::NEVER, Time::min);
         self.next_expiry = next.max(env.now.time.after_ms(EXPIRY_INTERVAL_MS));
     }
 
-    /// Ends the locks of a session that is gone. That isn't the records' fault, so they don't wait.
-    pub fn release_all(&mut self, env: &Env<'_>, owner: Owner) {
-        self.unlock(env, false, |lock| lock.owner == owner);
+    /// Ends the locks of a session that is gone. If its connection was lost, `member` may claim them.
+pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
+self.unlock(env, member, |lock| lock.owner == owner);
     }
 
-    fn unlock(&mut self, env: &Env<'_>, waits: bool, ends: impl Fn(&Lock) -> bool) {
+    fn unlock(&mut self, env: &Env<'_>, member: Option<u64>, ends: impl Fn(&Lock) -> bool) {
         for (offsets, lock) in self.locks.iter().filter(|(_, it)| ends(it)).collect::<Vec<_>>() {
             self.locks.take(offsets.clone());
             self.counts.expired += size(&offsets);
-            let span = self.after_failure(env, size(&offsets), lock, waits);
-            self.lanes[usize::from(lock.lane)].put(offsets, span);
-        }
-    }
+            let at_once = if member.is_some() { 0 } else { GIVEN_BACK };
+let span = self.after_failure(env, size(&offsets), lock, at_once);
+let lane = &mut self.lanes[usize::from(lock.lane)];
+let parked = lane.parked();
+lane.put(offsets.clone(), span);
+// A record from before order was switched on may have to wait for its key.
+if let (Some(_), Some(Span::Open { deliveries, due })) = (member, span) && lane.parked() == parked {
+    lane.claims.put(offsets, Claim { member, deliveries, due });
 }
+}}}

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::letters::Letters;
-use super::live::{Env, Live};
+use super::live::{Env, Live, Owner};
 use super::members::Members;
 use super::record::{QueueId, Record};
 use super::store::{Queue, Store};
@@ -16,6 +16,9 @@ use hutong_protocol::model::time::Time;
 
 /// How long a record may wait if nobody waits for it. A crash loses the counts of this time.
 const LAZY_MS: u32 = 100;
+
+/// How long a new leader keeps records for the consumers that had them, unless locks are shorter.
+const HOLD_MS: u32 = 5_000;
 
 /// With this much that isn't applied, nothing more is delivered, and no letter is written.
 const UNAPPLIED_BYTES_MAX: usize = 8 * ENTRY_BYTES_TARGET;
@@ -29,6 +32,8 @@ pub struct Leader {
     /// The members of the share groups that this Raft group coordinates.
     pub members: Members,
     pub bounds: QueueBounds,
+/// How many records of all queues wait for others with their keys.
+pub parked: u64,
     queues: BTreeMap<QueueId, Live>,
     /// Its own part has the letters of the batches that weren't taken yet, by their numbers.
     outbox: Outbox<(), (), BTreeMap<u64, Vec<Letters>>>,
@@ -48,7 +53,7 @@ impl Leader {
         Leader {
             members,
             bounds,
-            queues: BTreeMap::new(),
+            parked: 0, queues: BTreeMap::new(),
             outbox: Outbox::new(BTreeMap::new()),
             append_at: Time::NEVER,
             expiries: BTreeSet::new(),
@@ -62,7 +67,21 @@ impl Leader {
         self.queues.get(&id)
     }
 
-    /// The number with which a queue has begun, if it has.
+    /// A queue as this leader finds it at its first use.
+pub(crate) fn load(&self, stored: &Queue, env: &Env<'_>) -> Live {
+    let led_ms = env.now.time.since(self.members.since.0).as_millis() as i64;
+    let hold_ms = i64::from(HOLD_MS.min(env.rules.lock_ms));
+    let mut live = Live::of(stored, Some(env.now.wallclock.0 - led_ms + hold_ms));
+    live.follow(env);
+    live
+}
+
+/// The sessions that have locks, with repetitions.
+pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
+    self.expiries.iter().flat_map(|(_, id)| self.queues[id].locks.iter().map(|it| it.1.owner))
+}
+
+/// The number with which a queue has begun, if it has.
     pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
@@ -102,7 +121,7 @@ impl Leader {
         self.forget(id);
         let batch = self.outbox.batch();
         record(&mut batch.records);
-        let mut live = Live::of(queue);
+        let mut live = Live::of(queue, None);
         (live.begun_in, self.append_at) = (batch.number, Time(0));
         self.queues.insert(id, live);
         self.dying.extend(queue.has_dying().then_some(id));
@@ -117,7 +136,7 @@ impl Leader {
     }
 
     fn forget(&mut self, id: QueueId) {
-        if let Some(live) = self.queues.remove(&id) {
+        if let Some(live) = self.queues.remove(&id) { self.parked -= live.parked();
             self.expiries.remove(&(live.next_expiry, id));
         }
         self.dying.remove(&id);
@@ -140,12 +159,15 @@ impl Leader {
     ) -> Option<T> {
         let live = match self.queues.get_mut(&id) {
             Some(live) => live,
-            None => self.queues.entry(id).or_insert(Live::of(store.get(id)?)),
-        };
-        let expiry = live.next_expiry;
-        live.cut(env.log_start);
-        let (result, letters) = work(live);
-        if live.next_expiry != expiry {
+            None => {
+let live = self.load(store.get(id)?, env);
+self.queues.entry(id).or_insert(live)
+}};
+let (expiry, parked) = (live.next_expiry, live.parked());
+live.follow(env);
+let (result, letters) = work(live);
+self.parked = self.parked + live.parked() - parked;
+if live.next_expiry != expiry {
             self.expiries.remove(&(expiry, id));
             self.expiries.extend(Some((live.next_expiry, id)).filter(|(at, _)| *at != Time::NEVER));
         }

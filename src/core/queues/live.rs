@@ -6,17 +6,17 @@
 
 use std::ops::Range;
 
-use super::lane::Lane;
+use super::chains::Chains;
+use super::lane::{Bound, Lane};
 use super::ranges::{Ranges, size};
 use super::record::{Edit, Span};
 use super::store::Queue;
 use hutong_protocol::kafka::share::Acquired;
-use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::QueueBounds;
 use hutong_protocol::model::time::{Now, Time};
 
-/// One read takes listed records that are this close together, with those between them.
-const NEAR_OFFSETS: i64 = 64;
+/// How soon a queue looks again whether the other queues of its Raft group have made room.
+const SHARED_BOUND_MS: i64 = 500;
 
 /// The share session that holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +37,9 @@ pub struct Rules<'a> {
     pub has_due_times: bool,
     /// Whether a record that ends badly gets a dead letter.
     pub has_letters: bool,
+/// Whether the records of a key come one after the other.
+pub is_ordered: bool,
+pub is_paused: bool,
     /// The name of a header, and the values that pass.
     pub filter: Option<&'a (String, Vec<String>)>,
 }
@@ -51,6 +54,8 @@ pub struct Env<'a> {
     pub end: i64,
     /// How many spans and stretches all queues of the Raft group have.
     pub places: (usize, usize),
+/// How many of their records wait for others with their keys.
+pub parked: u64,
     pub bounds: QueueBounds,
 }
 
@@ -64,7 +69,7 @@ pub struct Want {
     pub lane: Option<usize>,
     /// Whether it has records from any queue.
     pub has_records: bool,
-    /// Whether it has a record in its last delivery, which must stay alone.
+    /// Whether it has last deliveries, which no other record may join.
     pub is_alone: bool,
 }
 
@@ -80,7 +85,9 @@ impl Want {
 pub enum Kind {
     /// To deliver them again.
     Again,
-    /// To deliver them for the first time, after they were sifted.
+/// To deliver them for the last time.
+Last,
+/// To deliver them for the first time, after they were sifted.
     Fresh,
     /// To deliver them from `next` on, without a look at them.
     New,
@@ -88,6 +95,13 @@ pub enum Kind {
     Sift,
     /// To sift a stretch again.
     Wake,
+/// To learn the keys of listed records.
+Keys,
+}
+
+impl Kind {
+/// Whether the records go to a consumer.
+pub fn delivers(self) -> bool { !matches!(self, Kind::Sift | Kind::Wake | Kind::Keys) }
 }
 
 /// The next read for a fetch.
@@ -100,6 +114,8 @@ pub struct Step {
     pub offsets: Range<i64>,
     /// How many records may be acquired.
     pub records: usize,
+/// Whether the offsets reach further than these need, to get past a gap.
+pub is_wide: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,22 +181,24 @@ pub struct Live {
     /// The leader's batch that has its beginning, or 0.
     pub(super) begun_in: u64,
     pub counts: Counts,
+/// How many of the lost records the log has told of.
+pub lost_in_log: u64,
     /// The last look at the record at the start offset, unless the queue was empty then.
     pub oldest: Option<Oldest>,
 }
 
 impl Live {
-    /// A queue without locks.
-    pub(crate) fn of(stored: &Queue) -> Live {
+    /// A queue without locks. Records that consumers may still have wait until `held_until`.
+pub(crate) fn of(stored: &Queue, held_until: Option<i64>) -> Live {
         Live {
             number: stored.number,
-            lanes: stored.lanes.iter().map(Lane::of).collect(),
+            lanes: stored.lanes.iter().map(|lane| Lane::of(lane, held_until)).collect(),
             stored_next: stored.lanes.iter().map(|lane| lane.next).collect(),
             locks: Ranges::default(),
             next_expiry: Time::NEVER,
             log_start: 0,
             begun_in: 0,
-            counts: Counts::default(),
+            counts: Counts::default(), lost_in_log: 0,
             oldest: None,
         }
     }
@@ -197,15 +215,35 @@ impl Live {
         edits
     }
 
-    /// Finishes the records before the log start.
-    pub(super) fn cut(&mut self, start: i64) {
+    /// Follows the time, the settings and the log start.
+pub(crate) fn follow(&mut self, env: &Env<'_>) {
+    for (lane, at) in self.lanes.iter_mut().zip(0..) {
+        lane.now = env.now.wallclock.0;
+        lane.retries.follow(env.rules.deliveries_max, lane.now);
+        if let Some(mut chains) = lane.chains.take_if(|_| !env.rules.is_ordered) {
+            lane.free(&chains.unpark(i64::MAX));
+        } else if env.rules.is_ordered && lane.chains.is_none() {
+            let locked = self.locks.iter().filter(|(_, lock)| lock.lane == at);
+            let mut unread = Ranges::default();
+            lane.listed().chain(locked.map(|it| it.0)).for_each(|it| unread.put(it, ()));
+            // Dying records may be deleted already.
+            unread.take(0..env.log_start);
+            let long = env.bounds.unfinished / 10;
+            lane.chains = Some(Box::new(Chains::new(unread, env.now.time.0, long)));
+        }
+    }
+    self.cut(env.log_start);
+}
+
+/// Finishes the records before the log start.
+fn cut(&mut self, start: i64) {
         if start <= self.log_start {
             return;
         }
         self.log_start = start;
         self.counts.lost += size(&(self.first_unseen()..start));
         self.counts.lost += self.lanes.iter_mut().map(|lane| lane.cut(start)).sum::<u64>();
-        for (offsets, lock) in self.locks.take(0..start) {
+        for (offsets, lock) in self.locks.take(0..start) { self.counts.lost += size(&offsets);
             self.lanes[usize::from(lock.lane)].note(offsets, None);
         }
     }
@@ -214,26 +252,28 @@ impl Live {
         self.lanes.iter().map(|lane| lane.next).min().expect("it has a lane")
     }
 
-    /// What its unfinished records wait for. Start and lag are left to the store.
-    pub fn census(&self, env: &Env<'_>) -> QueueState {
-        let mut state = QueueState::default();
-        for lane in &self.lanes {
-            let (ready, waiting) = lane.ready_and_waiting(env.now.wallclock.0);
-            state.ready += ready as i64;
-            state.waiting += waiting as i64;
-            state.dying += lane.dying.offsets() as i64;
-        }
-        let is_held = self.lanes.iter().all(|lane| is_held(lane, env));
-        let unseen = if is_held { &mut state.waiting } else { &mut state.ready };
-        *unseen += size(&(self.first_unseen()..env.end)) as i64;
-        QueueState { locked: self.locks.offsets() as i64, dead: self.counts.dead as i64, ..state }
-    }
+    pub(super) fn parked(&self) -> u64 { self.lanes.iter().map(Lane::parked).sum() }
 
-    /// When a record that isn't due yet will be, in milliseconds since 1970.
+/// A quick guess of how many records consumers could get now.
+pub fn offer(&self, env: &Env<'_>) -> u64 {
+    let listed: u64 = self.lanes.iter().map(|lane| lane.ready(env.now.wallclock.0)).sum();
+    let is_open = |lane: &Lane| !lane.is_held(env) && lane.unfinished() < env.bounds.unfinished;
+    let has_more = self.lanes.iter().any(is_open);
+    listed + if has_more { size(&(self.first_unseen()..env.end)) } else { 0 }
+}
+
+/// Whether the headers of records decide about their turn.
+pub(super) fn sorts(&self, rules: &Rules<'_>) -> bool {
+    self.lanes.len() > 1 || rules.has_due_times || rules.filter.is_some()
+}
+
+/// When a record that isn't due yet will be, in milliseconds since 1970.
     pub fn next_due(&self, env: &Env<'_>) -> Option<i64> {
         let times = self.lanes.iter().flat_map(|lane| {
             let grown = lane.young.map(|young| young.saturating_add(env.rules.delay_ms));
-            lane.due_times().into_iter().chain([grown])
+            let is_crowded = lane.stalled(env) == Some(Bound::Shared);
+let room = is_crowded.then_some(env.now.wallclock.0 + SHARED_BOUND_MS);
+lane.due_times().into_iter().chain([grown, room])
         });
         times.flatten().filter(|due| *due > env.now.wallclock.0).min()
     }
@@ -244,33 +284,28 @@ impl Live {
         if records == 0 {
             return None;
         }
-        let rules = &env.rules;
-        let sifts = self.lanes.len() > 1 || rules.has_due_times || rules.filter.is_some();
-        let lanes = self.lanes.iter_mut().enumerate().rev();
+        let sifts = self.sorts(&env.rules) || env.rules.is_ordered;
+let lanes = self.lanes.iter_mut().enumerate().rev();
         lanes.filter(|(at, _)| want.lane.is_none_or(|own| own == *at)).find_map(|(at, lane)| {
             lane.promote(env.now.wallclock.0);
-            let new = next_new(lane, env, sifts, records);
-            let may_retry = |(_, count): &(_, u16)| !(want.has_records && is_last(*count, rules));
-            let retries = match new {
-                None => records,
-                Some(_) if lane.is_new_first => 0,
-                Some(_) => want.retries.min(records),
-            };
-            let ((kind, offsets), records) = match lane.again.first().filter(may_retry) {
-                Some(_) if retries > 0 => ((Kind::Again, near(&lane.again, retries)?), retries),
-                _ => (new?, records),
-            };
-            Some(Step { number: self.number, lane: at, kind, offsets, records })
-        })
-    }
+            let (kind, offsets, records) = next_turn(lane, env, want, sifts, records)?;
+let is_wide = lane.skipped > records as u64;
+Some(Step { number: self.number, lane: at, kind, offsets, records, is_wide })
+})
+}
 
-    fn free_locks(&self, env: &Env<'_>) -> usize {
+fn free_locks(&self, env: &Env<'_>) -> usize {
         u64::from(env.rules.locks_max).saturating_sub(self.locks.offsets()) as usize
     }
 
     /// Whether the queue is still the one that this step was for.
     pub fn knows(&self, step: &Step) -> bool {
-        step.number == self.number
+        // Order may have been switched on during the read.
+let fits = |chains: &Chains| match step.kind {
+    Kind::New => false,
+    kind => kind == Kind::Keys || chains.unread.count() == 0,
+};
+step.number == self.number && self.lanes[step.lane].chains.as_deref().is_none_or(fits)
     }
 
     /// Notes that the batch at an offset is too young for the delay.
@@ -282,28 +317,32 @@ impl Live {
     }
 
     /// How many of these offsets are available for a step that delivers.
-    pub fn available(&self, step: &Step, offsets: Range<i64>) -> usize {
-        let lane = &self.lanes[step.lane];
-        (match step.kind {
-            Kind::Again => lane.again.within(offsets).map(|(part, _)| size(&part)).sum(),
-            Kind::Fresh => lane.fresh.within(offsets).map(|(part, _)| size(&part)).sum(),
-            _ => size(&(offsets.start.max(lane.next)..offsets.end)),
+    pub fn available(&mut self, step: &Step, offsets: Range<i64>) -> usize {
+let lane = &mut self.lanes[step.lane];
+(match lane.source(step.kind) {
+Some(ready) => ready.within(offsets).map(|(part, _)| size(&part)).sum(),
+_ => size(&(offsets.start.max(lane.next)..offsets.end)),
         }) as usize
     }
 
     /// Finishes the available ones of these offsets, which have no record for the share group.
     pub fn skip(&mut self, step: &Step, offsets: Range<i64>) {
         let lane = &mut self.lanes[step.lane];
-        let gone = match step.kind {
-            Kind::Again => lane.again.take(offsets),
-            Kind::Fresh => lane.fresh.take(offsets),
-            _ if offsets.contains(&lane.next) => return lane.pass(offsets.end),
-            _ => return,
-        };
-        gone.into_iter().for_each(|(offsets, _)| lane.note(offsets, None));
+        if offsets.is_empty() { return; }
+if step.kind == Kind::New && offsets.contains(&lane.next) {
+    lane.skipped += size(&(lane.next..offsets.end));
+    lane.pass(offsets.end);
+}
+// The end of a record may make the next one of its key ready, which is gone as well.
+while let Some(ready) = lane.source(step.kind) && let gone = ready.take(offsets.clone()) && !gone.is_empty() {
+    for (offsets, _) in gone {
+        lane.skipped += size(&offsets);
+        lane.note(offsets, None);
     }
+}
+}
 
-    /// Locks the available ones of these offsets, as far as `step` and `want` allow, and counts
+/// Locks the available ones of these offsets, as far as `step` and `want` allow, and counts
     /// both down. Returns whether it has left none of them.
     pub fn acquire(
         &mut self,
@@ -317,30 +356,35 @@ impl Live {
         loop {
             let room = step.records.min(want.records).min(self.free_locks(env));
             let lane = &mut self.lanes[step.lane];
-            let found = match step.kind {
-                Kind::Again => lane.again.within(offsets.clone()).next(),
-                Kind::Fresh => lane.fresh.within(offsets.clone()).next(),
-                _ => offsets.contains(&lane.next).then_some((lane.next..offsets.end, 0)),
+            let found = match lane.source(step.kind) {
+Some(ready) => ready.within(offsets.clone()).next(),
+_ => offsets.contains(&lane.next).then_some((lane.next..offsets.end, 0)),
             };
             let Some((found, before)) = found else { return true };
-            let is_alone = is_last(before, &env.rules);
-            if room == 0 || (is_alone && want.has_records) {
-                return false;
-            }
-            let count = if is_alone { 1 } else { room.min(size(&found) as usize) };
-            let taken = found.start..found.start + count as i64;
-            match step.kind {
-                Kind::Again => drop(lane.again.take(taken.clone())),
-                Kind::Fresh => drop(lane.fresh.take(taken.clone())),
-                _ => lane.pass(taken.end),
-            }
-            let deliveries = before.saturating_add(1).min(i16::MAX as u16);
+            if room == 0 { return false; }
+let is_alone = step.kind == Kind::Last;
+if is_alone && !want.is_alone {
+    lane.retries.on_last_fetch(lane.now);
+    want.records = want.records.min(lane.retries.portion());
+}
+let count = room.min(want.records).min(size(&found) as usize);
+let taken = found.start..found.start + count as i64;
+match lane.source(step.kind) {
+    Some(ready) => drop(ready.take(taken.clone())),
+    None => lane.pass(taken.end),
+}
+if step.kind == Kind::Again { lane.retries.round.start = taken.end; }
+let deliveries = before.saturating_add(1).min(i16::MAX as u16);
             lane.note(taken.clone(), Some(Span::Open { deliveries, due: 0 }));
             step.records -= count;
-            want.records = if is_alone { 0 } else { want.records - count };
+            want.records -= count;
             want.retries = want.retries.saturating_sub(if before > 0 { count } else { 0 });
             (want.lane, want.has_records, want.is_alone) = (Some(step.lane), true, is_alone);
-            lane.is_new_first = before > 0 && want.records == 0;
+            (lane.has_given_last, lane.skipped) = (is_alone, 0);
+if !is_alone {
+    // Its bytes or the locks may end the fetch before it has all records that it wants.
+    lane.is_new_first = before > 0;
+}
             self.locks.put(taken.clone(), Lock { owner, until, lane: step.lane as u8, deliveries });
             self.next_expiry = self.next_expiry.min(until);
             self.counts.delivered += count as u64;
@@ -349,51 +393,34 @@ impl Live {
     }
 }
 
-/// Whether the next delivery is a record's last one, and must go alone. Otherwise one bad record
-/// would take its whole batch along. With only two deliveries, that would make every retry slow.
-fn is_last(deliveries: u16, rules: &Rules<'_>) -> bool {
-    rules.deliveries_max > 2 && u32::from(deliveries) + 1 >= rules.deliveries_max
-}
-
-/// Whether the batch at a lane's `next` is known to be too young.
-fn is_held(lane: &Lane, env: &Env<'_>) -> bool {
-    let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
-    env.rules.delay_ms > 0 && lane.young.is_some_and(|young| young > latest)
-}
-
-/// Where a lane has records that were never delivered.
-fn next_new(lane: &Lane, env: &Env<'_>, sifts: bool, records: usize) -> Option<(Kind, Range<i64>)> {
-    if let Some(offsets) = near(&lane.fresh, records) {
-        return Some((Kind::Fresh, offsets));
+/// The next read in a lane, and how many of at most `records` may be acquired from it.
+fn next_turn(lane: &mut Lane, env: &Env<'_>, want: &Want, sifts: bool, records: usize) -> Option<(Kind, Range<i64>, usize)> {
+    const ALL: Range<i64> = 0..i64::MAX;
+    if let Some(offsets) = lane.chains.as_ref().and_then(|it| it.unread.near(ALL, u64::MAX)) {
+        return Some((Kind::Keys, offsets, 0));
     }
-    // A queue that lists nothing always goes on, so that others can't hold it up.
-    let (spans, stretches) = env.places;
-    let listed = lane.unfinished();
-    if listed >= env.bounds.unfinished || (listed > 0 && spans >= env.bounds.places) {
-        return None;
+    let skipped = if lane.skipped > records as u64 { lane.skipped } else { 0 };
+    let reach = |records: usize| records as u64 + skipped;
+    let portion = records.min(lane.retries.portion());
+    let last = lane.retries.last.near(ALL, reach(portion)).map(|it| (Kind::Last, it, portion));
+    let last = last.filter(|_| want.is_alone || !want.has_records);
+    if want.is_alone || (last.is_some() && !lane.has_given_last) {
+        return last;
     }
-    if let Some(offsets) = lane.due_stretch(env.now.wallclock.0) {
-        return Some((Kind::Wake, offsets));
-    }
-    let own = lane.stretches.len();
-    let is_full = own >= env.bounds.stretches || (own > 0 && stretches >= env.bounds.places);
-    match sifts {
-        _ if lane.next >= env.end || is_full || is_held(lane, env) => None,
-        true => Some((Kind::Sift, lane.next..env.end)),
-        false => Some((Kind::New, lane.next..env.end.min(lane.next + records as i64))),
-    }
-}
-
-/// The offsets to read for the first `records` of those that are ready, up to a wide gap.
-fn near(ready: &Ranges<u16>, records: usize) -> Option<Range<i64>> {
-    let (first, _) = ready.first()?;
-    let (mut end, mut left) = (first.start, records as u64);
-    for (offsets, _) in ready.iter() {
-        if left == 0 || offsets.start > end + NEAR_OFFSETS {
-            break;
+    let fresh = lane.fresh.near(ALL, reach(records)).map(|it| (Kind::Fresh, it, records));
+    let new = fresh.or_else(|| Some(match lane.next_unlisted(env).ok()?? {
+        (offsets, true) => (Kind::Wake, offsets, 0),
+        (offsets, _) if sifts => (Kind::Sift, offsets, 0),
+        (offsets, _) => {
+            let count = size(&offsets).min(reach(records)) as i64;
+            (Kind::New, offsets.start..offsets.start + count, records)
         }
-        let count = size(&offsets).min(left);
-        (end, left) = (offsets.start + count as i64, left - count);
-    }
-    Some(first.start..end)
+    }));
+    let retries = match new {
+        None => records,
+        Some(_) if want.retries == 0 || (lane.is_new_first && want.lane.is_none()) => return new,
+        Some(_) => want.retries.min(records),
+    };
+    let again = lane.retries.next(reach(retries), lane.now);
+    again.map(|offsets| (Kind::Again, offsets, retries)).or(new).or(last)
 }

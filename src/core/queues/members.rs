@@ -1,14 +1,15 @@
 //! The members of share groups. They are only in their coordinator's memory, and join again when
 //! there is a new one. Their locks don't depend on it.
 //!
-//! Assignments are computed and not kept, because it costs nothing to move a partition. Of m
-//! members that read a topic with n partitions, the i-th to join gets each partition p with
-//! p mod m = i. If there are more members than partitions, it gets partition i mod n.
+//! Assignments are computed and not kept, because it costs nothing to move a partition. Each member
+//! gets all partitions, so that no record waits beside an idle one. But a fetch costs time for each
+//! of its partitions. So many members of a large topic form t teams: the i-th to join gets each
+//! partition p with p mod t = i mod t.
 
 use std::collections::BTreeMap;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::{SHARE_GROUP_MEMBERS_MAX, SHARE_MEMBER_TOPICS_MAX};
+use hutong_protocol::limits::{SHARE_ASSIGNED_MAX, SHARE_GROUP_MEMBERS_MAX, SHARE_MEMBER_TOPICS_MAX};
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
 
@@ -129,8 +130,10 @@ impl Members {
         }
         let portions = member.topics.iter().filter_map(|name| {
             let ((topic, count), readers) = (find(name)?, &group.readers[name]);
-            let first = readers.partition_point(|it| *it < member.number) % count;
-            Some(Portion { topic, first, step: readers.len().min(count), count })
+            let teams = (readers.len() * count).div_ceil(SHARE_ASSIGNED_MAX);
+let step = teams.min(readers.len()).min(count);
+let first = readers.partition_point(|it| *it < member.number) % step;
+            Some(Portion { topic, first, step, count })
         });
         let assignment: Vec<Portion> = portions.collect();
         if assignment != member.assignment || member.epoch == 0 {

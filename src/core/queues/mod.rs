@@ -9,6 +9,8 @@
 //! - `record`, `store`: the records in the journal, and their result on every replica
 //! - `leader`: the queues that a Raft group's leader works on, and its decisions
 //! - `live`, `lane`: one such queue with its locks, and what it delivers next
+//! - `retries`, `chains`: whose turn it is among failed records, and among those of one key
+//! - `census`: counts records for operators
 //! - `acknowledge`: the ends of deliveries
 //! - `sift`: sorts records by priority, filter and due time
 //! - `letters`: dead letters
@@ -17,6 +19,8 @@
 //! - `message`: the question for a queue's state, from a coordinator to a partition's leader
 
 mod acknowledge;
+mod census;
+mod chains;
 mod image;
 mod lane;
 mod leader;
@@ -26,6 +30,7 @@ pub mod members;
 pub mod message;
 mod ranges;
 mod record;
+mod retries;
 mod sift;
 mod store;
 
@@ -33,6 +38,9 @@ mod store;
 mod tests;
 
 pub use acknowledge::{Acknowledgement, Refusal, acknowledgements};
+pub use census::Count;
+pub use chains::Backlog;
+pub use lane::Bound;
 pub use leader::Leader;
 pub use letters::{Letters, Origin};
 pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};

@@ -1,7 +1,11 @@
 //! Ranges of offsets that don't overlap, each with a value. Neighbours with equal values are one.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
+
+/// One read takes listed records that are this close together, with those between them.
+const NEAR_OFFSETS: i64 = 64;
 
 /// The ranges by their first offsets, each with its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +57,32 @@ impl<T: Copy + PartialEq> Ranges<T> {
             .filter(|(part, _)| !part.is_empty())
     }
 
-    /// Removes what lies within `wanted`, and returns it.
+    /// The end of the last range.
+pub fn end(&self) -> Option<i64> { self.all.last_key_value().map(|(_, (end, _))| *end) }
+
+/// The offsets to read for its first `records` within `wanted`, up to a wide gap.
+pub fn near(&self, wanted: Range<i64>, records: u64) -> Option<Range<i64>> {
+    if self.all.is_empty() { return None; }
+    let mut parts = self.within(wanted).peekable();
+    let start = parts.peek()?.0.start;
+    let (mut end, mut left) = (start, records);
+    for (offsets, _) in parts {
+        if left == 0 || offsets.start > end + NEAR_OFFSETS { break; }
+        let count = size(&offsets).min(left);
+        (end, left) = (offsets.start + count as i64, left - count);
+    }
+    Some(start..end)
+}
+
+/// Removes what lies within `wanted`, and returns it.
     pub fn take(&mut self, wanted: Range<i64>) -> Vec<(Range<i64>, T)> {
-        let taken: Vec<_> = self.within(wanted).collect();
+        if self.all.is_empty() { return Vec::new(); }
+// Mostly a range goes as it came, and one search is enough.
+if let Entry::Occupied(entry) = self.all.entry(wanted.start) && entry.get().0 == wanted.end {
+    self.offsets -= size(&wanted);
+    return vec![(wanted, entry.remove().1)];
+}
+let taken: Vec<_> = self.within(wanted).collect();
         for (part, value) in &taken {
             let whole = self.all.range_mut(..=part.start).next_back();
             let (&start, (end, _)) = whole.expect("it was just found");

@@ -22,6 +22,9 @@ pub enum Cause {
     DeliveredTooOften,
 }
 
+/// The `due` of records that were given back and needn't wait. With 0, a consumer may have them.
+pub const GIVEN_BACK: i64 = 1;
+
 /// The state of the records of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Span {

@@ -29,12 +29,12 @@ const RULES: Rules<'static> = Rules {
     delay_ms: 0,
     has_due_times: true,
     has_letters: false,
-    filter: None,
+    is_ordered: false, is_paused: false, filter: None,
 };
 
 #[derive(Clone, Debug)]
 enum Action {
-    /// A batch of records, each with its delay and its priority.
+    /// A batch of records, each with its delay and its priority, which is also its key.
     Produce(Vec<(i64, usize)>),
     /// A consumer asks for so many records. A read ends after so many batches.
     Fetch(u64, usize, usize),
@@ -62,7 +62,7 @@ fn action() -> impl Strategy<Value = Action> {
 
 /// An unfinished record.
 #[derive(Clone, Copy, Debug)]
-struct Modelled {
+struct Modelled { key: usize,
     due: i64,
     deliveries: u16,
     lock: Option<(u64, Time)>,
@@ -72,7 +72,7 @@ struct World {
     now: Now,
     /// The latest time of day so far.
     latest: i64,
-    log_start: i64,
+    log_start: i64, is_ordered: bool,
     batches: Vec<(Vec<u8>, BatchHeader)>,
     model: BTreeMap<i64, Modelled>,
     store: Store,
@@ -80,12 +80,12 @@ struct World {
 }
 
 impl World {
-    fn new(lanes: u8) -> World {
+    fn new(lanes: u8, is_ordered: bool) -> World {
         let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
         let mut leader = Leader::recover(&store, Members::new((Time(0), 0)), BOUNDS);
         assert!(leader.begin(&store, ID, (1, lanes, 0)));
         let (batches, model) = Default::default();
-        World { now, latest: 0, log_start: 0, batches, model, store, leader }
+        World { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
     }
 
     fn end(&self) -> i64 {
@@ -99,7 +99,7 @@ impl World {
     ) -> T {
         let env = Env {
             now: self.now,
-            rules: RULES,
+            rules: Rules { is_ordered: self.is_ordered, ..RULES }, parked: 0,
             log_start: self.log_start,
             end: self.end(),
             places: (0, 0),
@@ -117,11 +117,11 @@ impl World {
         let (first, now) = (self.end(), self.now.wallclock.0);
         let text = |name: &str, number: String| (name.into(), Some(number.into_bytes()));
         let headers = records.iter().zip(first..).map(|((delay, priority), offset)| {
-            self.model.insert(offset, Modelled { due: now + delay, deliveries: 0, lock: None });
+            self.model.insert(offset, Modelled { key: *priority, due: now + delay, deliveries: 0, lock: None });
             [text(DELIVER_AT, (now + delay).to_string()), text(PRIORITY, priority.to_string())]
         });
         let headers: Vec<_> = headers.collect();
-        let records = headers.iter().map(|it| (NewRecord::default(), &it[..]));
+        let records = headers.iter().map(|it| (NewRecord { key: it[1].1.as_deref(), ..NewRecord::default() }, &it[..]));
         let mut batch = build_full_batch(records, now, Producer::NONE, 0).unwrap();
         set_base_offset_and_epoch(&mut batch, first, 0);
         let header = BatchHeader::read(&batch).unwrap();
@@ -138,7 +138,7 @@ impl World {
                     read.take_while(|(_, it)| it.base_offset < step.offsets.end).take(batches_max);
                 let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
                 match step.kind {
-                    Kind::Sift | Kind::Wake => {
+                    Kind::Sift | Kind::Wake | Kind::Keys => {
                         _ = live.sift(env, &step, covered, read.map(|(a, b)| (&a[..], *b)));
                     }
                     _ => drop(live.acquire(
@@ -155,10 +155,12 @@ impl World {
         let all =
             acquired.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.deliveries)));
         for (offset, deliveries) in all.clone() {
-            let record = self.model.get_mut(&offset).expect("it isn't finished");
+            let is_first = self.model.range(..offset).all(|it| it.1.key != self.model[&offset].key);
+assert!(is_first || !self.is_ordered, "{offset} is out of order");
+let record = self.model.get_mut(&offset).expect("it isn't finished");
             assert!(record.lock.is_none() && record.due <= self.latest, "{offset}: {record:?}");
             assert_eq!(deliveries, record.deliveries + 1);
-            assert!(u32::from(deliveries) < RULES.deliveries_max || all.clone().count() == 1);
+            assert!(u32::from(deliveries) < RULES.deliveries_max || all.clone().all(|it| u32::from(it.1) >= RULES.deliveries_max));
             (record.deliveries, record.lock) =
                 (deliveries, Some((owner, self.now.time.after_ms(RULES.lock_ms))));
         }
@@ -166,13 +168,13 @@ impl World {
     }
 
     /// Ends the deliveries of these records in the model, as failures.
-    fn fail(&mut self, waits: bool, has_failed: impl Fn(i64, (u64, Time)) -> bool) {
+    fn fail(&mut self,  has_failed: impl Fn(i64, (u64, Time)) -> bool) {
         let now = self.now.wallclock.0;
         self.model.retain(|offset, record| {
             if record.lock.take_if(|lock| has_failed(*offset, *lock)).is_none() {
                 return true;
             }
-            record.due = if waits { now + (700 << (record.deliveries - 1)).min(2000) } else { 0 };
+            record.due = now + (700 << (record.deliveries - 1)).min(2000);
             u32::from(record.deliveries) < RULES.deliveries_max
         });
     }
@@ -187,9 +189,9 @@ impl World {
             )
         });
         let own: Vec<_> = own.collect();
-        self.with(|live, env, _| live.acknowledge(env, Owner(owner), 0, &own)).unwrap();
+        self.with(|live, env, _| live.acknowledge(env, (Owner(owner), owner), 0, &own)).unwrap();
         self.model.retain(|offset, record| !is_own(record) || is_released(*offset));
-        self.fail(true, |_, lock| lock.0 == owner);
+        self.fail(|_, lock| lock.0 == owner);
     }
 
     fn act(&mut self, action: &Action) {
@@ -201,15 +203,15 @@ impl World {
             }
             Action::Judge(owner, bits) => self.judge(owner, bits),
             Action::Disconnect(owner) => {
-                self.with(|live, env, _| live.release_all(env, Owner(owner)));
-                self.fail(false, |_, lock| lock.0 == owner);
+                self.with(|live, env, _| live.release_all(env, Owner(owner), Some(owner)));
+                self.fail(|_, lock| lock.0 == owner);
             }
             Action::Wait(ms) => {
                 self.now.wallclock.0 += ms;
                 self.now.time = self.now.time.after_ms(ms.max(0) as u32);
                 self.with(|live, env, _| live.expire(env));
                 let now = self.now.time;
-                self.fail(true, |_, lock| lock.1 <= now);
+                self.fail(|_, lock| lock.1 <= now);
             }
             Action::DeleteRecords(count) => {
                 self.log_start = self.end().min(self.log_start + count);
@@ -247,9 +249,10 @@ proptest! {
     #[test]
     fn trap_each_offset_has_one_state_and_none_is_forgotten_or_early(
         lanes in 1..4_u8,
+        is_ordered in any::<bool>(),
         actions in prop::collection::vec(action(), 1..150),
     ) {
-        let mut world = World::new(lanes);
+        let mut world = World::new(lanes, is_ordered);
         for action in &actions {
             world.act(action);
             world.check_store();

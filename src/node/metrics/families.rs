@@ -295,9 +295,19 @@ families! {
 
     QUEUE_RECORDS "hutong_queue_records" Gauge ["share_group", "topic", "state"]
         "Unfinished records of a share group in the partitions that this node leads: ready for a \
-         consumer, locked by one, waiting for a delay or a backoff, or dying before a dead letter."
+         consumer, locked by one, waiting for a delay, a backoff, their key or the end of a pause \
+         or a stall, or dying before a dead letter."
     QUEUE_AGE "hutong_queue_longest_wait_time_seconds" Gauge ["share_group", "topic"]
         "Age of the oldest of these records. It is looked at every ten seconds."
+    QUEUE_WAIT "hutong_queue_due_wait_time_seconds" Gauge ["share_group", "topic"]
+        "How long the oldest record that is due has waited for a consumer. Delays and backoffs \
+         don't count."
+    QUEUE_STALLED "hutong_queue_stalled_partitions" Gauge ["share_group", "topic"]
+        "Partitions in which a share group has reached a bound, so that new records wait beside \
+         free consumers. The log names the bound."
+    QUEUE_KEY_BACKLOG "hutong_queue_key_backlog_records" Gauge ["share_group", "topic"]
+        "Records of the key with the longest backlog in an ordered queue, or 0 below 10,000. The \
+         log names the key."
     QUEUE_FATES "hutong_queue_records_total" Counter ["share_group", "topic", "fate"]
         "Records that were delivered, accepted, released or rejected, whose lock expired, that are \
          dead, or that were lost to retention, since this node began to lead their partitions."

@@ -150,12 +150,12 @@ fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
 }
 
 fn counts(state: Option<QueueState>) -> Value {
-    let Some(QueueState { lag, ready, locked, waiting, dying, dead, age_ms, .. }) = state else {
-        return json!({});
-    };
+    let Some(state) = state else { return json!({}) };
+let QueueState { lag, ready, locked, waiting, dying, dead, age_ms, .. } = state;
     json!({
         "lag": lag, "ready": ready, "locked": locked, "waiting": waiting, "dying": dying,
-        "dead": dead, "ageMs": age_ms,
+        "dead": dead, "ageMs": age_ms, "waitMs": state.wait_ms, "lost": state.lost,
+        "stalled": state.stalled, "keyBacklog": state.key_backlog, "keyOffset": state.key_offset,
     })
 }
 

@@ -45,7 +45,7 @@ impl OpenBatch {
 
     /// The size of an average record. It is never 0.
     pub fn record_bytes(&self) -> usize {
-        self.records.len() / self.places.len()
+        self.records.len().checked_div(self.places.len()).unwrap_or(1)
     }
 
     /// The runs of offsets that have a record, from an offset on.

@@ -9,18 +9,6 @@ use hutong_testkit::requests::list_offsets_at;
 use hutong_testkit::shares::Got;
 use hutong_testkit::{Dice, Outcome};
 
-const DAY_MS: &str = "86400000";
-
-fn with_due_times(settings: Settings<'_>) -> Cluster {
-    let mut cluster = lone(settings);
-    configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);
-    cluster
-}
-
-fn now(cluster: &Cluster) -> i64 {
-    cluster.clocks().wallclock.0
-}
-
 #[test]
 fn trap_a_backoff_doubles_after_releases_and_after_expired_locks_alike() {
     let cluster =
@@ -49,7 +37,9 @@ fn trap_records_in_their_backoff_hold_no_lock_and_at_the_bound_only_new_ones_wai
         count += got.records.len() as u64;
     }
     let state = cluster.queue(G, HERE).unwrap();
-    assert_eq!((count, state.waiting as u64, state.ready), (QUEUE_UNFINISHED_MAX, count, 2000));
+    assert_eq!((count, state.waiting as u64, state.ready), (QUEUE_UNFINISHED_MAX, count + 2000, 0));
+assert_eq!(surveyed(cluster).stalled, 1);
+cluster.assert_said(0, "takes no new records, because 100000 records wait");
     cluster.restart_all();
     cluster.pass_until(60_001, |_| false);
     let mut all = worker(cluster).drain(cluster);

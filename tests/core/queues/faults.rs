@@ -6,19 +6,6 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::shares::alter_start;
 use hutong_testkit::transactions::FAR;
 
-fn replicated(settings: Settings<'_>) -> Cluster {
-    with_group(Layout::Replicated.start(), settings)
-}
-
-/// Kills the leader, waits for the next one, and starts the first again.
-fn fail_over(cluster: &mut Cluster) {
-    let leader = cluster.leader_of(HERE);
-    cluster.kill(leader);
-    cluster.leader_of(HERE);
-    cluster.restart(leader);
-    cluster.run_ms(500);
-}
-
 #[test]
 fn trap_thousands_of_holes_outlast_a_crash_and_a_checkpoint() {
     let cluster = &mut lone(&[]);
@@ -41,7 +28,7 @@ fn trap_a_record_that_kills_its_consumers_reaches_its_limit_through_changes_of_l
     fill(cluster, 0..1, 1);
     for delivery in 1..=5 {
         let mut own = worker(cluster);
-        assert_eq!(own.poll(cluster, 1).records, nth(delivery, [0]));
+        assert_eq!(own.fetch(cluster, 1, 5000, &[]).records, nth(delivery, [0]));
         cluster.run_ms(110);
         // A change of leaders ends no record, not even in its last delivery.
         match delivery % 2 {
@@ -67,7 +54,7 @@ fn an_acknowledgement_is_confirmed_by_a_majority_or_not_at_all() {
     cluster.cut_off(leader, false);
     cluster.run_ms(3000);
     let mut own = worker(cluster);
-    assert_eq!((own.poll(cluster, 3).records, dead_offsets(cluster)), (nth(2, 1..3), vec![]));
+    assert_eq!((own.fetch(cluster, 3, 5000, &[]).records, dead_offsets(cluster)), (nth(2, 1..3), vec![]));
     assert_eq!(own.ack(cluster, &[(1, 2, Reject)]), NO_ERROR);
     fail_over(cluster);
     assert_eq!(dead_offsets(cluster), [1, 2]);

@@ -86,6 +86,7 @@ fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
         let records = |state| scrape.sum("hutong_queue_records", &[group, ("state", state)]);
         let accepted = scrape.sum("hutong_queue_records_total", &[group, ("fate", "accepted")]);
         let age = scrape.sum("hutong_queue_longest_wait_time_seconds", &[group]);
+let age = age.min(scrape.sum("hutong_queue_due_wait_time_seconds", &[group]));
         [records("ready"), records("waiting"), accepted] == [2.0, 1.0, 1.0] && age > 0.0
     });
     ask(at, "group list").expect(0, "share");

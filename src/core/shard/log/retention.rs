@@ -14,6 +14,7 @@ use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
+use crate::queues::{self, QueueId};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::clocks::Clocks;
@@ -178,8 +179,12 @@ fn moves<P: Page>(
             timestamp: retention_ms.map(|ms| now.wallclock.0.saturating_sub(ms)),
             bytes: config.retention_bytes,
         };
-        let offset = retained_from(partition, &log.settled, &retention);
-        if offset > partition.log_start() {
+        let finished = finished_until(partition, &log.stores.queues, catalog);
+let offset = retained_from(partition, &log.settled, &retention).min(finished);
+if config.drops_finished && finished > partition.log_start() {
+    let (partition, offset) = (partition.key, finished);
+    moves.push(ControlItem::LogStart { partition, offset, request: None });
+} else if offset > partition.log_start() {
             removed.records += offset.0 - partition.log_start().0;
             removed.partitions += 1;
             removed.example.get_or_insert_with(|| (topic.name.to_string(), number, offset));
@@ -187,6 +192,22 @@ fn moves<P: Page>(
         }
     }
     moves
+}
+
+/// The offset up to which a partition's queues let retention delete.
+pub(crate) fn finished_until(partition: &Partition, queues: &queues::Store, catalog: &Catalog) -> Offset {
+    let found = catalog.partition(partition.key).filter(|(it, _)| it.config.keeps_unfinished);
+    let Some((topic, number)) = found else { return Offset(i64::MAX) };
+    let id = |subscription| QueueId { partition: partition.key, subscription };
+    let known = catalog.share_groups().readers(topic.id).map(|(_, it)| {
+        let (wanted, start) = it.starts.get(&number).copied().unwrap_or((it.key, 0));
+        let begun = queues.get(id(it.key)).filter(|queue| queue.number >= wanted);
+        begun.map_or(start, |queue| queue.start())
+    });
+    // This node's catalog may be behind the journal.
+    let newer = queues.ids_from(id(catalog.version + 1)).take_while(|it| it.partition == partition.key);
+    let start = known.chain(newer.map(|_| 0)).min().unwrap_or(0);
+    Offset(start).min(partition.stable_offset()).max(partition.log_start())
 }
 
 /// Where a partition would begin under `retention`.

@@ -7,7 +7,7 @@ use crate::metadata::broker_config::RETENTION_HOLD;
 use crate::metadata::{Catalog, Command, ConfigChange};
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::log::retention::retained_from;
+use crate::shard::log::retention::{finished_until, retained_from};
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -37,7 +37,8 @@ impl Expired {
             let retention = Retention { timestamp, bytes: topic.config.retention_bytes };
             let (counts, start) =
                 (self.topics.entry(topic.name.to_string()).or_default(), partition.log_start());
-            counts.expired += retained_from(partition, &settled, &retention).0 - start.0;
+            let finished = finished_until(partition, &group.stores.queues, catalog);
+counts.expired += retained_from(partition, &settled, &retention).min(finished).0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
         let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;

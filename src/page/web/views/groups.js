@@ -70,9 +70,28 @@ const QUEUES = {
     numbers("Waiting", "waiting"),
     numbers("Dying", "dying", count, "wide"),
     numbers("Dead", "dead"),
+    numbers("Due for", "waitMs", age, "wide"),
     numbers("Oldest", "ageMs", age, "wide"),
   ],
 };
+
+/** The sentences about a share group's lost records, stalled queues and longest backlog. */
+function troubles({ lost, stalled, keyBacklog, rows }) {
+  const row = keyBacklog > 0 && rows.find((row) => row.keyBacklog === keyBacklog);
+  return [
+    lost > 0 && [
+      `${count(lost)} records were deleted before the group had finished them. `,
+      "With the topic's hutong.retention.queues=wait, retention keeps such records. ",
+    ],
+    stalled > 0 &&
+      `New records wait in ${count(stalled)} of its queues: the broker's log names the bound. `,
+    row && [
+      `One key has a backlog of ${count(keyBacklog)} records, from offset `,
+      committed({ ...row, committed: row.keyOffset }),
+      ` of partition ${row.partition} of ${row.topic} on.`,
+    ],
+  ].flat();
+}
 
 const MEMBERS = {
   title: "Members",
@@ -107,7 +126,7 @@ export function group({ group = "" }, signal) {
       transactionLink(row.held),
       ", which is open.",
     ];
-    patch(held, [...h("p", {}, words).childNodes]);
+    patch(held, [...h("p", {}, isQueue ? troubles(answer) : words).childNodes]);
     patch(top, [
       tile("Lag in records", count(answer.lag), sparkline(remember(lags, answer.lag))),
       tile("Members", count(answer.members.rows.length + answer.members.omitted), state(answer)),

@@ -188,6 +188,8 @@ counts! {
         repeated: "of them retries",
         /// Deliveries of records that name their own time.
         delayed: "delayed",
+        in_order: "ordered",
+        renewed: "renewals",
         accepted: "accepted",
         letters: "dead letters",
     }

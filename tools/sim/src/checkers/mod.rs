@@ -34,6 +34,8 @@ pub mod shares;
 pub mod transactions;
 pub mod visibility;
 
+use std::collections::BTreeMap;
+
 use crate::base::{Lie, PartitionId, Place, Plan, Report, Trace};
 use crate::kafka::{Fetched, FetchedPart, Topics};
 use crate::machine::Host;
@@ -57,6 +59,8 @@ pub struct Checks {
     pub majority: majority::Majority,
     pub mirror: mirror::Source,
     pub shares: shares::Shares,
+/// When each node last began to lead each Raft group.
+pub elected_at: BTreeMap<(usize, u32), u64>,
     pub transactions: transactions::Transactions,
 }
 
@@ -86,7 +90,8 @@ impl Checks {
         queues::turned(shard)?;
         let elected = self.consensus.turned(place.node, shard, now)?;
         self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
-        self.majority.turned(place.node, shard, &self.consensus)?;
+        self.elected_at.extend(elected.iter().map(|(group, _)| ((place.node, *group), now)));
+self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
             let (id, consensus) = (group.log.id.0, &self.consensus);
             if consensus.is_newest(id, group.log.replica.term().0) {

@@ -1,22 +1,24 @@
 //! What clients and checks know about share groups: their settings, requests and dead letters.
 
-use std::collections::BTreeMap;
 
-use crate::base::{PartitionId, Random, SECOND};
+
+use crate::base::{MS, PartitionId, Random, SECOND};
 use hutong_core::journal::format::checksum;
 use hutong_protocol::kafka::record_batch::{NewHeader, batches};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 
+/// The only version of the requests that the independent codec knows.
+pub const VERSION: i16 = 1;
 /// The topic for the dead letters of all groups.
 pub const LETTERS: &str = "dlq.all";
 /// The longest backoff.
 pub const BACKOFF_MAX_MS: u64 = 2000;
-/// The longest time for which a header delays a record.
-pub const DELAY_MAX_MS: u64 = 15_000;
+/// How long a header delays a record at most. The longest delays outlast the faults.
+const DELAYS_MS: [u64; 4] = [1_500, 1_500, 15_000, 40_000];
 /// How long a fetch waits once the faults have stopped. That outlasts a lock and a backoff.
 pub const LONG_POLL: u64 = 8 * SECOND;
-const DUE: &str = "hutong.deliver.at";
+pub const DUE: &str = "hutong.deliver.at";
 
 /// The settings of a share group. The checks compare with the same ones.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +33,7 @@ pub struct ShareGroup {
     /// Whether it only wants the records with even keys.
     pub filters: bool,
     /// Whether its queues begin at altered offsets.
-    pub alters: bool,
+    pub alters: bool, pub is_ordered: bool,
 }
 
 impl ShareGroup {
@@ -46,7 +48,7 @@ impl ShareGroup {
             delay_ms: random.pick(&[0, 0, 0, 1500]),
             committed: random.chance(50),
             filters: random.chance(15),
-            alters: random.chance(25),
+            alters: random.chance(25), is_ordered: random.chance(40),
         }
     }
 
@@ -54,7 +56,10 @@ impl ShareGroup {
         format!("workers-{}", self.number)
     }
 
-    /// The settings as a client sets them.
+    /// Until when a lock holds that was asked for at a time. A node's clock may run a little fast.
+pub fn locked_until(&self, sent_at: u64) -> u64 { sent_at + self.lock_ms * MS / 100 * 99 }
+
+/// The settings as a client sets them.
     pub fn settings(&self) -> [(&'static str, String); 11] {
         let isolation = if self.committed { "read_committed" } else { "read_uncommitted" };
         [
@@ -111,11 +116,13 @@ pub struct Letter {
 
 /// Random headers for a record with this key, at this time.
 pub fn headers(key: u32, now_ms: i64, random: &mut Random) -> Vec<NewHeader> {
-    let due = now_ms + random.below(DELAY_MAX_MS) as i64;
+    let longest = random.pick(&DELAYS_MS);
+let due = now_ms + random.below(longest) as i64;
     let all = [
         key.is_multiple_of(2).then(|| ("kind", "even".to_string())),
         random.chance(30).then(|| (DUE, due.to_string())),
-        random.chance(30).then(|| ("hutong.priority", random.below(4).to_string())),
+        // Order only holds within a priority.
+key.is_multiple_of(3).then(|| ("hutong.priority", (key % 4).to_string())),
     ];
     all.into_iter().flatten().map(|(name, value)| (name.into(), Some(value.into()))).collect()
 }
@@ -129,11 +136,6 @@ fn find<T>(bytes: &[u8], read: impl Fn(&Record<'_>) -> Option<T>) -> Vec<T> {
         }
     }
     found
-}
-
-/// When the records with a time of delivery are due, by their offsets.
-pub fn due_times(bytes: &[u8]) -> BTreeMap<i64, i64> {
-    BTreeMap::from_iter(find(bytes, |it| Some((it.offset, it.header(DUE)??.parse().ok()?))))
 }
 
 /// The dead letters among these batches.

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use crate::base::{PartitionId, name};
+use crate::kafka::shares::DUE;
 use hutong_core::journal::format::checksum;
 use hutong_protocol::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
 
@@ -78,7 +79,9 @@ pub struct Record {
     /// The checksum of its value. A tombstone has none.
     pub value: Option<u32>,
     pub timestamp: i64,
-    pub role: Role,
+    /// The time of delivery that its header names.
+pub due: Option<i64>,
+pub role: Role,
     /// Whether it had the first offset of its batch.
     pub is_first: bool,
     /// The producer and the leader epoch of its batch.
@@ -249,6 +252,12 @@ pub fn stored(bytes: &[u8]) -> Result<Vec<Record>, String> {
     Ok(records)
 }
 
+fn due_in(mut headers: &[u8]) -> Option<i64> {
+let mut all = (0..varint(&mut headers)?).map_while(|_| Some((field(&mut headers)??, field(&mut headers)?)));
+let (_, value) = all.find(|(name, _)| *name == DUE.as_bytes())?;
+str::from_utf8(value?).ok()?.parse().ok()
+}
+
 fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
     // The first byte has the attributes.
     let mut record = field(rest)??.get(1..)?;
@@ -265,7 +274,7 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
     Some(Record {
         offset,
         key: key.filter(|_| !header.is_control()),
-        value: field(&mut record)?.map(checksum),
+        value: field(&mut record)?.map(checksum), due: due_in(record),
         timestamp: if header.append_time() { header.max_timestamp } else { created },
         role,
         is_first: offset == header.base_offset,

@@ -259,7 +259,7 @@ impl<P: Page> Admin<'_, P> {
                 match GroupConfigs::check_level(level) {
                     // At this level no group has settings, so there is nothing to delete.
                     Err(_) if !sets => return Ok(None),
-                    allowed => allowed.and_then(|()| Asked::of_group(changes)),
+                    allowed => allowed.and_then(|()| Asked::of_group(changes, level)),
                 }
             }
             kind => return Err(unknown_kind(kind)),

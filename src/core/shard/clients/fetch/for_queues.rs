@@ -24,8 +24,8 @@ pub(crate) enum ReadFor {
     Call(Caller),
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
-    /// The age of a queue's oldest record.
-    Age(QueueId),
+    /// The counts and ages of a queue.
+Survey,
 }
 
 /// The batches that a queue needs.

@@ -73,7 +73,8 @@ impl<P: Page> Sharing<'_, P> {
             };
             match goes_on {
                 Some(bytes) => spent += STEP_BYTES + bytes,
-                None => (call.visited, call.want) = (call.visited + 1, None),
+                None if call.want.is_some_and(|want| want.is_alone) => call.records_left = 0,
+None => (call.visited, call.want) = (call.visited + 1, None),
             }
         }
         None
@@ -112,9 +113,11 @@ impl<P: Page> Sharing<'_, P> {
             call.want = Some(Want::new(self.share_of(&spot, call.records_left), call.has_records));
         }
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
-        let bytes_max = match step.kind {
+        let stretch_bytes = self.config.memory.queues.stretch_bytes;
+let bytes_max = match step.kind {
             Kind::Wake => None,
-            Kind::Sift => Some(self.config.memory.queues.stretch_bytes),
+            Kind::Sift | Kind::Keys => Some(stretch_bytes),
+_ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);
@@ -137,7 +140,7 @@ impl<P: Page> Sharing<'_, P> {
         if waiting == 0 {
             return share;
         }
-        let ready = spot.with(self.groups, self.now, |live, env| live.census(env).ready);
+        let ready = spot.with(self.groups, self.now, |live, env| live.offer(env));
         share.min((ready.unwrap_or(0) as usize).div_ceil(waiting + 1).max(1))
     }
 
@@ -170,12 +173,8 @@ impl<P: Page> Sharing<'_, P> {
 
     /// The batch that a step begins in, if it was opened for an earlier one.
     fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Rc<OpenBatch>)> {
-        let Reading::Step(step @ Step { kind: Kind::Again | Kind::Fresh | Kind::New, .. }) =
-            reading
-        else {
-            return None;
-        };
-        let batch =
+        let step = match reading { Reading::Step(step) if step.kind.delivers() => step, _ => return None };
+let batch =
             self.state.opened.find(read.place.key, read.committed_only, step.offsets.start)?;
         Some((step.clone(), batch))
     }
@@ -253,7 +252,7 @@ impl<P: Page> Sharing<'_, P> {
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
-                Kind::Sift | Kind::Wake => {
+                Kind::Sift | Kind::Wake | Kind::Keys => {
                     Some(live.sift(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
@@ -265,7 +264,7 @@ impl<P: Page> Sharing<'_, P> {
             young.into_iter().for_each(|it| live.hold(&step, it.base_offset, it.max_timestamp));
             goes_on
         });
-        if !call.parts[at].taken.acquired.is_empty() {
+        if !call.parts[at].taken.acquired.is_empty() { if spot.config.is_ordered && !call.ordered.contains(&spot.place.group) { call.ordered.push(spot.place.group); }
             self.state.sessions.get_mut(call.owner)?.held.insert(spot.id);
         }
         goes_on?

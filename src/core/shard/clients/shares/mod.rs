@@ -10,7 +10,7 @@
 //! - `calls`: a call from its start to its response
 //! - `gather`, `taken`, `opened`: read and acquire records, and make slices of large batches
 //! - `upkeep`, `letters`: expired locks, deleted subscriptions, and dead letters
-//! - `ages`: looks at the oldest record of each queue
+//! - `survey`: looks at each queue for the metrics and the log
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
 //! - `images`: gives queues to a mirror, and takes them from one
@@ -34,7 +34,7 @@ use crate::shard::cluster::Cluster;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
-use ages::Ages;
+use survey::Survey;
 use calls::Call;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
@@ -44,7 +44,7 @@ use opened::Opened;
 use sessions::ShareSessions;
 use upkeep::Upkeep;
 
-mod ages;
+mod survey;
 mod calls;
 mod gather;
 mod images;
@@ -87,7 +87,7 @@ pub(crate) struct Shares<P> {
     subscribing: BTreeMap<String, Time>,
     questions: Questions,
     upkeep: Upkeep,
-    ages: Ages,
+    survey: Survey,
 }
 
 /// The parts of the shard that the handlers need.
@@ -126,7 +126,7 @@ impl<P: Page> Shares<P> {
             subscribing: BTreeMap::new(),
             questions: Questions::default(),
             upkeep: Upkeep::default(),
-            ages: Ages::default(),
+            survey: Survey::default(),
         }
     }
 
@@ -156,7 +156,7 @@ impl<P: Page> Shares<P> {
             Some(append.min(locks).min(leader.members.next_expiry()))
         });
         let calls = self.timers.first().map(|(at, _)| *at);
-        let own = [calls, self.lines.next_deadline(), self.questions.next_deadline()];
+        let own = [calls, self.lines.next_deadline(), self.questions.next_deadline(), self.survey.next_deadline()];
         of_leaders.chain(own.into_iter().flatten()).fold(self.upkeep.next_sweep, Time::min)
     }
 }
@@ -190,22 +190,31 @@ impl<'a, P: Page> Sharing<'a, P> {
         gone.into_iter().for_each(|raft_group| self.on_leader_gone(raft_group));
     }
 
-    /// Does what is due. Returns whether there is more for the next turn.
+    /// Keeps the idle timeout from the connections whose sessions have locks.
+#[inline(never)]
+pub(crate) fn keep_workers_connected(&mut self) {
+    let leaders = self.groups.iter().filter_map(|it| it.log.leaders.queues.leader.as_deref());
+    for owner in leaders.flat_map(Leader::owners) {
+        if let Some(session) = self.state.sessions.get_mut(owner) { self.connections.note_busy(session.connection); }
+    }
+}
+
+/// Does what is due. Returns whether there is more for the next turn.
     pub(crate) fn advance(&mut self) -> bool {
         for connection in std::mem::take(&mut self.state.closed) {
             while let Some(owner) = self.state.sessions.of_connection(connection) {
-                self.close_session(owner);
+                self.close_session(owner, true);
             }
         }
         for (reader, found) in self.fetches.take_found() {
             match reader {
                 ReadFor::Call(caller) => self.on_found(caller, found),
-                ReadFor::Age(id) => self.on_oldest_found(id, found),
+                ReadFor::Survey => _ = self.on_surveyed(found),
                 ReadFor::Letters(raft_group, id) => self.on_dying_found(raft_group, id, found),
             }
         }
         std::mem::take(&mut self.state.runnable).into_iter().for_each(|caller| self.run(caller));
-        let has_more = self.keep_up() | self.look_at_oldest();
+        let has_more = self.keep_up() | self.survey();
         for key in self.state.grown.drain(..) {
             if let Some((topic, number)) = self.catalog.partition(key) {
                 self.state.lines.stir_all((topic.id, number));

@@ -27,6 +27,7 @@ use hutong_protocol::kafka::share_offsets::{
 };
 use hutong_protocol::limits::SHARE_OFFSETS_PER_REQUEST_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId, shard_of_group};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
@@ -169,9 +170,9 @@ impl<P: Page> Sharing<'_, P> {
         while let Some((group, bytes, is_from_here)) = self.state.questions.inbox.pop() {
             let is_taken =
                 Message::decode(&bytes).is_ok_and(|message| self.receive(group, message));
-            if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken)
+            if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken) && let Ok(message) = Message::decode(&bytes)
             {
-                self.peers.tell_queues(leader.node, group, &bytes);
+                self.peers.tell_queues(leader.node, group, &message.encode(self.catalog.level()));
             }
         }
         let is_over = |_: &u64, it: &mut Question| it.open.is_empty() || it.asks > ASKS_MAX;
@@ -187,7 +188,8 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     fn send(&mut self, group: RaftGroupId, message: &Message) {
-        let (to, message) = (shard_of_group(group, self.config.shards), message.encode().into());
+        let to = shard_of_group(group, self.config.shards);
+let message = message.encode(FeatureLevel::NEWEST).into();
         match to == self.config.shard {
             true => self.state.on_message(group, message, true),
             false => self.outputs.push_back(Output::SendShard {

@@ -18,7 +18,7 @@ use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
-use hutong_protocol::kafka::share::{CLOSING_EPOCH, Flags, OPENING_EPOCH};
+use hutong_protocol::kafka::share::{CLOSING_EPOCH, Flags, OPENING_EPOCH, Verdict};
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
 
@@ -73,12 +73,12 @@ impl<P: Page> Sharing<'_, P> {
             self.end_gathering(earlier);
         }
         if epoch != CLOSING_EPOCH && !self.change_partitions(owner, request, &said) {
-            self.close_session(owner);
+            self.close_session(owner, false);
             return self.refuse(caller, call, TOO_MANY, true);
         }
         self.acknowledge_all(caller, &mut call, &said, flags);
         if epoch == CLOSING_EPOCH {
-            self.close_session(owner);
+            self.close_session(owner, false);
         } else if !flags.is_renewal {
             self.add_reading(&mut call, request);
         }
@@ -112,7 +112,7 @@ impl<P: Page> Sharing<'_, P> {
         }
         self.acknowledge_all(caller, &mut call, &said!(request), flags);
         if request.share_session_epoch == CLOSING_EPOCH {
-            self.close_session(call.owner);
+            self.close_session(call.owner, false);
         }
         self.start(caller, call);
     }
@@ -182,13 +182,14 @@ impl<P: Page> Sharing<'_, P> {
         true
     }
 
-    /// Ends a session, and releases the records that it still has.
-    pub(super) fn close_session(&mut self, owner: Owner) {
+    /// Ends a session, and releases the records that it still has. A lost one may claim them.
+pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
         let Some(session) = self.state.sessions.remove(owner) else { return };
         session.fetch.into_iter().for_each(|caller| self.end_gathering(caller));
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
-        for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
-            spot.with(self.groups, self.now, |live, env| live.release_all(env, owner));
+        let member = is_lost.then_some(session.claimant);
+for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
+            spot.with(self.groups, self.now, |live, env| live.release_all(env, owner, member));
             self.state.lines.stir(spot.named(), spot.group);
         }
     }
@@ -246,11 +247,15 @@ impl<P: Page> Sharing<'_, P> {
         if spot.start(log, self.now) != Some(Start::Begun) {
             return Err(unknown);
         }
-        if log.refuses_records(0) {
+        // A renewal needs no room, so a full disk takes no running job away.
+if log.refuses_records(0) && all.iter().any(|(_, verdict)| *verdict != Verdict::Renew) {
             return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
         }
         let stored = log.stores.queues.get(spot.id).filter(|it| it.number >= spot.number());
-        let (start, owner) = (stored.map_or(0, |queue| queue.start()), call.owner);
+        let session = self.state.sessions.get_mut(call.owner).ok_or(unknown)?;
+// A renewal may bring the lock of an earlier session back.
+session.held.extend(flags.is_renewal.then_some(spot.id));
+let (start, owner) = (stored.map_or(0, |queue| queue.start()), (call.owner, session.claimant));
         self.state.lines.stir(named, &call.group);
         spot.with(self.groups, self.now, |live, env| live.acknowledge(env, owner, start, &all))
             .ok_or(unknown)?
@@ -273,7 +278,10 @@ impl<P: Page> Sharing<'_, P> {
             return self.quotas.throttle(connection, QuotaKey::FetchedBytes, now, self.connections);
         }
         // Partitions take turns, or a busy one could fill each response.
-        call.first = request.share_session_epoch as usize % call.parts.len().max(1);
+        let session = self.state.sessions.get_mut(call.owner).expect("it was just found");
+let turn = session.turn.get_or_insert_with(|| self.random.next_u64() as u32 as usize);
+*turn += usize::from(request.max_records > 0);
+call.first = *turn % call.parts.len().max(1);
         call.records_left = usize::try_from(request.max_records).unwrap_or(0);
         call.bytes_left = self.fetching().1.response_bytes(connection, request.max_bytes);
     }

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use siphasher::sip::SipHasher13;
+
 use super::spot::Named;
 use crate::queues::{Owner, QueueId};
 use crate::replicated::Caller;
@@ -13,7 +15,11 @@ use hutong_protocol::model::ids::ConnectionId;
 pub(super) struct Session {
     pub group: Rc<str>,
     member: Rc<str>,
-    connection: ConnectionId,
+    /// The hash of `member`, by which it claims the records of an earlier session.
+pub claimant: u64,
+pub connection: ConnectionId,
+/// Counts its fetches, from a random number on.
+pub turn: Option<usize>,
     /// The epoch of its next request.
     pub epoch: i32,
     pub partitions: BTreeSet<Named>,
@@ -60,7 +66,8 @@ impl ShareSessions {
             let (group, member) = (Rc::<str>::from(group), Rc::<str>::from(member));
             self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
             let (partitions, held) = Default::default();
-            Session { group, member, connection, epoch: 0, partitions, held, fetch: None }
+            let claimant = SipHasher13::new().hash(member.as_bytes());
+Session { group, member, claimant, turn: None, connection, epoch: 0, partitions, held, fetch: None }
         });
         self.by_connection.remove(&(session.connection, owner));
         self.by_connection.insert((connection, owner));

@@ -3,7 +3,8 @@
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscription, Topic};
 use crate::partition::Partition;
-use crate::queues::{Env, Letters, Live, QueueId, Rules};
+use crate::queues::{Env, Leader, Letters, Live, QueueId, Rules};
+use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::fetch::list_offsets::search_from;
 use crate::shard::clients::fetch::{place, readable_end};
 use crate::shard::log::Log;
@@ -65,7 +66,14 @@ impl<'a> Spot<'a> {
         (self.topic.id, self.partition)
     }
 
-    /// The altered start offset, behind its number.
+    /// A line for the log, which goes on with these words.
+pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
+    let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
+    let line = format!("share group {group:?} at partition {partition} of topic {topic} {what}");
+    Output::Log { level: LogLevel::Warn, line }
+}
+
+/// The altered start offset, behind its number.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
         self.subscription.starts.get(&self.partition).copied()
     }
@@ -114,7 +122,7 @@ impl<'a> Spot<'a> {
 
     /// The queue's surroundings in a log that this shard leads.
     fn env<P: Page>(&self, log: &Log<P>, now: Now) -> Option<Env<'a>> {
-        let bounds = log.leaders.queues.leader.as_ref()?.bounds;
+        let &Leader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
         let rules = Rules {
             lock_ms: config.lock_ms,
@@ -126,18 +134,19 @@ impl<'a> Spot<'a> {
             delay_ms: self.topic.config.delay_ms.max(config.delay_ms.into()),
             has_due_times: self.topic.config.delay_max_ms > 0,
             has_letters: self.letter_topic().is_some(),
-            filter: config.filter.as_ref(),
+            is_ordered: config.is_ordered, is_paused: config.is_paused, filter: config.filter.as_ref(),
         };
         let (log_start, end) = partition.map_or((0, 0), |it| (it.log_start().0, self.end(it)));
-        Some(Env { now, rules, log_start, end, places: log.stores.queues.places(), bounds })
+        Some(Env { now, rules, log_start, end, places: log.stores.queues.places(), parked, bounds })
     }
 
     /// How far the queue has come, if this shard leads it. Its start and its lag are committed.
     pub(crate) fn state<P: Page>(&self, log: &Log<P>, now: Now) -> Option<QueueState> {
         let (stored, partition) =
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
-        let (live, env) = (log.leaders.queues.leader.as_ref()?.live(self.id), self.env(log, now)?);
-        let census = live.map_or_else(|| Live::of(stored).census(&env), |live| live.census(&env));
+        let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
+let live = leader.live(self.id);
+        let census = live.map_or_else(|| leader.load(stored, &env).census(&env), |live| live.census(&env));
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
         // Deleted records only leave the store with the leader's next change.
         let lag = stored.lag(end).min((end - start).max(0) + census.dying);
@@ -145,7 +154,8 @@ impl<'a> Spot<'a> {
             let at = if oldest.offset == start { now.wallclock.0 } else { oldest.seen_at };
             at.saturating_sub(oldest.timestamp).max(0)
         });
-        Some(QueueState { start, lag, ready: census.ready.min(lag), age_ms, ..census })
+        let (ready, waiting) = (census.ready.min(lag), census.waiting.min(lag));
+Some(QueueState { start, lag, ready, waiting, age_ms, ..census })
     }
 
     /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.

@@ -218,12 +218,13 @@ impl<P: Page> Delivery<'_, '_, P> {
             self.live.acquire(self.env, (call.owner, want), &mut step, run, acquired)
         };
         let is_all = match gaps {
-            Some(open) => open.runs_from(offsets.start).all(take),
+            // A batch that Kafka has compacted may end with a gap.
+Some(open) => open.runs_from(offsets.start).all(&mut take) && take(offsets.end..offsets.end),
             None => take(offsets),
         };
         let count = room - step.records;
         self.step.records -= count;
-        call.records_left = if want.is_alone { 0 } else { call.records_left - count };
+        call.records_left = if want.is_alone { want.records } else { call.records_left - count };
         call.has_records |= count > 0;
         (count, is_all)
     }

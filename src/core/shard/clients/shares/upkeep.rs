@@ -5,16 +5,19 @@ use std::collections::BTreeSet;
 
 use super::Sharing;
 use super::opened::Opened;
-use super::spot::Spot;
+use super::spot::{Spot, Start};
 use crate::journal::page::Page;
 use crate::queues::QueueId;
-use crate::shard::boundary::output::{LogLevel, Output};
+use crate::metadata::Reset;
 use hutong_protocol::limits::QUEUES_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
 
 /// How often all queues are compared with the catalog and their partitions.
 const SWEEP_MS: u32 = 10_000;
+
+/// How many queues of a Raft group one sweep begins.
+const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
 const COMPLAINT_MS: u32 = 60_000;
@@ -42,15 +45,14 @@ impl<P: Page> Sharing<'_, P> {
         let sweeps = upkeep.next_sweep <= self.now.time;
         if sweeps {
             upkeep.next_sweep = self.now.time.after_ms(SWEEP_MS);
-            upkeep.proposed.clear();
+            upkeep.proposed.clear(); self.state.survey.on_sweep(self.now.time);
             // Compaction may have removed some of their records.
             self.state.opened = Opened::default();
             self.state.subscribing.retain(|_, again| *again > self.now.time);
             self.state.sessions.retain_held(|id| Spot::of_queue(self.catalog, id).is_some());
         }
-        // A round that takes longer than a sweep is finished first.
-        let (mut has_more, adds_ages) = (false, self.state.ages.round.is_empty());
-        for at in 0..self.state.led.len() {
+        let mut has_more = false;
+for at in 0..self.state.led.len() {
             let (raft_group, now) = (self.state.led[at], self.now.time);
             let Some(leader) = self.leader(raft_group) else { continue };
             leader.members.expire(now);
@@ -58,7 +60,7 @@ impl<P: Page> Sharing<'_, P> {
                 leader.unblock();
             }
             if sweeps {
-                self.sweep(raft_group, adds_ages);
+                self.sweep(raft_group);
             }
             self.expire_locks(raft_group);
             has_more |= self.write_letters(raft_group);
@@ -103,18 +105,14 @@ impl<P: Page> Sharing<'_, P> {
         }
     }
 
-    /// Deletes the queues whose subscriptions have ended, and cuts the others at their log starts.
-    fn sweep(&mut self, raft_group: RaftGroupId, adds_ages: bool) {
+    /// Deletes the queues whose subscriptions have ended, and has the others surveyed.
+    fn sweep(&mut self, raft_group: RaftGroupId) {
         let log = &self.groups.get(raft_group).expect("it has a leader").log;
         if log.refuses_records(0) {
             return;
         }
-        let starts = log.stores.queues.iter().map(|(id, queue)| {
-            let partition = log.partitions.by_key(id.partition);
-            (id, partition.is_some_and(|it| queue.start() < it.log_start().0))
-        });
-        for (id, is_cut) in starts.collect::<Vec<_>>() {
-            let Some(spot) = Spot::of_queue(self.catalog, id) else {
+        for id in Vec::from_iter(log.stores.queues.iter().map(|(id, _)| id)) {
+let Some(spot) = Spot::of_queue(self.catalog, id) else {
                 // This node's catalog may be behind the journal.
                 let is_known = self.catalog.was_deleted(id.partition)
                     || self.catalog.partition(id.partition).is_some();
@@ -123,24 +121,37 @@ impl<P: Page> Sharing<'_, P> {
                 }
                 continue;
             };
-            if is_cut {
-                spot.with(self.groups, self.now, |_, _| ());
-            }
             self.letter_partition(&spot).ok();
-            self.state.ages.round.extend(adds_ages.then_some(id));
-        }
+            self.state.survey.add(id);
+}
+self.begin_unasked(raft_group);
+}
+
+/// Begins the queues whose start doesn't depend on the time of their first fetch, so that their
+/// records are counted. Half of the room for queues is left to those that consumers ask for.
+fn begin_unasked(&mut self, raft_group: RaftGroupId) {
+    let (catalog, log) = (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
+    let partitions = log.partitions.iter().filter_map(|it| catalog.partition(it.key));
+    // A mirror takes a queue that has begun in a copy for the work of consumers.
+    let spots = partitions.filter(|(topic, _)| !topic.config.is_mirror).flat_map(|(topic, number)| {
+        let readers = catalog.share_groups().readers(topic.id);
+        readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
+    });
+    let fixed = spots.filter(|it| it.altered().is_some() || it.is_added() || it.config.reset == Reset::Earliest);
+    let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
+        Start::At(offset) => Some((spot, offset)),
+        _ => None,
+    });
+    let room = (QUEUES_MAX / 2).saturating_sub(log.stores.queues.iter().len());
+    for (spot, offset) in Vec::from_iter(starts.take(room.min(BEGINNINGS_MAX))) {
+        self.begin(&spot, offset);
+        self.state.survey.add(spot.id);
     }
+}
 
     /// Logs why a queue is stuck.
     pub(super) fn complain(&mut self, spot: &Spot<'_>, what: &str) {
         if self.state.upkeep.next_complaint <= self.now.time {
             self.state.upkeep.next_complaint = self.now.time.after_ms(COMPLAINT_MS);
-            let Spot { group, topic, partition, .. } = spot;
-            let line = format!(
-                "share group {group:?} at partition {partition} of topic {} {what}",
-                topic.name
-            );
-            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
-        }
-    }
-}
+            self.outputs.push_back(spot.warning(what));
+}}}

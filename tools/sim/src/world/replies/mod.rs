@@ -310,7 +310,7 @@ impl World {
                 // The checks of these records allow no gaps.
                 records: if has_gaps { Vec::new() } else { wire::records(batches)? },
             };
-            let code = self.fetch_error(asked.place, rack, part)?;
+            let code = self.fetch_error(asked, partition, rack, part)?;
             quiet &= code.is_none() && batches.is_empty();
             let next_offset = match code {
                 ErrorCode::NONE => {
@@ -352,17 +352,18 @@ impl World {
     /// The error of a partition. A consumer that is sent to another replica must leave, too.
     fn fetch_error(
         &mut self,
-        from: Place,
-        rack: &str,
+        asked: &Asked, partition: &PartitionId, rack: &str,
         part: &PartitionData,
     ) -> Result<ErrorCode, String> {
         if part.preferred_read_replica.0 < 0 {
             return Ok(ErrorCode(part.error_code));
         }
-        // It is a follower in the consumer's rack, or the leader as the node last knew it.
+        // A leader names a follower in the consumer's rack. A follower names its leader.
         let to = Place::of_broker(part.preferred_read_replica.0).node;
         let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
-        if rack.is_empty() || to == from.node || has_records || part.error_code != 0 {
+        let from = asked.place.node;
+let is_astray = self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at);
+if rack.is_empty() || to == from || is_astray || has_records || part.error_code != 0 {
             return Err(format!("racks: a consumer in '{rack}' is told {part:?}"));
         }
         self.report.racks.sent += u64::from(self.plan.rack_of(to) == rack);

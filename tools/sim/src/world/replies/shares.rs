@@ -4,9 +4,11 @@ use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
-use crate::base::{Lie, MS};
+use crate::base::Lie;
 use crate::checkers::Checker;
-use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, due_times};
+use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, VERSION};
+use crate::checkers::shares::TURN;
+use hutong_protocol::kafka::share::without_lock_duration;
 use crate::kafka::{Asked, Reply, response, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -21,6 +23,9 @@ const FAULTS: &[ErrorCode] = &[
     ErrorCode::REQUEST_TIMED_OUT,
 ];
 
+/// The size of a response's correlation id and tagged fields.
+const HEADER_BYTES: usize = 5;
+
 impl World {
     /// Reads and checks the response to a ShareFetch or a ShareAcknowledge.
     pub(super) fn read_share_reply(
@@ -30,7 +35,9 @@ impl World {
         frame: &Bytes,
     ) -> Result<Reply, String> {
         let (whole, part) = if ask.records == 0 {
-            let answer: ShareAcknowledgeResponse = response(asked.version, frame)?;
+            let (header, body) = frame.split_at(HEADER_BYTES);
+let body = without_lock_duration(body).map_err(|why| why.to_string())?;
+let answer: ShareAcknowledgeResponse = response(VERSION, &[header, &body].concat().into())?;
             let part = answer.responses.first().and_then(|topic| topic.partitions.first());
             let part =
                 part.map(|it| PartitionData::default().with_acknowledge_error_code(it.error_code));
@@ -61,13 +68,12 @@ impl World {
             return Ok(Reply::Shared(None));
         }
         let is_asleep = self.lie == Lie::LosesWakeUp && !self.is_loaded();
-        let got = if is_asleep { Vec::new() } else { self.acquired(asked, ask, &part)? };
-        let has_waited = is_asleep || self.now + 100 * MS > asked.sent_at + ask.wait;
-        if got.is_empty() && has_waited && ask.wait >= LONG_POLL {
-            let healed_at = self.healed_at;
-            self.checker().waited_in_vain(asked, ask, healed_at)?;
-        }
-        Ok(Reply::Shared(Some(got)))
+        if (is_asleep || self.now > asked.sent_at + TURN) && ask.wait >= LONG_POLL && ask.records > 0 {
+let healed_at = self.healed_at;
+self.checker().waited(asked, ask, healed_at)?;
+}
+let got = if is_asleep { Vec::new() } else { self.acquired(asked, ask, &part)? };
+Ok(Reply::Shared(Some(got)))
     }
 
     fn acquired(
@@ -77,22 +83,21 @@ impl World {
         part: &PartitionData,
     ) -> Result<Vec<Delivery>, String> {
         let bytes = part.records.as_deref().unwrap_or_default();
-        let (records, dues) = (wire::stored(bytes)?, due_times(bytes));
+        let records = wire::stored(bytes)?;
         let World { checks, hosts, topics, plan, report, trace, connections, lie, now, .. } = self;
         let mut checker =
             Checker { checks, hosts, topics, plan, report, trace, lie: *lie, now: *now };
-        // A node's clock may run a little fast.
-        let until = asked.sent_at + ask.group.lock_ms * MS / 100 * 99;
-        let mut got = Vec::new();
+        let until = ask.group.locked_until(asked.sent_at);
+let mut got = Vec::new();
         for range in &part.acquired_records {
             for offset in range.first_offset..=range.last_offset {
                 let record = records.iter().find(|record| record.offset == offset);
                 let record =
                     record.ok_or_else(|| format!("shares: {offset} comes without its record"))?;
-                let (due, count) = (dues.get(&offset).copied(), range.delivery_count);
+                let (due, count) = (record.due, range.delivery_count);
                 let is_open = |id| connections.contains_key(&id);
                 let delivery = Delivery { offset, count, is_delayed: due.is_some(), until };
-                checker.delivered((asked, ask), (record, due), delivery, is_open)?;
+                checker.delivered((asked, ask), record, delivery, is_open)?;
                 got.push(delivery);
             }
         }

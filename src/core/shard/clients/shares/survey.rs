@@ -1,0 +1,207 @@
+//! Looks at each queue for its operators: the age of its oldest record, how many records are due,
+//! and what the log must tell. A queue has only offsets, so batches are read, one at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Sharing;
+use super::spot::Spot;
+use crate::journal::page::Page;
+use crate::queues::{Backlog, Bound, Count, Oldest, QueueId};
+use crate::shard::clients::fetch::{Found, Read, ReadFor};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::QueueBounds;
+use hutong_protocol::model::time::Time;
+
+/// How many queues or reads one turn has, and after how many bytes it ends.
+const STEPS_PER_TURN: usize = 64;
+const TURN_BYTES: usize = 256 << 10;
+
+/// How many bytes of a queue's new records are counted in one round.
+const QUEUE_BYTES_MAX: usize = 8 << 20;
+
+/// The time between two rounds for queues without consumers. Each queue adds a millisecond.
+const IDLE_ROUND_MS: u32 = 1_000;
+
+/// How soon a warning about a queue is repeated, and how many warnings one round may log.
+const WARNING_MS: u32 = 300_000;
+const WARNINGS_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    Lost,
+    Stalled,
+    Backlog,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The queues that are left of this round.
+    round: BTreeSet<QueueId>,
+    /// The reads that are left for one queue. Without a count, it is for the oldest record.
+    reads: Vec<(QueueId, Read, Option<Count>)>,
+    /// Whether the last of them waits for the disk.
+    is_reading: bool,
+    bytes: usize,
+    /// The queue that was looked at last.
+    last: Option<QueueId>,
+    /// The queues that no consumer sifts, and when they are looked at again.
+    idle: BTreeSet<QueueId>,
+    idle_at: Time,
+    /// When each warning may be repeated.
+    warned: BTreeMap<(QueueId, Trouble), Time>,
+    warnings: usize,
+}
+
+impl Survey {
+    pub fn add(&mut self, id: QueueId) {
+        self.round.insert(id);
+    }
+
+    /// Allows more warnings.
+    pub fn on_sweep(&mut self, now: Time) {
+        self.warned.retain(|_, again| *again > now);
+        self.warnings = 0;
+    }
+
+    pub fn next_deadline(&self) -> Option<Time> {
+        (!self.idle.is_empty()).then_some(self.idle_at)
+    }
+
+    /// Takes the queue behind the last one, so that each has its turn however long a round takes.
+    fn next_queue(&mut self) -> Option<QueueId> {
+        let later = self.last.and_then(|last| self.round.range(last..).find(|id| **id != last));
+        self.last = later.or(self.round.first()).copied();
+        self.round.take(&self.last?)
+    }
+}
+
+impl<P: Page> Sharing<'_, P> {
+    /// Goes on with the round. Returns whether more could follow at once.
+    pub(super) fn survey(&mut self) -> bool {
+        let (survey, now, mut bytes) = (&mut self.state.survey, self.now.time, 0);
+        if survey.idle_at <= now {
+            survey.idle_at = now.after_ms(IDLE_ROUND_MS + survey.idle.len() as u32);
+            survey.round.append(&mut survey.idle);
+        }
+        for _ in 0..STEPS_PER_TURN {
+            let survey = &mut self.state.survey;
+            if survey.is_reading || bytes >= TURN_BYTES {
+                return !survey.is_reading;
+            }
+            let Some((_, read, _)) = survey.reads.last().cloned() else {
+                let Some(id) = survey.next_queue() else { return false };
+                self.look_at(id);
+                continue;
+            };
+            let (fetches, mut context) = self.fetching();
+            match fetches.read_for_queue(now, ReadFor::Survey, read, &mut context) {
+                Some(found) => bytes += self.on_surveyed(found).unwrap_or(0),
+                None => self.state.survey.is_reading = true,
+            }
+        }
+        true
+    }
+
+    /// Logs a queue's troubles, and plans its reads.
+    fn look_at(&mut self, id: QueueId) -> Option<()> {
+        let spot = Spot::of_queue(self.catalog, id)?;
+        self.warn_of_troubles(&spot);
+        let state = spot.state(&self.groups.get(spot.place.group)?.log, self.now);
+        let start = state.filter(|it| it.lag > 0).map(|it| it.start);
+        let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
+        let (survey, place) = (&mut self.state.survey, spot.place);
+        let read = |offsets, bytes_max, committed_only| {
+            Read { place, offsets, bytes_max, committed_only, since: None }
+        };
+        survey.bytes = 0;
+        spot.with(self.groups, self.now, |live, env| {
+            survey.idle.extend((is_idle && live.needs_tallies(env)).then_some(id));
+            survey.reads.extend(live.survey(env).into_iter().map(|it| {
+                (id, read(it.offsets.clone(), it.bytes_max, spot.config.committed_only), Some(it))
+            }));
+            match (start, &mut live.oldest) {
+                (Some(start), Some(it)) if it.offset == start => it.seen_at = env.now.wallclock.0,
+                (Some(start), _) => survey.reads.push((id, read(start..i64::MAX, Some(1), false), None)),
+                (None, oldest) => *oldest = None,
+            }
+        })
+    }
+
+    /// Takes the result of the last read. Returns how many bytes were looked at.
+    pub(super) fn on_surveyed(&mut self, found: Result<Found<P>, ErrorCode>) -> Option<usize> {
+        let survey = &mut self.state.survey;
+        survey.is_reading = false;
+        let (id, read, count) = survey.reads.pop()?;
+        let (spot, found) = (Spot::of_queue(self.catalog, id)?, found.ok()?);
+        spot.with(self.groups, self.now, |live, env| {
+            let Some(count) = count else {
+                let (offset, seen_at) = (found.covered.start, env.now.wallclock.0);
+                let timestamp = found.batches().next().map(|(_, batch)| batch.max_timestamp);
+                let timestamp = timestamp.filter(|it| *it >= 0);
+                live.oldest = timestamp.map(|timestamp| Oldest { offset, timestamp, seen_at });
+                return 0;
+            };
+            let (bytes, rest) = live.count(env, count, found.covered.end, found.batches());
+            survey.bytes += bytes.max(env.bounds.stretch_bytes);
+            if let Some(rest) = rest.filter(|_| survey.bytes < QUEUE_BYTES_MAX) {
+                survey.reads.push((id, Read { offsets: rest.offsets.clone(), ..read }, Some(rest)));
+            }
+            bytes
+        })
+    }
+
+    fn warn_of_troubles(&mut self, spot: &Spot<'_>) {
+        let (survey, again) = (&mut self.state.survey, self.now.time.after_ms(WARNING_MS));
+        let mut warn = |trouble, what: String| {
+            let key = (spot.id, trouble);
+            let may = survey.warnings < WARNINGS_MAX && !survey.warned.contains_key(&key);
+            if may {
+                survey.warnings += 1;
+                survey.warned.insert(key, again);
+                self.outputs.push_back(spot.warning(&what));
+            }
+            may
+        };
+        spot.with(self.groups, self.now, |live, env| {
+            let lost = live.counts.lost - live.lost_in_log;
+            if lost > 0 && warn(Trouble::Lost, of_loss(lost, env.log_start)) {
+                live.lost_in_log += lost;
+            }
+            live.stalled(env).map(|bound| warn(Trouble::Stalled, of_bound(bound, env.bounds)));
+            live.longest_backlog().map(|it| warn(Trouble::Backlog, of_backlog(&it, env.bounds)));
+        });
+    }
+}
+
+fn of_loss(lost: u64, log_start: i64) -> String {
+    format!(
+        "has lost {lost} unfinished records, because all before offset {log_start} were deleted: \
+         with the topic's hutong.retention.queues=wait, retention keeps such records"
+    )
+}
+
+fn of_bound(bound: Bound, bounds: QueueBounds) -> String {
+    let QueueBounds { unfinished, stretches, places, .. } = bounds;
+    let why = match bound {
+        Bound::Unfinished => format!(
+            "{unfinished} records wait for a retry, their time, their key or a dead letter: mend \
+             what fails, or add partitions"
+        ),
+        Bound::Stretches => format!(
+            "its delayed records lie in {stretches} stretches: give long delays a topic of their own"
+        ),
+        Bound::Shared => format!(
+            "the queues of its Raft group keep track of {places} waiting records or ranges: mend \
+             what fails, or delete share groups that aren't used"
+        ),
+    };
+    format!("is stalled and takes no new records, because {why}")
+}
+
+fn of_backlog(Backlog { records, first, key }: &Backlog, bounds: QueueBounds) -> String {
+    format!(
+        "has a backlog of {records} records with the key \"{key}\", and at {} all other keys wait \
+         too: see why the record at offset {first} takes long, or use more keys",
+        bounds.unfinished
+    )
+}
