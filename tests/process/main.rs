@@ -49,6 +49,7 @@ mod page;
 mod peer_tls;
 mod reached;
 mod released;
+mod reminders;
 mod repair;
 mod restart_time;
 mod retention;

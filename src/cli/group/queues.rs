@@ -27,14 +27,16 @@ pub fn to_text(queues: &Queues) -> String {
             or_dash(age_ms.map(|ms| human_age(Duration::from_millis(ms as u64))))
         }),
     ];
-    if queues.is_empty() { return String::new(); }
-let mut text = columns(2, &Vec::from_iter(queues), all);
-for ((topic, partition), queue) in queues {
-    for trouble in queue.state.into_iter().flat_map(troubles) {
-        text += &format!("  Partition {partition} of {} {trouble}.\n", printable(topic));
+    if queues.is_empty() {
+        return String::new();
     }
-}
-text
+    let mut text = columns(2, &Vec::from_iter(queues), all);
+    for ((topic, partition), queue) in queues {
+        for trouble in queue.state.into_iter().flat_map(troubles) {
+            text += &format!("  Partition {partition} of {} {trouble}.\n", printable(topic));
+        }
+    }
+    text
 }
 
 fn troubles(state: QueueState) -> impl Iterator<Item = String> {

@@ -9,12 +9,12 @@ use std::slice;
 
 use super::broker_config::{self, FETCH_SESSION_SLOTS, RETENTION_HOLD};
 use super::group_config::GROUP_SETTINGS;
-use super::share_config::ORDER;
 use super::other_names;
 use super::setting::{
     ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
     change_settings, find,
 };
+use super::share_config::ORDER;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use super::topic_settings::{
     self, CLEANUP_POLICY, MAX_LAG_MS, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS, stands_for,
@@ -42,7 +42,8 @@ impl Asked {
         changes: Vec<(String, ConfigChange)>,
         all: ForAllTopics<'_>,
     ) -> Result<Asked, ConfigError> {
-        let kept = topic_settings::at(all.level); let changes = for_level(changes, topic_settings::RETENTION_QUEUES, all.level)?;
+        let kept = topic_settings::at(all.level);
+        let changes = for_level(changes, topic_settings::RETENTION_QUEUES, all.level)?;
         let mut asked = Asked::sort(kept, without_effect::of_topics, changes)?;
         if all.level == FeatureLevel::FIRST {
             asked.leave_compression_to_producers();
@@ -96,8 +97,10 @@ impl Asked {
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
                 _ => FeatureLevel::FIRST,
             };
-            if level < needed && is_set { return Err(too_early(name, needed)); }
-// As with Kafka: a topic may do without old records, but not all topics by one change.
+            if level < needed && is_set {
+                return Err(too_early(name, needed));
+            }
+            // As with Kafka: a topic may do without old records, but not all topics by one change.
             if name == "log.retention.ms"
                 && matches!(change, ConfigChange::Set(value) if value.trim().parse() == Ok(0))
             {
@@ -111,7 +114,10 @@ impl Asked {
     }
 
     /// Translates changes of a consumer group's settings.
-    pub(crate) fn of_group(changes: Vec<(String, ConfigChange)>, level: FeatureLevel) -> Result<Asked, ConfigError> {
+    pub(crate) fn of_group(
+        changes: Vec<(String, ConfigChange)>,
+        level: FeatureLevel,
+    ) -> Result<Asked, ConfigError> {
         Asked::sort(GROUP_SETTINGS, |_| None, for_level(changes, ORDER, level)?)
     }
 
@@ -193,7 +199,11 @@ impl Asked {
 }
 
 /// Keeps a setting of queues out of the commands of a cluster whose nodes may not know it.
-fn for_level(mut changes: Vec<(String, ConfigChange)>, name: &str, level: FeatureLevel) -> Result<Vec<(String, ConfigChange)>, ConfigError> {
+fn for_level(
+    mut changes: Vec<(String, ConfigChange)>,
+    name: &str,
+    level: FeatureLevel,
+) -> Result<Vec<(String, ConfigChange)>, ConfigError> {
     let is_early = |it: &mut (String, _)| it.0 == name && level < FeatureLevel::JOBS;
     let is_set = changes.extract_if(.., is_early).any(|(_, it)| it != ConfigChange::Delete);
     if is_set { Err(too_early(name, FeatureLevel::JOBS)) } else { Ok(changes) }

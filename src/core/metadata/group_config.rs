@@ -102,7 +102,7 @@ impl GroupConfigs {
             let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
                 Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
                 Err(_) if setting.name == ORDER && level < FeatureLevel::JOBS => return None,
-Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
+                Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
                 Err(_) => own.map(|_| setting.describe(None))?,
             };
             if let Some(value) = own {

@@ -105,7 +105,8 @@ pub struct ShareConfig {
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
     pub delay_ms: u32,
-    pub is_paused: bool, pub is_ordered: bool,
+    pub is_paused: bool,
+    pub is_ordered: bool,
     /// The name of a header, and the values that pass.
     pub filter: Option<(String, Vec<String>)>,
 }
@@ -159,7 +160,8 @@ impl ShareConfig {
             backoff_ms: number(BACKOFF_MS),
             backoff_max_ms: number(BACKOFF_MAX_MS),
             delay_ms: number(DELAY_MS),
-            is_paused: is_on(PAUSED), is_ordered: value(ORDER) == "key",
+            is_paused: is_on(PAUSED),
+            is_ordered: value(ORDER) == "key",
             filter: match value(FILTER).as_str() {
                 "" => None,
                 filter => Some(filter_of(filter).ok_or_else(|| invalid(FILTER, filters))?),

@@ -88,12 +88,12 @@ impl ShareGroups {
     }
 
     /// The subscriptions to a topic, each behind the id of its group.
-pub(crate) fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
-    let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
-    owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
-}
+    pub(crate) fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
+        let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
+        owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
+    }
 
-/// Ends all subscriptions to a topic that was deleted.
+    /// Ends all subscriptions to a topic that was deleted.
     pub(super) fn forget_topic(&mut self, topic: TopicId) {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         for id in owners.map(|(_, id)| id.clone()).collect::<Vec<_>>() {

@@ -13,9 +13,10 @@ use super::setting::{
 use super::topic_settings::{
     self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS, DELAY_MS,
     DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES,
-    MIN_LAG_MS, OF_LEVEL_3, OF_LEVEL_4, RETENTION_QUEUES, PRIORITIES, RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT,
-    SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
-    TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
+    MIN_LAG_MS, OF_LEVEL_3, OF_LEVEL_4, PRIORITIES, RETENTION_BYTES, RETENTION_MS,
+    RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS,
+    TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
+    TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
@@ -111,8 +112,9 @@ pub struct TopicConfig {
     /// How many bytes each partition keeps before old records may be deleted. `None` means no
     /// limit.
     pub retention_bytes: Option<u64>,
-/// Whether records stay until all share groups have finished them, and whether they go then.
-pub keeps_unfinished: bool, pub drops_finished: bool,
+    /// Whether records stay until all share groups have finished them, and whether they go then.
+    pub keeps_unfinished: bool,
+    pub drops_finished: bool,
     /// How it is compacted, if its cleanup policy has `compact`.
     pub compaction: Option<Compaction>,
     /// Whether its policy is `compact` without `delete`. Then not even DeleteRecords may remove the
@@ -153,7 +155,9 @@ impl Default for TopicConfig {
     fn default() -> Self {
         TopicConfig {
             retention_ms: Some(RETENTION_MS_DEFAULT),
-            retention_bytes: None, keeps_unfinished: false, drops_finished: false,
+            retention_bytes: None,
+            keeps_unfinished: false,
+            drops_finished: false,
             compaction: None,
             is_only_compacted: false,
             max_message_bytes: RECORD_BATCH_BYTES_DEFAULT,
@@ -203,7 +207,8 @@ impl TopicConfig {
         config.is_only_compacted = has(COMPACT) && !has(DELETE);
         // A source may serve records long after their retention. Its mirror moves the log start.
         if !has(DELETE) || config.is_mirror {
-            (config.retention_ms, config.retention_bytes) = (None, None); config.drops_finished = false;
+            (config.retention_ms, config.retention_bytes) = (None, None);
+            config.drops_finished = false;
         }
         Ok(config)
     }
@@ -241,7 +246,8 @@ impl TopicConfig {
         let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let is_new = |it: &&Setting| all.level >= FeatureLevel::QUEUES && it.name != TAKES_LETTERS;
-        let more = more.chain(OF_LEVEL_3.iter().filter(is_new)); let more = more.chain(OF_LEVEL_4.iter().filter(|_| all.level >= FeatureLevel::JOBS));
+        let more = more.chain(OF_LEVEL_3.iter().filter(is_new));
+        let more = more.chain(OF_LEVEL_4.iter().filter(|_| all.level >= FeatureLevel::JOBS));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
         let at_level = topic_settings::at(all.level);
         let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
@@ -275,8 +281,10 @@ impl TopicConfig {
                 self.acks_all = AckLevel::from_name(level).unwrap_or(self.acks_all);
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
-            (RETENTION_QUEUES, Value::Text(way)) => { (self.keeps_unfinished, self.drops_finished) = (way != "ignore", way == "follow"); }
-(DELAY_MS, Value::Number(ms)) => self.delay_ms = ms,
+            (RETENTION_QUEUES, Value::Text(way)) => {
+                (self.keeps_unfinished, self.drops_finished) = (way != "ignore", way == "follow");
+            }
+            (DELAY_MS, Value::Number(ms)) => self.delay_ms = ms,
             (DELAY_MAX_MS, Value::Number(ms)) => self.delay_max_ms = ms,
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,

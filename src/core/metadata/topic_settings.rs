@@ -54,8 +54,17 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[TOPIC_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
-        _ if level < FeatureLevel::JOBS => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS],
-_ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, OF_LEVEL_4, KEPT_LATER, TOPIC_SETTINGS],
+        _ if level < FeatureLevel::JOBS => {
+            &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS]
+        }
+        _ => &[
+            OF_COMPACTION,
+            KEPT_WITHOUT_EFFECT,
+            OF_LEVEL_3,
+            OF_LEVEL_4,
+            KEPT_LATER,
+            TOPIC_SETTINGS,
+        ],
     }
 }
 

@@ -78,7 +78,8 @@ impl Live {
     pub fn acknowledge(
         &mut self,
         env: &Env<'_>,
-        (owner, member): (Owner, u64), start: i64,
+        (owner, member): (Owner, u64),
+        start: i64,
         all: &[Acknowledgement],
     ) -> Result<bool, Refusal> {
         let start = start.max(self.log_start);
@@ -86,11 +87,11 @@ impl Live {
         let counted = counted.filter(|(offsets, _)| !offsets.is_empty());
         let seen = self.lanes.iter().map(|lane| lane.next).fold(0, i64::max);
         let mut has_claims = false;
-for (offsets, verdict) in counted.clone() {
+        for (offsets, verdict) in counted.clone() {
             let own = self.locks.within(offsets.clone()).filter(|(_, lock)| lock.owner == owner);
             let missing = size(&offsets) - own.map(|(part, _)| size(&part)).sum::<u64>();
-has_claims |= missing > 0;
-if offsets.end > seen && self.locks.count() > 0 {
+            has_claims |= missing > 0;
+            if offsets.end > seen && self.locks.count() > 0 {
                 return Err(invalid("An acknowledgement names records that weren't delivered."));
             } else if missing > 0 && missing != self.claimed(member, &offsets) {
                 return Err(NOT_LOCKED);
@@ -99,9 +100,10 @@ if offsets.end > seen && self.locks.count() > 0 {
                 return Err((ErrorCode::INVALID_RECORD_STATE, why));
             }
         }
-        for (offsets, verdict) in counted.clone() {
-            if has_claims { self.lock_again(owner, &offsets); }
-for (offsets, lock) in self.locks.take(offsets) {
+        for (mut offsets, verdict) in counted.clone() { if has_claims {
+                self.lock_again(owner, &offsets);
+            }
+            while let Some((offsets, lock)) = self.locks.pop(&mut offsets) {
                 self.judge(env, offsets, lock, verdict);
             }
         }
@@ -109,25 +111,25 @@ for (offsets, lock) in self.locks.take(offsets) {
     }
 
     /// On how many of these offsets a member has a claim.
-fn claimed(&self, member: u64, offsets: &Range<i64>) -> u64 {
-    let claims = self.lanes.iter().flat_map(|lane| lane.claims.within(offsets.clone()));
-    let own = claims.filter(|(_, claim)| claim.member.is_none_or(|it| it == member));
-    own.map(|(part, _)| size(&part)).sum()
-}
+    fn claimed(&self, member: u64, offsets: &Range<i64>) -> u64 {
+        let claims = self.lanes.iter().flat_map(|lane| lane.claims.within(offsets.clone()));
+        let own = claims.filter(|(_, claim)| claim.member.is_none_or(|it| it == member));
+        own.map(|(part, _)| size(&part)).sum()
+    }
 
-/// Turns the claims on these offsets into locks, for the verdict that follows.
-fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
-    for (lane, at) in self.lanes.iter_mut().zip(0..) {
-        for (offsets, Claim { deliveries, due, .. }) in lane.claims.take(offsets.clone()) {
-            lane.take_ready(offsets.clone());
-            lane.take_later(offsets.clone(), due);
-            lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
-            self.locks.put(offsets, Lock { owner, until: Time(0), lane: at, deliveries });
+    /// Turns the claims on these offsets into locks, for the verdict that follows.
+    fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
+        for (lane, at) in self.lanes.iter_mut().zip(0..) {
+            for (offsets, Claim { deliveries, due, .. }) in lane.claims.take(offsets.clone()) {
+                lane.take_ready(offsets.clone());
+                lane.take_later(offsets.clone(), due);
+                lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
+                self.locks.put(offsets, Lock { owner, until: Time(0), lane: at, deliveries });
+            }
         }
     }
-}
 
-fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Verdict) {
+    fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Verdict) {
         let count = size(&offsets);
         let span = match verdict {
             Verdict::Gap => None,
@@ -184,21 +186,25 @@ fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Ver
     }
 
     /// Ends the locks of a session that is gone. If its connection was lost, `member` may claim them.
-pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
-self.unlock(env, member, |lock| lock.owner == owner);
+    pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
+        self.unlock(env, member, |lock| lock.owner == owner);
     }
 
     fn unlock(&mut self, env: &Env<'_>, member: Option<u64>, ends: impl Fn(&Lock) -> bool) {
         for (offsets, lock) in self.locks.iter().filter(|(_, it)| ends(it)).collect::<Vec<_>>() {
-            self.locks.take(offsets.clone());
+            self.locks.remove(offsets.clone());
             self.counts.expired += size(&offsets);
             let at_once = if member.is_some() { 0 } else { GIVEN_BACK };
-let span = self.after_failure(env, size(&offsets), lock, at_once);
-let lane = &mut self.lanes[usize::from(lock.lane)];
-let parked = lane.parked();
-lane.put(offsets.clone(), span);
-// A record from before order was switched on may have to wait for its key.
-if let (Some(_), Some(Span::Open { deliveries, due })) = (member, span) && lane.parked() == parked {
-    lane.claims.put(offsets, Claim { member, deliveries, due });
+            let span = self.after_failure(env, size(&offsets), lock, at_once);
+            let lane = &mut self.lanes[usize::from(lock.lane)];
+            let parked = lane.parked();
+            lane.put(offsets.clone(), span);
+            // A record from before order was switched on may have to wait for its key.
+            if let (Some(_), Some(Span::Open { deliveries, due })) = (member, span)
+                && lane.parked() == parked
+            {
+                lane.claims.put(offsets, Claim { member, deliveries, due });
+            }
+        }
+    }
 }
-}}}

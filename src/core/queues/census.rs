@@ -144,13 +144,16 @@ impl Lane {
                 of_stretches.insert(start, tally);
             }
             Subject::Outdated => {
-                let (&old, _) = unseen.range(..=start).next_back().filter(|it| it.1.end == tally.end)?;
+                let (&old, _) =
+                    unseen.range(..=start).next_back().filter(|it| it.1.end == tally.end)?;
                 unseen.remove(&old);
                 unseen.insert(start, tally);
             }
             Subject::Uncounted if !is_next || unseen.len() >= env.bounds.stretches => return None,
             Subject::Uncounted => match unseen.values_mut().next_back() {
-                Some(last) if last.bytes + tally.bytes <= env.bounds.stretch_bytes => last.add(tally),
+                Some(last) if last.bytes + tally.bytes <= env.bounds.stretch_bytes => {
+                    last.add(tally)
+                }
                 _ => drop(unseen.insert(start, tally)),
             },
         }
@@ -253,13 +256,15 @@ impl Live {
         }
         let floor = if let Subject::Stretch(floor) = count.subject { Some(floor) } else { None };
         for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
-            if count.subject == Subject::Uncounted && tally.bytes as u64 >= TURN_DECOMPRESSED_BYTES {
+            if count.subject == Subject::Uncounted && tally.bytes as u64 >= TURN_DECOMPRESSED_BYTES
+            {
                 tally.end = header.base_offset;
                 break;
             }
             let written = if header.max_timestamp < 0 { now } else { header.max_timestamp };
             let is_delayed = rules.delay_ms > 0 && floor.is_none();
-            let grown = if is_delayed { written.saturating_add(rules.delay_ms) } else { written.min(now) };
+            let grown =
+                if is_delayed { written.saturating_add(rules.delay_ms) } else { written.min(now) };
             let (bytes, _) = each_record(batch, &header, |record| {
                 let due = if floor.is_some() || rules.has_due_times { due_of(record) } else { 0 };
                 if count.offsets.contains(&record.offset)

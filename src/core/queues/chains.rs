@@ -111,7 +111,7 @@ impl Chains {
 
     /// Removes finished records, none of which is parked. Returns those whose turn has come.
     pub fn finish(&mut self, offsets: Range<i64>) -> Vec<(i64, u16)> {
-        self.unread.take(offsets.clone());
+        self.unread.remove(offsets.clone());
         let freed = Vec::from_iter(offsets.filter_map(|offset| self.remove(offset)));
         self.parked -= freed.len() as u64;
         freed
@@ -148,6 +148,7 @@ impl Chains {
     /// The longest chain, if it is long.
     pub fn longest(&self) -> Option<Backlog> {
         let long = self.names.iter().map(|(hash, key)| (&self.chains[hash], key));
-        long.map(|(it, key)| Backlog { records: it.records, first: it.first, key: key.clone() }).max()
+        long.map(|(it, key)| Backlog { records: it.records, first: it.first, key: key.clone() })
+            .max()
     }
 }

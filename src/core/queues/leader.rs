@@ -32,8 +32,8 @@ pub struct Leader {
     /// The members of the share groups that this Raft group coordinates.
     pub members: Members,
     pub bounds: QueueBounds,
-/// How many records of all queues wait for others with their keys.
-pub parked: u64,
+    /// How many records of all queues wait for others with their keys.
+    pub parked: u64,
     queues: BTreeMap<QueueId, Live>,
     /// Its own part has the letters of the batches that weren't taken yet, by their numbers.
     outbox: Outbox<(), (), BTreeMap<u64, Vec<Letters>>>,
@@ -53,7 +53,8 @@ impl Leader {
         Leader {
             members,
             bounds,
-            parked: 0, queues: BTreeMap::new(),
+            parked: 0,
+            queues: BTreeMap::new(),
             outbox: Outbox::new(BTreeMap::new()),
             append_at: Time::NEVER,
             expiries: BTreeSet::new(),
@@ -68,20 +69,20 @@ impl Leader {
     }
 
     /// A queue as this leader finds it at its first use.
-pub(crate) fn load(&self, stored: &Queue, env: &Env<'_>) -> Live {
-    let led_ms = env.now.time.since(self.members.since.0).as_millis() as i64;
-    let hold_ms = i64::from(HOLD_MS.min(env.rules.lock_ms));
-    let mut live = Live::of(stored, Some(env.now.wallclock.0 - led_ms + hold_ms));
-    live.follow(env);
-    live
-}
+    pub(crate) fn load(&self, stored: &Queue, env: &Env<'_>) -> Live {
+        let led_ms = env.now.time.since(self.members.since.0).as_millis() as i64;
+        let hold_ms = i64::from(HOLD_MS.min(env.rules.lock_ms));
+        let mut live = Live::of(stored, Some(env.now.wallclock.0 - led_ms + hold_ms));
+        live.follow(env);
+        live
+    }
 
-/// The sessions that have locks, with repetitions.
-pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
-    self.expiries.iter().flat_map(|(_, id)| self.queues[id].locks.iter().map(|it| it.1.owner))
-}
+    /// The sessions that have locks, with repetitions.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
+        self.expiries.iter().flat_map(|(_, id)| self.queues[id].locks.iter().map(|it| it.1.owner))
+    }
 
-/// The number with which a queue has begun, if it has.
+    /// The number with which a queue has begun, if it has.
     pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
@@ -136,7 +137,8 @@ pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
     }
 
     fn forget(&mut self, id: QueueId) {
-        if let Some(live) = self.queues.remove(&id) { self.parked -= live.parked();
+        if let Some(live) = self.queues.remove(&id) {
+            self.parked -= live.parked();
             self.expiries.remove(&(live.next_expiry, id));
         }
         self.dying.remove(&id);
@@ -160,14 +162,15 @@ pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
         let live = match self.queues.get_mut(&id) {
             Some(live) => live,
             None => {
-let live = self.load(store.get(id)?, env);
-self.queues.entry(id).or_insert(live)
-}};
-let (expiry, parked) = (live.next_expiry, live.parked());
-live.follow(env);
-let (result, letters) = work(live);
-self.parked = self.parked + live.parked() - parked;
-if live.next_expiry != expiry {
+                let live = self.load(store.get(id)?, env);
+                self.queues.entry(id).or_insert(live)
+            }
+        };
+        let (expiry, parked) = (live.next_expiry, live.parked());
+        live.follow(env);
+        let (result, letters) = work(live);
+        self.parked = self.parked + live.parked() - parked;
+        if live.next_expiry != expiry {
             self.expiries.remove(&(expiry, id));
             self.expiries.extend(Some((live.next_expiry, id)).filter(|(at, _)| *at != Time::NEVER));
         }

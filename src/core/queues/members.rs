@@ -9,7 +9,9 @@
 use std::collections::BTreeMap;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::{SHARE_ASSIGNED_MAX, SHARE_GROUP_MEMBERS_MAX, SHARE_MEMBER_TOPICS_MAX};
+use hutong_protocol::limits::{
+    SHARE_ASSIGNED_MAX, SHARE_GROUP_MEMBERS_MAX, SHARE_MEMBER_TOPICS_MAX,
+};
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
 
@@ -131,8 +133,8 @@ impl Members {
         let portions = member.topics.iter().filter_map(|name| {
             let ((topic, count), readers) = (find(name)?, &group.readers[name]);
             let teams = (readers.len() * count).div_ceil(SHARE_ASSIGNED_MAX);
-let step = teams.min(readers.len()).min(count);
-let first = readers.partition_point(|it| *it < member.number) % step;
+            let step = teams.min(readers.len()).min(count);
+            let first = readers.partition_point(|it| *it < member.number) % step;
             Some(Portion { topic, first, step, count })
         });
         let assignment: Vec<Portion> = portions.collect();

@@ -28,7 +28,7 @@ pub enum Message {
 
 impl Message {
     /// The message's bytes, for the nodes of a cluster at this level.
-pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Message::Question { from, request, queues } => {
@@ -45,8 +45,8 @@ pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
             }
             Message::Answer { request, queues } => {
                 let is_whole = level >= FeatureLevel::JOBS;
-out.push(if is_whole { 3 } else { 2 });
-let encode = if is_whole { QueueState::encode } else { QueueState::encode_short };
+                out.push(if is_whole { 3 } else { 2 });
+                let encode = if is_whole { QueueState::encode } else { QueueState::encode_short };
                 out.extend(request.to_le_bytes());
                 put_list(&mut out, queues, |out, (id, state)| {
                     id.encode(out);
@@ -74,8 +74,8 @@ let encode = if is_whole { QueueState::encode } else { QueueState::encode_short 
                 Message::Question { from, request, queues }
             }
             (tag @ (2 | 3), request) => {
-let decode = if tag == 3 { QueueState::decode } else { QueueState::decode_short };
-let told = |it: &mut Reader<'_>| Ok((QueueId::decode(it)?, it.option(decode)?));
+                let decode = if tag == 3 { QueueState::decode } else { QueueState::decode_short };
+                let told = |it: &mut Reader<'_>| Ok((QueueId::decode(it)?, it.option(decode)?));
                 Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
             }
             (tag, _) => return Err(DecodeError::UnknownTag { what: "message about queues", tag }),

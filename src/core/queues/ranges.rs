@@ -1,24 +1,35 @@
 //! Ranges of offsets that don't overlap, each with a value. Neighbours with equal values are one.
+//!
+//! An ordered queue changes several ranges for each record. So they lie in short sorted vectors,
+//! where one search finds a range and both its neighbours. A `BTreeMap` needs one for each.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// One read takes listed records that are this close together, with those between them.
 const NEAR_OFFSETS: i64 = 64;
 
-/// The ranges by their first offsets, each with its end.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A chunk with so many ranges is split.
+const CHUNK_MAX: usize = 32;
+
+#[derive(Clone, Debug)]
 pub struct Ranges<T> {
-    all: BTreeMap<i64, (i64, T)>,
-    offsets: u64,
+/// None of them is empty.
+chunks: VecDeque<Vec<(Range<i64>, T)>>,
+count: usize,
+offsets: u64,
 }
 
-impl<T> Default for Ranges<T> {
-    fn default() -> Self {
-        Ranges { all: BTreeMap::new(), offsets: 0 }
-    }
+/// The index of a chunk, and one in it.
+type Place = (usize, usize);
+
+impl<T> Default for Ranges<T> { fn default() -> Self { Ranges { chunks: VecDeque::new(), count: 0, offsets: 0 } } }
+
+impl<T: PartialEq> PartialEq for Ranges<T> {
+fn eq(&self, other: &Self) -> bool { self.chunks.iter().flatten().eq(other.chunks.iter().flatten()) }
 }
+
+impl<T: Eq> Eq for Ranges<T> {}
 
 /// How many offsets a range has.
 pub fn size(range: &Range<i64>) -> u64 {
@@ -28,7 +39,7 @@ pub fn size(range: &Range<i64>) -> u64 {
 impl<T: Copy + PartialEq> Ranges<T> {
     /// How many ranges there are.
     pub fn count(&self) -> usize {
-        self.all.len()
+        self.count
     }
 
     /// How many offsets they have together.
@@ -38,7 +49,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
 
     /// All ranges, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (Range<i64>, T)> {
-        self.all.iter().map(|(start, (end, value))| (*start..*end, *value))
+        self.chunks.iter().flatten().cloned()
     }
 
     pub fn first(&self) -> Option<(Range<i64>, T)> {
@@ -47,71 +58,114 @@ impl<T: Copy + PartialEq> Ranges<T> {
 
     /// The parts of the ranges that lie within `wanted`, in ascending order.
     pub fn within(&self, wanted: Range<i64>) -> impl Iterator<Item = (Range<i64>, T)> {
-        let before = self.all.range(..=wanted.start).next_back();
-        let from = before.map_or(wanted.start, |(start, _)| *start);
-        self.all
-            .range(from..wanted.end.max(from))
-            .map(move |(start, (end, value))| {
-                (wanted.start.max(*start)..wanted.end.min(*end), *value)
-            })
-            .filter(|(part, _)| !part.is_empty())
-    }
-
-    /// The end of the last range.
-pub fn end(&self) -> Option<i64> { self.all.last_key_value().map(|(_, (end, _))| *end) }
-
-/// The offsets to read for its first `records` within `wanted`, up to a wide gap.
-pub fn near(&self, wanted: Range<i64>, records: u64) -> Option<Range<i64>> {
-    if self.all.is_empty() { return None; }
-    let mut parts = self.within(wanted).peekable();
-    let start = parts.peek()?.0.start;
-    let (mut end, mut left) = (start, records);
-    for (offsets, _) in parts {
-        if left == 0 || offsets.start > end + NEAR_OFFSETS { break; }
-        let count = size(&offsets).min(left);
-        (end, left) = (offsets.start + count as i64, left - count);
-    }
-    Some(start..end)
+        let (mut chunk, mut at) = self.find(wanted.start);
+std::iter::from_fn(move || {
+    let ranges = self.chunks.get(chunk)?;
+    let (range, value) = &ranges[at];
+    (chunk, at) = if at + 1 < ranges.len() { (chunk, at + 1) } else { (chunk + 1, 0) };
+    let part = wanted.start.max(range.start)..wanted.end.min(range.end);
+    (!part.is_empty()).then_some((part, *value))
+})
 }
 
-/// Removes what lies within `wanted`, and returns it.
-    pub fn take(&mut self, wanted: Range<i64>) -> Vec<(Range<i64>, T)> {
-        if self.all.is_empty() { return Vec::new(); }
-// Mostly a range goes as it came, and one search is enough.
-if let Entry::Occupied(entry) = self.all.entry(wanted.start) && entry.get().0 == wanted.end {
-    self.offsets -= size(&wanted);
-    return vec![(wanted, entry.remove().1)];
-}
-let taken: Vec<_> = self.within(wanted).collect();
-        for (part, value) in &taken {
-            let whole = self.all.range_mut(..=part.start).next_back();
-            let (&start, (end, _)) = whole.expect("it was just found");
-            let end = std::mem::replace(end, part.start);
-            if start == part.start {
-                self.all.remove(&start);
-            }
-            if part.end < end {
-                self.all.insert(part.end, (end, *value));
-            }
-            self.offsets -= size(part);
-        }
-        taken
+/// The end of the last range.
+    pub fn end(&self) -> Option<i64> {
+        Some(self.chunks.back()?.last()?.0.end)
     }
 
-    /// Adds a range, none of whose offsets is there yet.
-    pub fn put(&mut self, range: Range<i64>, value: T) {
-        if range.is_empty() {
-            return;
+    /// The offsets to read for its first `records` within `wanted`, up to a wide gap.
+    pub fn near(&self, wanted: Range<i64>, records: u64) -> Option<Range<i64>> {
+        
+        let mut parts = self.within(wanted).peekable();
+        let start = parts.peek()?.0.start;
+        let (mut end, mut left) = (start, records);
+        for (offsets, _) in parts {
+            if left == 0 || offsets.start > end + NEAR_OFFSETS {
+                break;
+            }
+            let count = size(&offsets).min(left);
+            (end, left) = (offsets.start + count as i64, left - count);
         }
-        self.offsets += size(&range);
-        let mut end = range.end;
-        if let Some(&(later_end, _)) = self.all.get(&end).filter(|(_, later)| *later == value) {
-            self.all.remove(&end);
-            end = later_end;
-        }
-        match self.all.range_mut(..range.start).next_back() {
-            Some((_, earlier)) if *earlier == (range.start, value) => earlier.0 = end,
-            _ => drop(self.all.insert(range.start, (end, value))),
-        }
+        Some(start..end)
     }
+
+    /// Removes what lies within `wanted`, and returns it.
+    pub fn take(&mut self, mut wanted: Range<i64>) -> Vec<(Range<i64>, T)> {
+        std::iter::from_fn(|| self.pop(&mut wanted)).collect()
+}
+
+/// Removes what lies within `wanted`.
+pub fn remove(&mut self, mut wanted: Range<i64>) { while self.pop(&mut wanted).is_some() {} }
+
+/// Removes the first part that lies within `wanted`, which then begins behind it.
+pub fn pop(&mut self, wanted: &mut Range<i64>) -> Option<(Range<i64>, T)> {
+if wanted.is_empty() || self.count == 0 { return None; }
+let (chunk, at) = self.find(wanted.start);
+let (range, value) = &mut self.chunks.get_mut(chunk)?[at];
+let (part, value) = (wanted.start.max(range.start)..wanted.end.min(range.end), *value);
+match (range.start < part.start, part.end < range.end) {
+    _ if part.is_empty() => return None,
+    (false, false) => self.delete((chunk, at)),
+    (false, true) => range.start = part.end,
+    (true, false) => range.end = part.start,
+    (true, true) => {
+        let rest = part.end..std::mem::replace(&mut range.end, part.start);
+        self.insert((chunk, at + 1), rest, value);
+    }
+}
+(self.offsets, wanted.start) = (self.offsets - size(&part), part.end);
+Some((part, value))
+}
+
+/// Adds a range, none of whose offsets is there yet.
+pub fn put(&mut self, range: Range<i64>, value: T) {
+if range.is_empty() { return; }
+self.offsets += size(&range);
+let behind = self.find(range.start);
+let later = self.chunks.get_mut(behind.0).map(|chunk| &mut chunk[behind.1]);
+let later = later.filter(|(it, same)| it.start == range.end && *same == value);
+let joined_end = later.map(|(it, _)| { it.start = range.start; it.end });
+let (chunk, at) = match behind {
+    (chunk @ 1.., 0) => (chunk - 1, self.chunks[chunk - 1].len()),
+    place => place,
+};
+let earlier = at.checked_sub(1).map(|at| &mut self.chunks[chunk][at]);
+match (earlier.filter(|(it, same)| it.end == range.start && *same == value), joined_end) {
+    (None, None) => self.insert((chunk, at), range, value),
+    (None, Some(_)) => {}
+    (Some((earlier, _)), None) => earlier.end = range.end,
+    (Some((earlier, _)), Some(end)) => { earlier.end = end; self.delete(behind); }
+}
+}
+
+/// The first range that ends behind an offset, or else the place behind the last chunk.
+fn find(&self, offset: i64) -> Place {
+let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
+let chunk = self.chunks.partition_point(|it| it.last().is_some_and(is_before));
+(chunk, self.chunks.get(chunk).map_or(0, |it| it.partition_point(is_before)))
+}
+
+fn insert(&mut self, (chunk, at): Place, range: Range<i64>, value: T) {
+self.count += 1;
+let Some(ranges) = self.chunks.get_mut(chunk) else { return self.chunks.push_back(vec![(range, value)]) };
+ranges.insert(at, (range, value));
+if ranges.len() == CHUNK_MAX {
+    let mut half = Vec::with_capacity(CHUNK_MAX);
+    half.extend(ranges.drain(CHUNK_MAX / 2..));
+    self.chunks.insert(chunk + 1, half);
+}
+}
+
+fn delete(&mut self, (chunk, at): Place) {
+self.count -= 1;
+self.chunks[chunk].remove(at);
+let left = self.chunks[chunk].len();
+// Chunks that are nearly empty would waste memory.
+if left == 0 {
+    self.chunks.remove(chunk);
+} else if chunk > 0 && self.chunks[chunk - 1].len() + left <= CHUNK_MAX / 2 {
+    let rest = self.chunks.remove(chunk).expect("it is there");
+    self.chunks[chunk - 1].extend(rest);
+}
+}
 }

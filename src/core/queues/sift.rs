@@ -39,8 +39,8 @@ struct Sieve<'a> {
     floor: Option<i64>,
     /// The new floor.
     horizon: i64,
-/// How many more records may become spans.
-room: u64,
+    /// How many more records may become spans.
+    room: u64,
     /// Neighbours with one due time that aren't a span yet.
     run: Option<(Range<i64>, i64)>,
     /// The first offset that goes on waiting, when the earliest is due, and how many there are.
@@ -59,8 +59,10 @@ impl Live {
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
     ) -> u64 {
-        if step.kind == Kind::Keys { return self.lanes[step.lane].read_keys(covered, batches); }
-let priority = (step.lane, self.lanes.len() - 1);
+        if step.kind == Kind::Keys {
+            return self.lanes[step.lane].read_keys(covered, batches);
+        }
+        let priority = (step.lane, self.lanes.len() - 1);
         let (lane, now) = (&mut self.lanes[step.lane], env.now.wallclock.0);
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
@@ -68,10 +70,9 @@ let priority = (step.lane, self.lanes.len() - 1);
         // The stretch that is replaced: the one that wakes, or the last one if it may grow.
         let old = match is_wake {
             true => lane.stretches.get_key_value(&start),
-            false => lane
-                .stretches
-                .last_key_value()
-                .filter(|(_, it)| it.end == start && env.rules.has_due_times && !env.rules.is_ordered),
+            false => lane.stretches.last_key_value().filter(|(_, it)| {
+                it.end == start && env.rules.has_due_times && !env.rules.is_ordered
+            }),
         };
         let old = old.map(|(first, stretch)| (*first, *stretch));
         let woken = old.map(|(_, stretch)| stretch).filter(|_| is_wake);
@@ -80,16 +81,16 @@ let priority = (step.lane, self.lanes.len() - 1);
             return 0;
         }
         let horizon = match old {
-    Some((_, it)) if is_wake => it.floor.max(soon),
-    // The floor of a stretch that grows must stay below the records that wait in it.
-    Some((_, it)) => it.floor.max(soon.min(it.wake.saturating_sub(1))),
-    None if env.rules.is_ordered => i64::MAX,
-    None => soon,
-};
-lane.has_woken = is_wake;
-// To stop right at the bound would split a stretch for each record that makes room.
-let room = (env.bounds.unfinished / 4 * 5).saturating_sub(lane.unfinished());
-let mut sieve = Sieve {
+            Some((_, it)) if is_wake => it.floor.max(soon),
+            // The floor of a stretch that grows must stay below the records that wait in it.
+            Some((_, it)) => it.floor.max(soon.min(it.wake.saturating_sub(1))),
+            None if env.rules.is_ordered => i64::MAX,
+            None => soon,
+        };
+        lane.has_woken = is_wake;
+        // To stop right at the bound would split a stretch for each record that makes room.
+        let room = (env.bounds.unfinished / 4 * 5).saturating_sub(lane.unfinished());
+        let mut sieve = Sieve {
             lane,
             rules: &env.rules,
             bounds: env.bounds,
@@ -97,7 +98,8 @@ let mut sieve = Sieve {
             offsets: start..woken.map_or(covered.end, |it| it.end.min(covered.end)),
             now,
             floor: woken.map(|it| it.floor),
-            horizon, room,
+            horizon,
+            room,
             run: None,
             waiting: None,
             met: 0,
@@ -119,17 +121,17 @@ let mut sieve = Sieve {
 
 impl Sieve<'_> {
     /// Returns how many bytes it has looked at.
-fn batch(&mut self, batch: &[u8], header: &BatchHeader) -> u64 {
-    let (bytes, rest) = each_record(batch, header, |record| self.record(record));
-    let rest = rest.start.max(self.offsets.start)..rest.end.min(self.offsets.end);
-    // The consumer decides about records that can't be read.
-    if !rest.is_empty() && self.floor.is_none() && self.priority.0 == 0 {
-        self.open(rest, 0);
+    fn batch(&mut self, batch: &[u8], header: &BatchHeader) -> u64 {
+        let (bytes, rest) = each_record(batch, header, |record| self.record(record));
+        let rest = rest.start.max(self.offsets.start)..rest.end.min(self.offsets.end);
+        // The consumer decides about records that can't be read.
+        if !rest.is_empty() && self.floor.is_none() && self.priority.0 == 0 {
+            self.open(rest, 0);
+        }
+        bytes
     }
-    bytes
-}
 
-fn record(&mut self, record: &Record<'_>) {
+    fn record(&mut self, record: &Record<'_>) {
         let (own, highest) = self.priority;
         if !self.offsets.contains(&record.offset)
             || (highest > 0 && priority_of(record).min(highest) != own)
@@ -146,7 +148,9 @@ fn record(&mut self, record: &Record<'_>) {
             let (_, wake, count) = self.waiting.get_or_insert((record.offset, due, 0));
             (*wake, *count) = (due.min(*wake), *count + 1);
         } else if self.rules.passes(record) {
-if let (Some(chains), Some(key)) = (&mut self.lane.chains, record.key) { chains.append(record.offset, key); }
+            if let (Some(chains), Some(key)) = (&mut self.lane.chains, record.key) {
+                chains.append(record.offset, key);
+            }
             self.open(record.offset..record.offset + 1, if due <= self.now { 0 } else { due });
         }
     }
@@ -160,7 +164,8 @@ if let (Some(chains), Some(key)) = (&mut self.lane.chains, record.key) { chains.
             }
         }
         self.room = self.room.saturating_sub((offsets.end - offsets.start) as u64);
-if self.room == 0 {self.offsets.end = offsets.end;
+        if self.room == 0 {
+            self.offsets.end = offsets.end;
         }
     }
 
@@ -175,8 +180,8 @@ if self.room == 0 {self.offsets.end = offsets.end;
         self.end_run();
         let (end, floor, lane) = (self.offsets.end, self.horizon, self.lane);
         let size = STRETCH_SIZES * lane.stretches.len() / self.bounds.stretches;
-let bytes_max = self.bounds.stretch_bytes << size.min(STRETCH_SIZES - 1);
-let mut new = self
+        let bytes_max = self.bounds.stretch_bytes << size.min(STRETCH_SIZES - 1);
+        let mut new = self
             .waiting
             .map(|(first, wake, count)| (first, Stretch { end, floor, wake, count, bytes }));
         match old {
@@ -201,8 +206,13 @@ let mut new = self
 
 impl Lane {
     /// Puts listed records into their chains. Returns how many bytes it has looked at.
-    fn read_keys<'a>(&mut self, mut covered: Range<i64>, batches: impl Iterator<Item = (&'a [u8], BatchHeader)>) -> u64 {
-        let is_next = |unread: &Ranges<()>| unread.first().is_some_and(|it| covered.contains(&it.0.start));
+    fn read_keys<'a>(
+        &mut self,
+        mut covered: Range<i64>,
+        batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
+    ) -> u64 {
+        let is_next =
+            |unread: &Ranges<()>| unread.first().is_some_and(|it| covered.contains(&it.0.start));
         let Some(chains) = self.chains.as_mut().filter(|it| is_next(&it.unread)) else { return 0 };
         let (mut looked_at, mut followers, mut gone) = (0, Ranges::default(), Ranges::default());
         for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
@@ -222,10 +232,14 @@ impl Lane {
         }
         chains.unread.take(covered).into_iter().for_each(|(offsets, ())| gone.put(offsets, ()));
         for (offsets, ()) in followers.iter() {
-            for (offsets, deliveries) in self.take_ready(offsets) { self.on_due(offsets, deliveries, self.now); }
+            for (offsets, deliveries) in self.take_ready(offsets) {
+                self.on_due(offsets, deliveries, self.now);
+            }
         }
         // A later leader may not have compacted them yet, and would deliver them out of order.
-        if gone.count() > 0 { self.finish(&gone); }
+        if gone.count() > 0 {
+            self.finish(&gone);
+        }
         looked_at
     }
 }
@@ -243,7 +257,11 @@ impl Rules<'_> {
 
 /// Shows the records of a batch. Returns how many bytes it has looked at, and the offsets from the
 /// first record on that can't be read. Only a topic that doesn't check compressed batches has such.
-pub(super) fn each_record(batch: &[u8], header: &BatchHeader, mut show: impl FnMut(&Record<'_>)) -> (u64, Range<i64>) {
+pub(super) fn each_record(
+    batch: &[u8],
+    header: &BatchHeader,
+    mut show: impl FnMut(&Record<'_>),
+) -> (u64, Range<i64>) {
     let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
     let mut rest = header.base_offset..header.last_offset() + 1;
     let is_sound = Unpacked::new(batch, &mut bytes_left).is_ok_and(|unpacked| {

@@ -104,7 +104,7 @@ impl Queue {
                 if let Some(copied) = &mut self.copied {
                     copied.has_run |= matches!(span, Some(Span::Open { deliveries: 1.., .. }));
                 }
-                lane.spans.take(offsets.clone());
+                lane.spans.remove(offsets.clone());
                 span.into_iter().for_each(|span| lane.spans.put(offsets.clone(), span));
             }
             Edit::Stretch(start, Some(stretch)) => drop(lane.stretches.insert(start, stretch)),

@@ -29,7 +29,9 @@ const RULES: Rules<'static> = Rules {
     delay_ms: 0,
     has_due_times: true,
     has_letters: false,
-    is_ordered: false, is_paused: false, filter: None,
+    is_ordered: false,
+    is_paused: false,
+    filter: None,
 };
 
 #[derive(Clone, Debug)]
@@ -62,7 +64,8 @@ fn action() -> impl Strategy<Value = Action> {
 
 /// An unfinished record.
 #[derive(Clone, Copy, Debug)]
-struct Modelled { key: usize,
+struct Modelled {
+    key: usize,
     due: i64,
     deliveries: u16,
     lock: Option<(u64, Time)>,
@@ -72,7 +75,8 @@ struct World {
     now: Now,
     /// The latest time of day so far.
     latest: i64,
-    log_start: i64, is_ordered: bool,
+    log_start: i64,
+    is_ordered: bool,
     batches: Vec<(Vec<u8>, BatchHeader)>,
     model: BTreeMap<i64, Modelled>,
     store: Store,
@@ -99,7 +103,8 @@ impl World {
     ) -> T {
         let env = Env {
             now: self.now,
-            rules: Rules { is_ordered: self.is_ordered, ..RULES }, parked: 0,
+            rules: Rules { is_ordered: self.is_ordered, ..RULES },
+            parked: 0,
             log_start: self.log_start,
             end: self.end(),
             places: (0, 0),
@@ -117,11 +122,16 @@ impl World {
         let (first, now) = (self.end(), self.now.wallclock.0);
         let text = |name: &str, number: String| (name.into(), Some(number.into_bytes()));
         let headers = records.iter().zip(first..).map(|((delay, priority), offset)| {
-            self.model.insert(offset, Modelled { key: *priority, due: now + delay, deliveries: 0, lock: None });
+            self.model.insert(
+                offset,
+                Modelled { key: *priority, due: now + delay, deliveries: 0, lock: None },
+            );
             [text(DELIVER_AT, (now + delay).to_string()), text(PRIORITY, priority.to_string())]
         });
         let headers: Vec<_> = headers.collect();
-        let records = headers.iter().map(|it| (NewRecord { key: it[1].1.as_deref(), ..NewRecord::default() }, &it[..]));
+        let records = headers
+            .iter()
+            .map(|it| (NewRecord { key: it[1].1.as_deref(), ..NewRecord::default() }, &it[..]));
         let mut batch = build_full_batch(records, now, Producer::NONE, 0).unwrap();
         set_base_offset_and_epoch(&mut batch, first, 0);
         let header = BatchHeader::read(&batch).unwrap();
@@ -156,11 +166,14 @@ impl World {
             acquired.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.deliveries)));
         for (offset, deliveries) in all.clone() {
             let is_first = self.model.range(..offset).all(|it| it.1.key != self.model[&offset].key);
-assert!(is_first || !self.is_ordered, "{offset} is out of order");
-let record = self.model.get_mut(&offset).expect("it isn't finished");
+            assert!(is_first || !self.is_ordered, "{offset} is out of order");
+            let record = self.model.get_mut(&offset).expect("it isn't finished");
             assert!(record.lock.is_none() && record.due <= self.latest, "{offset}: {record:?}");
             assert_eq!(deliveries, record.deliveries + 1);
-            assert!(u32::from(deliveries) < RULES.deliveries_max || all.clone().all(|it| u32::from(it.1) >= RULES.deliveries_max));
+            assert!(
+                u32::from(deliveries) < RULES.deliveries_max
+                    || all.clone().all(|it| u32::from(it.1) >= RULES.deliveries_max)
+            );
             (record.deliveries, record.lock) =
                 (deliveries, Some((owner, self.now.time.after_ms(RULES.lock_ms))));
         }
@@ -168,7 +181,7 @@ let record = self.model.get_mut(&offset).expect("it isn't finished");
     }
 
     /// Ends the deliveries of these records in the model, as failures.
-    fn fail(&mut self,  has_failed: impl Fn(i64, (u64, Time)) -> bool) {
+    fn fail(&mut self, has_failed: impl Fn(i64, (u64, Time)) -> bool) {
         let now = self.now.wallclock.0;
         self.model.retain(|offset, record| {
             if record.lock.take_if(|lock| has_failed(*offset, *lock)).is_none() {
@@ -246,6 +259,26 @@ let record = self.model.get_mut(&offset).expect("it isn't finished");
 }
 
 proptest! {
+    #[test]
+    fn ranges_hold_what_a_map_of_offsets_holds(
+        changes in prop::collection::vec((0..600_i64, 0..7_i64, 0..3_u8), 1..600),
+    ) {
+        let (mut ranges, mut model) = (super::ranges::Ranges::default(), BTreeMap::new());
+        for (start, count, value) in changes {
+            let offsets = start..start + count;
+            let seen = Vec::from_iter(ranges.within(offsets.clone()));
+            prop_assert_eq!(&ranges.take(offsets.clone()), &seen);
+            let each = seen.into_iter().flat_map(|(it, value)| it.map(move |at| (at, value)));
+            prop_assert!(each.eq(model.extract_if(offsets.clone(), |_, _| true)));
+            if value > 0 {
+                ranges.put(offsets.clone(), value);
+                model.extend(offsets.map(|at| (at, value)));
+            }
+        }
+        let runs = model.iter().filter(|(at, value)| model.get(&(*at - 1)) != Some(value)).count();
+        prop_assert_eq!((ranges.count(), ranges.offsets()), (runs, model.len() as u64));
+    }
+
     #[test]
     fn trap_each_offset_has_one_state_and_none_is_forgotten_or_early(
         lanes in 1..4_u8,

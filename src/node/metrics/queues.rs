@@ -43,9 +43,9 @@ impl Queues {
             }
             page.number(families::QUEUE_AGE, [group, topic], state.age_ms as f64 / 1e3);
             page.number(families::QUEUE_WAIT, [group, topic], state.wait_ms as f64 / 1e3);
-page.number(families::QUEUE_STALLED, [group, topic], state.stalled as u64);
-page.number(families::QUEUE_KEY_BACKLOG, [group, topic], state.key_backlog as u64);
-for (fate, count) in fates {
+            page.number(families::QUEUE_STALLED, [group, topic], state.stalled as u64);
+            page.number(families::QUEUE_KEY_BACKLOG, [group, topic], state.key_backlog as u64);
+            for (fate, count) in fates {
                 page.number(families::QUEUE_FATES, [group, topic, fate], *count);
             }
         }

@@ -151,7 +151,7 @@ fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
 
 fn counts(state: Option<QueueState>) -> Value {
     let Some(state) = state else { return json!({}) };
-let QueueState { lag, ready, locked, waiting, dying, dead, age_ms, .. } = state;
+    let QueueState { lag, ready, locked, waiting, dying, dead, age_ms, .. } = state;
     json!({
         "lag": lag, "ready": ready, "locked": locked, "waiting": waiting, "dying": dying,
         "dead": dead, "ageMs": age_ms, "waitMs": state.wait_ms, "lost": state.lost,

@@ -35,16 +35,16 @@ pub struct QueueState {
     pub dead: i64,
     /// The age of the oldest record that isn't finished, as it was measured a few seconds ago.
     pub age_ms: i64,
-/// How long the oldest record that is due has waited for a consumer.
-pub wait_ms: i64,
-/// How many were deleted unfinished since the partition got its leader.
-pub lost: i64,
-/// 1 if the queue has reached a bound, and takes no new records.
-pub stalled: i64,
-/// How many records the key with the longest backlog has, if they are many.
-pub key_backlog: i64,
-/// The offset of the first of them. The key itself is only for those who may read the topic.
-pub key_offset: i64,
+    /// How long the oldest record that is due has waited for a consumer.
+    pub wait_ms: i64,
+    /// How many were deleted unfinished since the partition got its leader.
+    pub lost: i64,
+    /// 1 if the queue has reached a bound, and takes no new records.
+    pub stalled: i64,
+    /// How many records the key with the longest backlog has, if they are many.
+    pub key_backlog: i64,
+    /// The offset of the first of them. The key itself is only for those who may read the topic.
+    pub key_offset: i64,
 }
 
 impl QueueState {
@@ -59,32 +59,45 @@ impl QueueState {
         self.waiting += other.waiting;
         self.dying += other.dying;
         self.dead += other.dead;
-        self.age_ms = self.age_ms.max(other.age_ms); self.wait_ms = self.wait_ms.max(other.wait_ms); self.lost += other.lost; self.stalled += other.stalled; self.key_backlog = self.key_backlog.max(other.key_backlog);
+        self.age_ms = self.age_ms.max(other.age_ms);
+        self.wait_ms = self.wait_ms.max(other.wait_ms);
+        self.lost += other.lost;
+        self.stalled += other.stalled;
+        self.key_backlog = self.key_backlog.max(other.key_backlog);
     }
 
     /// Appends its fields in their order, little-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
-self.encode_short(out);
-let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
-out.extend(more.map(i64::to_le_bytes).as_flattened());
-}
+        self.encode_short(out);
+        let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
+        out.extend(more.map(i64::to_le_bytes).as_flattened());
+    }
 
-/// Appends the fields that release 0.3.0 knows.
-pub fn encode_short(&self, out: &mut Vec<u8>) {
+    /// Appends the fields that release 0.3.0 knows.
+    pub fn encode_short(&self, out: &mut Vec<u8>) {
         let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
         let all = [start, lag, ready, locked, waiting, dying, dead, age_ms];
         out.extend(all.map(i64::to_le_bytes).as_flattened());
     }
 
     /// Reads what `encode` wrote, or what `encode_short` wrote if nothing follows.
-pub fn decode(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
-let short = QueueState::decode_short(reader)?;
-if reader.end().is_ok() { return Ok(short); }
-Ok(QueueState { wait_ms: reader.i64()?, lost: reader.i64()?, stalled: reader.i64()?, key_backlog: reader.i64()?, key_offset: reader.i64()?, ..short })
-}
+    pub fn decode(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
+        let short = QueueState::decode_short(reader)?;
+        if reader.end().is_ok() {
+            return Ok(short);
+        }
+        Ok(QueueState {
+            wait_ms: reader.i64()?,
+            lost: reader.i64()?,
+            stalled: reader.i64()?,
+            key_backlog: reader.i64()?,
+            key_offset: reader.i64()?,
+            ..short
+        })
+    }
 
-/// Reads what `encode_short` wrote.
-pub fn decode_short(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
+    /// Reads what `encode_short` wrote.
+    pub fn decode_short(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
         Ok(QueueState {
             start: reader.i64()?,
             lag: reader.i64()?,
@@ -93,7 +106,8 @@ pub fn decode_short(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> 
             waiting: reader.i64()?,
             dying: reader.i64()?,
             dead: reader.i64()?,
-            age_ms: reader.i64()?, ..QueueState::default()
+            age_ms: reader.i64()?,
+            ..QueueState::default()
         })
     }
 }

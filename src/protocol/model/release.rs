@@ -30,8 +30,8 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The first level with share groups, and with the settings of queues.
     pub const QUEUES: FeatureLevel = FeatureLevel(3);
-/// The first level with order by key, and with retention that waits for queues.
-pub const JOBS: FeatureLevel = FeatureLevel(4);
+    /// The first level with order by key, and with retention that waits for queues.
+    pub const JOBS: FeatureLevel = FeatureLevel(4);
     /// The first level at which a cluster remembers what mirrors have copied and promoted, and has
     /// producer ids of its own.
     pub const MOVES: FeatureLevel = FeatureLevel(4);

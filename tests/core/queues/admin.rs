@@ -29,8 +29,8 @@ fn members_share_the_partitions_and_silent_ones_go() {
         assignments(cluster)
     };
     assert_eq!(join_all(cluster, &["a", "b"]), [[0, 1, 2]; 2]);
-cluster.call(0, 3, &hutong_testkit::requests::create_partitions(&["t"], 500));
-let teams = [0, 1, 0, 1].map(|first| Vec::from_iter((first..500).step_by(2)));
+    cluster.call(0, 3, &hutong_testkit::requests::create_partitions(&["t"], 500));
+    let teams = [0, 1, 0, 1].map(|first| Vec::from_iter((first..500).step_by(2)));
     assert_eq!(join_all(cluster, &["a", "b", "c", "d"]), teams);
     cluster.pass_until(30_000, |_| false);
     let epoch = cluster.ask_coordinator(G, &beat(G, "d", 0, &["t"])).member_epoch;
@@ -170,14 +170,17 @@ fn queues_come_with_level_3() {
 
 #[test]
 fn order_and_retention_for_queues_come_with_level_4() {
-let mut node = Node::plain_at(FeatureLevel(3)).with_topic("t");
-let requests = [set(On::Group(G), "hutong.order", "key"), set(On::Topic("t"), "hutong.retention.queues", "wait")];
-for request in &requests {
-    let refused = node.call(1, request).responses.remove(0);
-    assert!(refused.error_message.unwrap().contains("below level 4"));
-}
-assert_eq!(errors(&node.call(1, &raise_to(4))), [0; 0]);
-requests.iter().for_each(|it| assert_eq!(errors(&node.call(1, it)), [0; 0]));
+    let mut node = Node::plain_at(FeatureLevel(3)).with_topic("t");
+    let requests = [
+        set(On::Group(G), "hutong.order", "key"),
+        set(On::Topic("t"), "hutong.retention.queues", "wait"),
+    ];
+    for request in &requests {
+        let refused = node.call(1, request).responses.remove(0);
+        assert!(refused.error_message.unwrap().contains("below level 4"));
+    }
+    assert_eq!(errors(&node.call(1, &raise_to(4))), [0; 0]);
+    requests.iter().for_each(|it| assert_eq!(errors(&node.call(1, it)), [0; 0]));
 }
 
 #[test]

@@ -38,8 +38,8 @@ fn trap_records_in_their_backoff_hold_no_lock_and_at_the_bound_only_new_ones_wai
     }
     let state = cluster.queue(G, HERE).unwrap();
     assert_eq!((count, state.waiting as u64, state.ready), (QUEUE_UNFINISHED_MAX, count + 2000, 0));
-assert_eq!(surveyed(cluster).stalled, 1);
-cluster.assert_said(0, "takes no new records, because 100000 records wait");
+    assert_eq!(surveyed(cluster).stalled, 1);
+    cluster.assert_said(0, "takes no new records, because 100000 records wait");
     cluster.restart_all();
     cluster.pass_until(60_001, |_| false);
     let mut all = worker(cluster).drain(cluster);

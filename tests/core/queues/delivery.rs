@@ -175,7 +175,7 @@ fn trap_locks_in_a_forgotten_partition_end_with_their_session() {
     assert!(lost.result(cluster, 9).is_some() && other.result(cluster, 9).is_none());
     cluster.hang_up(lost.connection);
     let Got { records, ms, .. } = other.result(cluster, 5000).unwrap();
-assert_eq!((records, ms), (nth(2, 0..3), 2001), "after their backoff");
+    assert_eq!((records, ms), (nth(2, 0..3), 2001), "after their backoff");
 }
 
 #[test]

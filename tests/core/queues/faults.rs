@@ -54,7 +54,10 @@ fn an_acknowledgement_is_confirmed_by_a_majority_or_not_at_all() {
     cluster.cut_off(leader, false);
     cluster.run_ms(3000);
     let mut own = worker(cluster);
-    assert_eq!((own.fetch(cluster, 3, 5000, &[]).records, dead_offsets(cluster)), (nth(2, 1..3), vec![]));
+    assert_eq!(
+        (own.fetch(cluster, 3, 5000, &[]).records, dead_offsets(cluster)),
+        (nth(2, 1..3), vec![])
+    );
     assert_eq!(own.ack(cluster, &[(1, 2, Reject)]), NO_ERROR);
     fail_over(cluster);
     assert_eq!(dead_offsets(cluster), [1, 2]);

@@ -17,7 +17,8 @@ fn reconnect(cluster: &mut Cluster, own: &mut Worker) {
 #[test]
 fn the_idle_timeout_spares_a_connection_as_long_as_it_has_locks() {
     let idle = Some(Duration::from_secs(3));
-    let cluster = &mut with_group(Layout::OneGroup.start_with(|it| it.connections_max_idle = idle), &[]);
+    let cluster =
+        &mut with_group(Layout::OneGroup.start_with(|it| it.connections_max_idle = idle), &[]);
     fill(cluster, 0..1, 1);
     let mut own = worker(cluster);
     own.poll(cluster, 1);

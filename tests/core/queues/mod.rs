@@ -7,7 +7,11 @@ mod delays;
 mod delivery;
 mod faults;
 mod letters;
-mod order; mod turns; mod watching; mod locks; mod storage;
+mod locks;
+mod order;
+mod storage;
+mod turns;
+mod watching;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,8 +20,9 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     self, NewHeader, NewRecord, Producer, build_full_batch,
 };
+use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::kafka::unpack::Unpacked;
-use hutong_protocol::limits::QueueBounds; use hutong_protocol::kafka::share_offsets::QueueState;
+use hutong_protocol::limits::QueueBounds;
 use hutong_testkit::admin::{On, set};
 use hutong_testkit::requests::{create_topic, fetch_from, produce_batch};
 use hutong_testkit::shares::Worker;
@@ -60,38 +65,44 @@ fn configure(cluster: &mut Cluster, on: On<'_>, settings: Settings<'_>) {
     cluster.run_ms(5);
 }
 
-fn replicated(settings: Settings<'_>) -> Cluster { with_group(Layout::Replicated.start(), settings) }
+fn replicated(settings: Settings<'_>) -> Cluster {
+    with_group(Layout::Replicated.start(), settings)
+}
 
 fn with_due_times(settings: Settings<'_>) -> Cluster {
-let mut cluster = lone(settings);
-configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);
-cluster
+    let mut cluster = lone(settings);
+    configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);
+    cluster
 }
 
 /// A lone node whose queues meet their bounds soon.
 fn cramped(settings: Settings<'_>) -> Cluster {
-let bounds = QueueBounds { unfinished: 100, stretches: 10, stretch_bytes: 16 << 10, places: 1000 };
-let mut cluster = with_group(Layout::OneGroup.start_with(|it| it.memory.queues = bounds), settings);
-configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);
-cluster
+    let bounds =
+        QueueBounds { unfinished: 100, stretches: 10, stretch_bytes: 16 << 10, places: 1000 };
+    let mut cluster =
+        with_group(Layout::OneGroup.start_with(|it| it.memory.queues = bounds), settings);
+    configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);
+    cluster
 }
 
 /// Kills the leader, waits for the next one, and starts the first again.
 fn fail_over(cluster: &mut Cluster) {
-let leader = cluster.leader_of(HERE);
-cluster.kill(leader);
-cluster.leader_of(HERE);
-cluster.restart(leader);
-cluster.run_ms(500);
+    let leader = cluster.leader_of(HERE);
+    cluster.kill(leader);
+    cluster.leader_of(HERE);
+    cluster.restart(leader);
+    cluster.run_ms(500);
 }
 
-fn now(cluster: &Cluster) -> i64 { cluster.clocks().wallclock.0 }
+fn now(cluster: &Cluster) -> i64 {
+    cluster.clocks().wallclock.0
+}
 
 /// The state of the group's queue after its leader has surveyed it.
 #[track_caller]
 fn surveyed(cluster: &mut Cluster) -> QueueState {
-cluster.pass_until(10_000, |_| false);
-cluster.queue(G, HERE).expect("it has begun")
+    cluster.pass_until(10_000, |_| false);
+    cluster.queue(G, HERE).expect("it has begun")
 }
 
 fn worker(cluster: &mut Cluster) -> Worker {

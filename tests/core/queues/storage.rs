@@ -89,14 +89,15 @@ fn the_holes_of_compaction_are_finished_without_a_consumer() {
 
 #[test]
 fn trap_a_wide_gap_takes_one_fetch_of_a_single_record() {
-let cluster = &mut small(true, &[]);
-let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")];
-configure(cluster, On::Topic("t"), &compacted);
-let records = vec![(vec![1], Vec::new()); 5000];
-(0..6).for_each(|_| _ = try_put(cluster, HERE, &records, 0).unwrap());
-push_out(cluster);
-cluster.run_ms(12_000);
-assert_eq!(worker(cluster).poll(cluster, 1).records, nth(1, [29_999]));
+    let cluster = &mut small(true, &[]);
+    let compacted =
+        [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")];
+    configure(cluster, On::Topic("t"), &compacted);
+    let records = vec![(vec![1], Vec::new()); 5000];
+    (0..6).for_each(|_| _ = try_put(cluster, HERE, &records, 0).unwrap());
+    push_out(cluster);
+    cluster.run_ms(12_000);
+    assert_eq!(worker(cluster).poll(cluster, 1).records, nth(1, [29_999]));
 }
 
 #[test]
@@ -150,7 +151,8 @@ fn on_a_full_disk_acknowledgements_are_refused_and_nothing_is_delivered_until_th
     own.poll(cluster, 1);
     cluster.limit_disk(0, 3);
     while try_put(cluster, ("t", 1), &[(vec![0; 5000], Vec::new())], 0).is_ok() {}
-    assert_eq!(own.ack(cluster, &[(0, 0, Accept)]), ErrorCode::KAFKA_STORAGE_ERROR); assert_eq!(own.ack(cluster, &[(0, 0, Renew)]), NO_ERROR, "a running job keeps its lock");
+    assert_eq!(own.ack(cluster, &[(0, 0, Accept)]), ErrorCode::KAFKA_STORAGE_ERROR);
+    assert_eq!(own.ack(cluster, &[(0, 0, Renew)]), NO_ERROR, "a running job keeps its lock");
     assert_eq!(own.fetch(cluster, 1, 500, &[]).records, []);
     cluster.limit_disk(0, 10);
     cluster.run_ms(3000);

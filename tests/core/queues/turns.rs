@@ -73,7 +73,8 @@ fn trap_last_deliveries_come_alone_unless_they_pile_up() {
             if records.iter().any(|(_, delivery)| *delivery == 5) {
                 most = records.len().max(most);
             }
-            let verdict = |&(at, _): &(i64, i16)| (at, at, if at % one_in == 0 { Release } else { Accept });
+            let verdict =
+                |&(at, _): &(i64, i16)| (at, at, if at % one_in == 0 { Release } else { Accept });
             assert_eq!(own.ack(cluster, &Vec::from_iter(records.iter().map(verdict))), NO_ERROR);
             assert!(position(cluster).1 < 90, "at {first}");
             cluster.pass_until(200, |_| false);

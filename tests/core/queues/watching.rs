@@ -91,7 +91,11 @@ fn retention_tells_of_the_unfinished_records_that_it_takes() {
 fn retention_waits_for_the_slowest_queue_or_follows_it() {
     for (way, ms, deletes) in [("wait", "1000", 1), ("wait", DAY_MS, 0), ("follow", DAY_MS, 1)] {
         let cluster = &mut lone(&[]);
-        configure(cluster, On::Topic("t"), &[("hutong.retention.queues", way), ("retention.ms", ms)]);
+        configure(
+            cluster,
+            On::Topic("t"),
+            &[("hutong.retention.queues", way), ("retention.ms", ms)],
+        );
         fill(cluster, 0..10, 10);
         assert_eq!(log_start(cluster), 0, "no group has come yet");
         cluster.ask_coordinator("slow", &alter_start("slow", HERE, 6));

@@ -86,11 +86,14 @@ fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
         let records = |state| scrape.sum("hutong_queue_records", &[group, ("state", state)]);
         let accepted = scrape.sum("hutong_queue_records_total", &[group, ("fate", "accepted")]);
         let age = scrape.sum("hutong_queue_longest_wait_time_seconds", &[group]);
-let age = age.min(scrape.sum("hutong_queue_due_wait_time_seconds", &[group]));
+        let age = age.min(scrape.sum("hutong_queue_due_wait_time_seconds", &[group]));
         [records("ready"), records("waiting"), accepted] == [2.0, 1.0, 1.0] && age > 0.0
     });
     ask(at, "group list").expect(0, "share");
     ask(at, "group describe g").expect(0, "WAITING");
+run(at, "topic trim t --before 1 --execute");
+wait_until("the page has the loss", PATIENCE, || browser.get("group?group=g")["lost"] == 1);
+ask(at, "group describe g").expect(0, "\n  Partition 0 of t has lost 1 unfinished");
 
     run(at, "group reset-offsets g --topic t --to-offset 3 --execute");
     assert_eq!(consume(at, "t --queue g"), "c\n");

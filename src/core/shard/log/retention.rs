@@ -180,11 +180,11 @@ fn moves<P: Page>(
             bytes: config.retention_bytes,
         };
         let finished = finished_until(partition, &log.stores.queues, catalog);
-let offset = retained_from(partition, &log.settled, &retention).min(finished);
-if config.drops_finished && finished > partition.log_start() {
-    let (partition, offset) = (partition.key, finished);
-    moves.push(ControlItem::LogStart { partition, offset, request: None });
-} else if offset > partition.log_start() {
+        let offset = retained_from(partition, &log.settled, &retention).min(finished);
+        if config.drops_finished && finished > partition.log_start() {
+            let (partition, offset) = (partition.key, finished);
+            moves.push(ControlItem::LogStart { partition, offset, request: None });
+        } else if offset > partition.log_start() {
             removed.records += offset.0 - partition.log_start().0;
             removed.partitions += 1;
             removed.example.get_or_insert_with(|| (topic.name.to_string(), number, offset));
@@ -195,7 +195,11 @@ if config.drops_finished && finished > partition.log_start() {
 }
 
 /// The offset up to which a partition's queues let retention delete.
-pub(crate) fn finished_until(partition: &Partition, queues: &queues::Store, catalog: &Catalog) -> Offset {
+pub(crate) fn finished_until(
+    partition: &Partition,
+    queues: &queues::Store,
+    catalog: &Catalog,
+) -> Offset {
     let found = catalog.partition(partition.key).filter(|(it, _)| it.config.keeps_unfinished);
     let Some((topic, number)) = found else { return Offset(i64::MAX) };
     let id = |subscription| QueueId { partition: partition.key, subscription };
@@ -205,7 +209,8 @@ pub(crate) fn finished_until(partition: &Partition, queues: &queues::Store, cata
         begun.map_or(start, |queue| queue.start())
     });
     // This node's catalog may be behind the journal.
-    let newer = queues.ids_from(id(catalog.version + 1)).take_while(|it| it.partition == partition.key);
+    let newer =
+        queues.ids_from(id(catalog.version + 1)).take_while(|it| it.partition == partition.key);
     let start = known.chain(newer.map(|_| 0)).min().unwrap_or(0);
     Offset(start).min(partition.stable_offset()).max(partition.log_start())
 }

@@ -38,7 +38,8 @@ impl Expired {
             let (counts, start) =
                 (self.topics.entry(topic.name.to_string()).or_default(), partition.log_start());
             let finished = finished_until(partition, &group.stores.queues, catalog);
-counts.expired += retained_from(partition, &settled, &retention).min(finished).0 - start.0;
+            counts.expired +=
+                retained_from(partition, &settled, &retention).min(finished).0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
         let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;

@@ -99,8 +99,10 @@ impl<P: Page> Shard<P> {
 
     fn follow_groups(&mut self, now: Now) {
         self.let_go();
-        if self.shares.is_used && self.connections.looks_for_idle(now.time) { self.sharing(now).keep_workers_connected(); }
-self.connections.begin_turn(now.time);
+        if self.shares.is_used && self.connections.looks_for_idle(now.time) {
+            self.sharing(now).keep_workers_connected();
+        }
+        self.connections.begin_turn(now.time);
         if self.state != State::Starting {
             self.coordination(now).follow_leadership();
             if self.shares.is_used || !self.control.catalog.share_groups().is_empty() {

@@ -113,14 +113,14 @@ pub enum Lie {
     DeliversEarly,
     /// Once the faults have stopped, a fetch that must wait is never woken.
     LosesWakeUp,
-/// A queue that has reached a bound doesn't report it.
-HidesBound,
-/// An ordered queue takes no notice of keys.
-IgnoresKeys,
-/// A released record holds up its key no longer.
-FreesKeyAtRelease,
-/// A renewal is confirmed, and ends the lock.
-DropsRenewed,
+    /// A queue that has reached a bound doesn't report it.
+    HidesBound,
+    /// An ordered queue takes no notice of keys.
+    IgnoresKeys,
+    /// A released record holds up its key no longer.
+    FreesKeyAtRelease,
+    /// A renewal is confirmed, and ends the lock.
+    DropsRenewed,
     /// A backup counts the progress of consumers up to the ends of its journals.
     CutsOnce,
 }
@@ -263,7 +263,9 @@ pub fn verdict(lie: Lie, verdict: Verdict) -> Verdict {
     match (lie, verdict) {
         (Lie::ForgetsAccept, Verdict::Accept) => Verdict::Release,
         (Lie::WritesLetterAlone, Verdict::Accept) => Verdict::Reject,
-        (Lie::WritesNoLetter, Verdict::Reject) => Verdict::Accept, (Lie::FreesKeyAtRelease, Verdict::Release) => Verdict::Accept, (Lie::DropsRenewed, Verdict::Renew) => Verdict::Release,
+        (Lie::WritesNoLetter, Verdict::Reject) => Verdict::Accept,
+        (Lie::FreesKeyAtRelease, Verdict::Release) => Verdict::Accept,
+        (Lie::DropsRenewed, Verdict::Renew) => Verdict::Release,
         _ => verdict,
     }
 }

@@ -94,12 +94,12 @@ impl History {
     }
 
     /// The visible records with a record's key, in their order.
-pub fn of_key(&self, record: &Record) -> impl Iterator<Item = &Record> {
-let offsets = record.key.and_then(|key| self.keys.get(&key));
-offsets.into_iter().flatten().map(|offset| &self.records[*offset as usize])
-}
+    pub fn of_key(&self, record: &Record) -> impl Iterator<Item = &Record> {
+        let offsets = record.key.and_then(|key| self.keys.get(&key));
+        offsets.into_iter().flatten().map(|offset| &self.records[*offset as usize])
+    }
 
-/// Whether a record belongs to an aborted transaction.
+    /// Whether a record belongs to an aborted transaction.
     pub fn is_aborted(&self, record: &Record) -> bool {
         self.outcomes.get(&record.offset) == Some(&false)
     }

@@ -59,8 +59,8 @@ pub struct Checks {
     pub majority: majority::Majority,
     pub mirror: mirror::Source,
     pub shares: shares::Shares,
-/// When each node last began to lead each Raft group.
-pub elected_at: BTreeMap<(usize, u32), u64>,
+    /// When each node last began to lead each Raft group.
+    pub elected_at: BTreeMap<(usize, u32), u64>,
     pub transactions: transactions::Transactions,
 }
 
@@ -91,7 +91,7 @@ impl Checks {
         let elected = self.consensus.turned(place.node, shard, now)?;
         self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
         self.elected_at.extend(elected.iter().map(|(group, _)| ((place.node, *group), now)));
-self.majority.turned(place.node, shard, &self.consensus)?;
+        self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
             let (id, consensus) = (group.log.id.0, &self.consensus);
             if consensus.is_newest(id, group.log.replica.term().0) {

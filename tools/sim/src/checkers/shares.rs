@@ -16,7 +16,11 @@ use crate::base::{MS, PartitionId, SECOND, name};
 use crate::checkers::Checker;
 use crate::kafka::shares::{BACKOFF_MAX_MS, Delivery, Letter, ShareAsk, ShareGroup};
 use crate::kafka::{Asked, Record, Role};
-use hutong_protocol::kafka::share::Verdict; use hutong_protocol::model::time::Wallclock; use hutong_core::shard::Shard; use hutong_core::journal::page::MemoryPage; use hutong_core::shard::report::queues::QueuesFrom;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::Shard;
+use hutong_core::shard::report::queues::QueuesFrom;
+use hutong_protocol::kafka::share::Verdict;
+use hutong_protocol::model::time::Wallclock;
 
 /// How long after the faults all elections, locks and backoffs from their time are over.
 const CALM: u64 = 15 * SECOND;
@@ -38,8 +42,8 @@ pub struct Shares {
     pub terms: BTreeMap<(usize, u32), u64>,
     /// The latest time that any node's wall clock has shown.
     pub latest_clock: i64,
-/// When a leader has last reported a bound for each group and topic.
-stalled_at: BTreeMap<(String, String), u64>,
+    /// When a leader has last reported a bound for each group and topic.
+    stalled_at: BTreeMap<(String, String), u64>,
     fates: BTreeMap<(usize, PartitionId), BTreeMap<i64, Fate>>,
 }
 
@@ -51,8 +55,8 @@ struct Fate {
     /// For each connection that has got it, the term of the last such delivery.
     holders: BTreeMap<u64, u64>,
     delivered_at: u64,
-/// When a consumer has last got it, or sent a verdict on it.
-touched_at: u64,
+    /// When a consumer has last got it, or sent a verdict on it.
+    touched_at: u64,
     lock: Option<Lock>,
     /// Whether any consumer has sent such a verdict.
     may_be_accepted: bool,
@@ -109,18 +113,20 @@ impl Shares {
     }
 
     /// Reads a shard's metrics of queues.
-pub fn note_stalls(&mut self, shard: &Shard<MemoryPage>, clock: Wallclock, now: u64) {
-let sums = shard.queues(QueuesFrom::START, clock).sums.into_iter();
-self.stalled_at.extend(sums.filter(|it| it.1.state.stalled > 0).map(|it| (it.0, now)));
-}
+    pub fn note_stalls(&mut self, shard: &Shard<MemoryPage>, clock: Wallclock, now: u64) {
+        let sums = shard.queues(QueuesFrom::START, clock).sums.into_iter();
+        self.stalled_at.extend(sums.filter(|it| it.1.state.stalled > 0).map(|it| (it.0, now)));
+    }
 
-/// A consumer sends its verdicts.
-pub fn sent(&mut self, ask: &ShareAsk, now: u64) {
+    /// A consumer sends its verdicts.
+    pub fn sent(&mut self, ask: &ShareAsk, now: u64) {
         for (delivery, verdict) in &ask.verdicts {
             let fate = self.fate(ask.group.number, ask.partition, delivery.offset);
             fate.may_be_accepted |= *verdict == Verdict::Accept;
             fate.may_be_rejected |= *verdict == Verdict::Reject;
-            fate.lock.take_if(|lock| lock.connection == ask.connection && *verdict != Verdict::Renew); fate.touched_at = now;
+            fate.lock
+                .take_if(|lock| lock.connection == ask.connection && *verdict != Verdict::Renew);
+            fate.touched_at = now;
         }
     }
 }
@@ -143,12 +149,15 @@ impl Checker<'_> {
                 continue;
             }
             if verdict == Verdict::Renew {
-let own = fate.lock.iter_mut().filter(|it| it.connection == ask.connection && it.count == count);
-own.for_each(|lock| lock.until = ask.group.locked_until(asked.sent_at));
-self.report.queues.renewed += 1;
-continue;
-}
-let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
+                let own = fate
+                    .lock
+                    .iter_mut()
+                    .filter(|it| it.connection == ask.connection && it.count == count);
+                own.for_each(|lock| lock.until = ask.group.locked_until(asked.sent_at));
+                self.report.queues.renewed += 1;
+                continue;
+            }
+            let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
             // The answer to a release may come late, with the records of its fetch.
             let is_second = has_ended || fate.has_letter && verdict == Verdict::Accept;
             if is_kept && is_second && verdict != Verdict::Release {
@@ -201,9 +210,9 @@ let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
             return wrong("it lies before the altered start");
         }
         if let Some(other) = self.out_of_order(asked, ask, record) {
-return wrong(&format!("it is out of order with {other}, which has its key"));
-}
-let (term, now) = (self.term(asked.place.node, partition), self.now);
+            return wrong(&format!("it is out of order with {other}, which has its key"));
+        }
+        let (term, now) = (self.term(asked.place.node, partition), self.now);
         let shares = &mut self.checks.shares;
         let due = record.due.filter(|_| shares.with_due_times.contains(&partition.0));
         let delayed = (group.delay_ms > 0).then_some(record.timestamp + group.delay_ms);
@@ -226,33 +235,40 @@ let (term, now) = (self.term(asked.place.node, partition), self.now);
             return wrong(&format!("it has two locks: {lock:?}"));
         }
         fate.deliver(Lock { connection: ask.connection, term, count, until }, now);
-        self.report.queues.delivered += 1; self.report.queues.in_order += u64::from(group.is_ordered && record.key.is_some());
+        self.report.queues.delivered += 1;
+        self.report.queues.in_order += u64::from(group.is_ordered && record.key.is_some());
         self.report.queues.repeated += u64::from(count > 1);
         self.report.queues.delayed += u64::from(due.is_some());
         Ok(())
     }
 
     /// An earlier record with the same key that hasn't ended, or a later one that has come before.
-fn out_of_order(&self, asked: &Asked, ask: &ShareAsk, record: &Record) -> Option<i64> {
-let (shares, key) = (&self.checks.shares, self.checks.consensus.placement.keys[&ask.partition]);
-let (topic, history) = self.history(key).filter(|_| ask.group.is_ordered)?;
-let fates = shares.fates.get(&(ask.group.number, ask.partition));
-let start = shares.start(ask.group.number, ask.partition).max(history.log_start);
-let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
-// The records of transactions have no headers, so their priority is another.
-let mut others = history.of_key(record).filter(|it| it.offset >= start && it.role == record.role);
-let found = others.find(|other| {
-    let fate = fates.and_then(|fates| fates.get(&other.offset));
-    match other.offset.cmp(&record.offset) {
-        Ordering::Less => !may_compact && !fate.is_some_and(|it| it.may_be_accepted || it.has_letter),
-        Ordering::Equal => false,
-        Ordering::Greater => fate.is_some_and(|it| (1..asked.sent_at).contains(&it.delivered_at)),
+    fn out_of_order(&self, asked: &Asked, ask: &ShareAsk, record: &Record) -> Option<i64> {
+        let (shares, key) =
+            (&self.checks.shares, self.checks.consensus.placement.keys[&ask.partition]);
+        let (topic, history) = self.history(key).filter(|_| ask.group.is_ordered)?;
+        let fates = shares.fates.get(&(ask.group.number, ask.partition));
+        let start = shares.start(ask.group.number, ask.partition).max(history.log_start);
+        let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
+        // The records of transactions have no headers, so their priority is another.
+        let mut others =
+            history.of_key(record).filter(|it| it.offset >= start && it.role == record.role);
+        let found = others.find(|other| {
+            let fate = fates.and_then(|fates| fates.get(&other.offset));
+            match other.offset.cmp(&record.offset) {
+                Ordering::Less => {
+                    !may_compact && !fate.is_some_and(|it| it.may_be_accepted || it.has_letter)
+                }
+                Ordering::Equal => false,
+                Ordering::Greater => {
+                    fate.is_some_and(|it| (1..asked.sent_at).contains(&it.delivered_at))
+                }
+            }
+        });
+        found.map(|it| it.offset)
     }
-});
-found.map(|it| it.offset)
-}
 
-/// Checks the dead letters that were committed since the last call.
+    /// Checks the dead letters that were committed since the last call.
     pub fn check_letters(&mut self) -> Result<(), String> {
         for letter in std::mem::take(&mut self.checks.consensus.ledger.letters) {
             let found = self.check_letter(&letter);
@@ -291,10 +307,7 @@ found.map(|it| it.offset)
     }
 
     /// The offsets of a queue that haven't come to an end.
-    pub fn owed(
-        &self,
-        (group, partition): (usize, PartitionId),
-    ) -> impl Iterator<Item = i64> {
+    pub fn owed(&self, (group, partition): (usize, PartitionId)) -> impl Iterator<Item = i64> {
         let shares = &self.checks.shares;
         let (fates, group) = (shares.fates.get(&(group, partition)), shares.groups[group]);
         let start = shares.start(group.number, partition);
@@ -311,39 +324,40 @@ found.map(|it| it.offset)
                     |it: &Fate| it.confirmed.is_some_and(|it| it.verdict == Verdict::Reject);
                 let has_ended =
                     fate.is_some_and(|it| it.has_letter || it.may_be_accepted && !is_rejected(it));
-                (is_owed && !has_ended)
-                    .then_some(record.offset)
+                (is_owed && !has_ended).then_some(record.offset)
             })
         })
     }
 
     /// A fetch has waited for a whole [`TURN`], and the faults have stopped at `healed_at`.
-pub fn waited(&self, asked: &Asked, ask: &ShareAsk, healed_at: u64) -> Result<(), String> {
-let (shares, group, slack_ms) = (&self.checks.shares, ask.group, self.clock_slack_ms());
-let key = self.checks.consensus.placement.keys[&ask.partition];
-let Some((topic, history)) = self.history(key) else { return Ok(()) };
-let stalled_at = shares.stalled_at.get(&(group.name(), topic.name.clone()));
-if self.now < healed_at + CALM + TURN + slack_ms as u64 * MS
-    || stalled_at.is_some_and(|at| *at >= asked.sent_at)
-    || self.plan.transactions.is_some() {
-    return Ok(());
-}
-let fates = shares.fates.get(&(group.number, ask.partition));
-let latest = self.wallclock_ms() - slack_ms - (TURN / MS) as i64;
-let busy = (group.lock_ms + BACKOFF_MAX_MS) * MS + TURN;
-let may_wait = |record: &Record| {
-    let fate = fates.and_then(|fates| fates.get(&record.offset));
-    record.due > Some(latest) || fate.is_some_and(|it| it.touched_at + busy > self.now)
-};
-let late = self.owed((group.number, ask.partition)).find(|offset| {
-    let record = &history.records[*offset as usize];
-    let mut before = history.of_key(record).filter(|it| group.is_ordered && it.offset < *offset);
-    !may_wait(record) && !before.any(may_wait)
-});
-late.map_or(Ok(()), |offset| Err(format!("shares: {ask:?} waits in vain beside {offset}")))
-}
+    pub fn waited(&self, asked: &Asked, ask: &ShareAsk, healed_at: u64) -> Result<(), String> {
+        let (shares, group, slack_ms) = (&self.checks.shares, ask.group, self.clock_slack_ms());
+        let key = self.checks.consensus.placement.keys[&ask.partition];
+        let Some((topic, history)) = self.history(key) else { return Ok(()) };
+        let stalled_at = shares.stalled_at.get(&(group.name(), topic.name.clone()));
+        if self.now < healed_at + CALM + TURN + slack_ms as u64 * MS
+            || stalled_at.is_some_and(|at| *at >= asked.sent_at)
+            || self.plan.transactions.is_some()
+        {
+            return Ok(());
+        }
+        let fates = shares.fates.get(&(group.number, ask.partition));
+        let latest = self.wallclock_ms() - slack_ms - (TURN / MS) as i64;
+        let busy = (group.lock_ms + BACKOFF_MAX_MS) * MS + TURN;
+        let may_wait = |record: &Record| {
+            let fate = fates.and_then(|fates| fates.get(&record.offset));
+            record.due > Some(latest) || fate.is_some_and(|it| it.touched_at + busy > self.now)
+        };
+        let late = self.owed((group.number, ask.partition)).find(|offset| {
+            let record = &history.records[*offset as usize];
+            let mut before =
+                history.of_key(record).filter(|it| group.is_ordered && it.offset < *offset);
+            !may_wait(record) && !before.any(may_wait)
+        });
+        late.map_or(Ok(()), |offset| Err(format!("shares: {ask:?} waits in vain beside {offset}")))
+    }
 
-/// Says which record is still owed to a group, if any is.
+    /// Says which record is still owed to a group, if any is.
     pub fn queues_unfinished(&self) -> Option<String> {
         self.checks.shares.queues.iter().find_map(|&(group, partition)| {
             let offset = self.owed((group, partition)).next()?;

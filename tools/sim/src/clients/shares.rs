@@ -82,9 +82,9 @@ impl Subscriber {
             (Stage::ConfigureGroup, Some(id)) => {
                 let settings = self.group.settings();
                 let settings = settings.each_ref().map(|(name, value)| (*name, value.as_str()));
-let is_ordered = self.group.is_ordered && world.lie != Lie::IgnoresKeys;
-let order = is_ordered.then_some(("hutong.order", "key"));
-let settings = [&settings, order.as_slice()].concat();
+                let is_ordered = self.group.is_ordered && world.lie != Lie::IgnoresKeys;
+                let order = is_ordered.then_some(("hutong.order", "key"));
+                let settings = [&settings, order.as_slice()].concat();
                 world.ask(
                     id,
                     1,
@@ -220,8 +220,8 @@ pub struct Worker {
     /// Its partition, connection and next epoch.
     session: Option<(PartitionId, u64, i32)>,
     held: Vec<Delivery>,
-/// The partition of these records.
-last: Option<PartitionId>,
+    /// The partition of these records.
+    last: Option<PartitionId>,
 }
 
 impl Worker {
@@ -232,7 +232,7 @@ impl Worker {
     /// Connects to the leader of some partition. After the faults, it is one with work left.
     fn begin(&mut self, world: &mut World, link: &mut Link) -> Option<(PartitionId, u64, i32)> {
         link.hang_up(world);
-        
+
         let is_loaded = world.is_loaded();
         let checker = world.checker();
         let own = checker.checks.shares.queues.iter().filter(|it| it.0 == self.group.number);
@@ -240,22 +240,22 @@ impl Worker {
         let open = live.filter(|queue| is_loaded || checker.owed(**queue).next().is_some());
         let partitions = Vec::from_iter(open.map(|(_, partition)| *partition));
         let partition = (!partitions.is_empty()).then(|| world.random.pick(&partitions))?;
-// It may go on with its jobs, and claim their locks from a new leader.
-let same = self.last.filter(|it| partitions.contains(it) && !self.held.is_empty());
-let same = same.filter(|_| world.random.chance(70));
-self.held.retain(|_| same.is_some());
-self.held.iter_mut().for_each(|it| it.until = 0);
-let partition = *self.last.insert(same.unwrap_or(partition));
+        // It may go on with its jobs, and claim their locks from a new leader.
+        let same = self.last.filter(|it| partitions.contains(it) && !self.held.is_empty());
+        let same = same.filter(|_| world.random.chance(70));
+        self.held.retain(|_| same.is_some());
+        self.held.iter_mut().for_each(|it| it.until = 0);
+        let partition = *self.last.insert(same.unwrap_or(partition));
         Some((partition, link.follow_leader(world, &partition)?, 0))
     }
 
     /// Decides about its records. It keeps some for later, which may be too late.
     fn judge(&mut self, world: &mut World) -> Vec<(Delivery, Verdict)> {
         if world.random.chance(15) {
-self.held.sort_by_key(|it| it.offset);
-return self.held.iter().map(|it| (*it, Verdict::Renew)).collect();
-}
-let failing = world.random.pick(&[0, 10, 50, 100]);
+            self.held.sort_by_key(|it| it.offset);
+            return self.held.iter().map(|it| (*it, Verdict::Renew)).collect();
+        }
+        let failing = world.random.pick(&[0, 10, 50, 100]);
         let (is_loaded, random) = (world.is_loaded(), &mut world.random);
         let kept = if is_loaded { random.pick(&[0, 0, 20]) } else { 0 };
         let mut done = Vec::from_iter(self.held.extract_if(.., |_| !random.chance(kept)));
@@ -290,20 +290,23 @@ impl Behaviour for Worker {
         let session = self.session.filter(|(_, id, _)| link.connection == Some(*id) && !moves);
         self.session = session.or_else(|| self.begin(world, link));
         let is_open = self.session.is_some_and(|(.., epoch)| epoch > 0);
-let verdicts = if is_open { self.judge(world) } else { Vec::new() };
-let renews = verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Renew);
+        let verdicts = if is_open { self.judge(world) } else { Vec::new() };
+        let renews = verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Renew);
         let Some((partition, connection, epoch)) = &mut self.session else {
             return Ok(Some(world.random.around(300 * MS)));
         };
-        let only_acknowledges = !verdicts.is_empty() && (renews || !is_loaded || world.random.chance(30));
+        let only_acknowledges =
+            !verdicts.is_empty() && (renews || !is_loaded || world.random.chance(30));
         let records = if only_acknowledges { 0 } else { world.random.pick(&[1, 3, 20, 500]) };
         let wait = if is_loaded { world.random.pick(&[0, 50 * MS, 500 * MS]) } else { LONG_POLL };
         let (group, partition, connection) = (self.group, *partition, *connection);
         send(world, *epoch, ShareAsk { group, partition, connection, verdicts, records, wait });
         *epoch += 1;
-// A long job outlasts its first lock.
-if renews && world.random.chance(30) { return Ok(Some(group.lock_ms * MS * 2 / 3)); }
-again
+        // A long job outlasts its first lock.
+        if renews && world.random.chance(30) {
+            return Ok(Some(group.lock_ms * MS * 2 / 3));
+        }
+        again
     }
 
     fn told(&mut self, _: &mut World, reply: Reply) {
@@ -364,24 +367,25 @@ fn send(world: &mut World, epoch: i32, mut ask: ShareAsk) {
             .with_topics(vec![topic]);
         // Verdicts, order and the beginning of a queue wait for a majority, however long it takes.
         let has_begun = world.checks.shares.has_delivered(ask.group.number, ask.partition);
-        let timeout = (ask.verdicts.is_empty() && has_begun && !ask.group.is_ordered).then_some(ask.wait);
+        let timeout =
+            (ask.verdicts.is_empty() && has_begun && !ask.group.is_ordered).then_some(ask.wait);
         world.ask(id, VERSION, What::Share(ask.into()), timeout, &request);
     }
 }
 
 /// Sends a request in the version that can renew locks.
 fn acknowledge(world: &mut World, ask: ShareAsk, request: &ShareAcknowledgeRequest) {
-let correlation = world.next_correlation;
-world.next_correlation += 1;
-let mut frame = wire::request(VERSION, correlation, request).to_vec();
-let mut body = frame.split_off(frame.len() - request.compute_size(VERSION).expect("it fits"));
-let is_renewal = ask.verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Renew);
-add_flags(ACKNOWLEDGE_KEY, &mut body, Flags { acquire_mode: 0, is_renewal }).expect("it fits");
-frame.extend(body);
-let length = frame.len() as i32 - 4;
-frame[..4].copy_from_slice(&length.to_be_bytes());
-frame[6..8].copy_from_slice(&FLAGS_FROM.to_be_bytes());
-let (id, what) = (ask.connection, What::Share(ask.into()));
-world.trace.event(world.now, &[20, id], || format!("connection {id} asks: {what:.150?}"));
-world.ask_frame(id, correlation, FLAGS_FROM, what, None, frame.into());
+    let correlation = world.next_correlation;
+    world.next_correlation += 1;
+    let mut frame = wire::request(VERSION, correlation, request).to_vec();
+    let mut body = frame.split_off(frame.len() - request.compute_size(VERSION).expect("it fits"));
+    let is_renewal = ask.verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Renew);
+    add_flags(ACKNOWLEDGE_KEY, &mut body, Flags { acquire_mode: 0, is_renewal }).expect("it fits");
+    frame.extend(body);
+    let length = frame.len() as i32 - 4;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame[6..8].copy_from_slice(&FLAGS_FROM.to_be_bytes());
+    let (id, what) = (ask.connection, What::Share(ask.into()));
+    world.trace.event(world.now, &[20, id], || format!("connection {id} asks: {what:.150?}"));
+    world.ask_frame(id, correlation, FLAGS_FROM, what, None, frame.into());
 }

@@ -1,7 +1,5 @@
 //! What clients and checks know about share groups: their settings, requests and dead letters.
 
-
-
 use crate::base::{MS, PartitionId, Random, SECOND};
 use hutong_core::journal::format::checksum;
 use hutong_protocol::kafka::record_batch::{NewHeader, batches};
@@ -33,7 +31,8 @@ pub struct ShareGroup {
     /// Whether it only wants the records with even keys.
     pub filters: bool,
     /// Whether its queues begin at altered offsets.
-    pub alters: bool, pub is_ordered: bool,
+    pub alters: bool,
+    pub is_ordered: bool,
 }
 
 impl ShareGroup {
@@ -48,7 +47,8 @@ impl ShareGroup {
             delay_ms: random.pick(&[0, 0, 0, 1500]),
             committed: random.chance(50),
             filters: random.chance(15),
-            alters: random.chance(25), is_ordered: random.chance(40),
+            alters: random.chance(25),
+            is_ordered: random.chance(40),
         }
     }
 
@@ -57,9 +57,11 @@ impl ShareGroup {
     }
 
     /// Until when a lock holds that was asked for at a time. A node's clock may run a little fast.
-pub fn locked_until(&self, sent_at: u64) -> u64 { sent_at + self.lock_ms * MS / 100 * 99 }
+    pub fn locked_until(&self, sent_at: u64) -> u64 {
+        sent_at + self.lock_ms * MS / 100 * 99
+    }
 
-/// The settings as a client sets them.
+    /// The settings as a client sets them.
     pub fn settings(&self) -> [(&'static str, String); 11] {
         let isolation = if self.committed { "read_committed" } else { "read_uncommitted" };
         [
@@ -117,12 +119,12 @@ pub struct Letter {
 /// Random headers for a record with this key, at this time.
 pub fn headers(key: u32, now_ms: i64, random: &mut Random) -> Vec<NewHeader> {
     let longest = random.pick(&DELAYS_MS);
-let due = now_ms + random.below(longest) as i64;
+    let due = now_ms + random.below(longest) as i64;
     let all = [
         key.is_multiple_of(2).then(|| ("kind", "even".to_string())),
         random.chance(30).then(|| (DUE, due.to_string())),
         // Order only holds within a priority.
-key.is_multiple_of(3).then(|| ("hutong.priority", (key % 4).to_string())),
+        key.is_multiple_of(3).then(|| ("hutong.priority", (key % 4).to_string())),
     ];
     all.into_iter().flatten().map(|(name, value)| (name.into(), Some(value.into()))).collect()
 }

@@ -80,8 +80,8 @@ pub struct Record {
     pub value: Option<u32>,
     pub timestamp: i64,
     /// The time of delivery that its header names.
-pub due: Option<i64>,
-pub role: Role,
+    pub due: Option<i64>,
+    pub role: Role,
     /// Whether it had the first offset of its batch.
     pub is_first: bool,
     /// The producer and the leader epoch of its batch.
@@ -253,9 +253,10 @@ pub fn stored(bytes: &[u8]) -> Result<Vec<Record>, String> {
 }
 
 fn due_in(mut headers: &[u8]) -> Option<i64> {
-let mut all = (0..varint(&mut headers)?).map_while(|_| Some((field(&mut headers)??, field(&mut headers)?)));
-let (_, value) = all.find(|(name, _)| *name == DUE.as_bytes())?;
-str::from_utf8(value?).ok()?.parse().ok()
+    let mut all = (0..varint(&mut headers)?)
+        .map_while(|_| Some((field(&mut headers)??, field(&mut headers)?)));
+    let (_, value) = all.find(|(name, _)| *name == DUE.as_bytes())?;
+    str::from_utf8(value?).ok()?.parse().ok()
 }
 
 fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
@@ -274,7 +275,8 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
     Some(Record {
         offset,
         key: key.filter(|_| !header.is_control()),
-        value: field(&mut record)?.map(checksum), due: due_in(record),
+        value: field(&mut record)?.map(checksum),
+        due: due_in(record),
         timestamp: if header.append_time() { header.max_timestamp } else { created },
         role,
         is_first: offset == header.base_offset,

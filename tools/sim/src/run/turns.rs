@@ -58,10 +58,13 @@ impl Run {
         });
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = world.checks.turned(place, &running.shard, world.now)?;
-        if world.plan.share_groups > 0 && world.phase != Phase::Faults && world.lie != Lie::HidesBound {
-world.checks.shares.note_stalls(&running.shard, now.wallclock, world.now);
-}
-world.check_level()?;
+        if world.plan.share_groups > 0
+            && world.phase != Phase::Faults
+            && world.lie != Lie::HidesBound
+        {
+            world.checks.shares.note_stalls(&running.shard, now.wallclock, world.now);
+        }
+        world.check_level()?;
         world.checker().check_retention()?;
         world.checker().check_mirror()?;
         world.checks.shares.latest_clock = world.checks.shares.latest_clock.max(now.wallclock.0);

@@ -59,10 +59,10 @@ impl World {
         group.and_then(|it| self.hosts[node].held(it)).is_some_and(|it| !it.log.is_serving())
     }
 
-/// Whether a node has led a partition all the time since then.
-pub fn has_led_since(&self, node: usize, partition: &PartitionId, since: u64) -> bool {
-let Some(group) = self.checks.consensus.group_of(partition) else { return false };
-self.hosts[node].held(RaftGroupId(group)).is_some_and(|it| it.log.is_serving())
- && self.checks.elected_at.get(&(node, group)).is_some_and(|at| *at < since)
-}
+    /// Whether a node has led a partition all the time since then.
+    pub fn has_led_since(&self, node: usize, partition: &PartitionId, since: u64) -> bool {
+        let Some(group) = self.checks.consensus.group_of(partition) else { return false };
+        self.hosts[node].held(RaftGroupId(group)).is_some_and(|it| it.log.is_serving())
+            && self.checks.elected_at.get(&(node, group)).is_some_and(|at| *at < since)
+    }
 }

@@ -259,18 +259,22 @@ mod queues {
     }
 
     #[test]
-fn a_bound_that_is_not_reported() { breaks(queues(1), Lie::HidesBound, 3, "waits in vain"); }
+    fn a_bound_that_is_not_reported() {
+        breaks(queues(1), Lie::HidesBound, 3, "waits in vain");
+    }
 
-#[test]
-fn a_renewal_without_effect() { breaks(queues(1), Lie::DropsRenewed, 1, "two locks"); }
+    #[test]
+    fn a_renewal_without_effect() {
+        breaks(queues(1), Lie::DropsRenewed, 1, "two locks");
+    }
 
-#[test]
-fn a_record_that_overtakes_another_with_its_key() {
-breaks(queues(1), Lie::IgnoresKeys, 1, "out of order");
-breaks(queues(1), Lie::FreesKeyAtRelease, 1, "out of order");
-}
+    #[test]
+    fn a_record_that_overtakes_another_with_its_key() {
+        breaks(queues(1), Lie::IgnoresKeys, 1, "out of order");
+        breaks(queues(1), Lie::FreesKeyAtRelease, 1, "out of order");
+    }
 
-#[test]
+    #[test]
     fn a_lost_wake_up() {
         breaks(queues(1), Lie::LosesWakeUp, 1, "waits in vain");
     }

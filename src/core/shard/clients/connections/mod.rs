@@ -167,14 +167,18 @@ impl<P> Connections<P> {
     }
 
     /// Whether a turn that begins now closes idle connections.
-pub(crate) fn looks_for_idle(&self, now: Time) -> bool { now >= self.next_look && self.idle_max.is_some() }
+    pub(crate) fn looks_for_idle(&self, now: Time) -> bool {
+        now >= self.next_look && self.idle_max.is_some()
+    }
 
-/// Lets a connection's idle time begin again.
-pub(crate) fn note_busy(&mut self, id: ConnectionId) {
-    if let Some(slot) = self.by_id.get(&id) { self.slots[*slot].looked_at = None; }
-}
+    /// Lets a connection's idle time begin again.
+    pub(crate) fn note_busy(&mut self, id: ConnectionId) {
+        if let Some(slot) = self.by_id.get(&id) {
+            self.slots[*slot].looked_at = None;
+        }
+    }
 
-/// Closes connections that have had no request and no pending response for a long time. It
+    /// Closes connections that have had no request and no pending response for a long time. It
     /// compares the requests' numbers with those at the last check, so requests themselves cost
     /// nothing extra.
     fn close_idle(&mut self, now: Time) {

@@ -25,7 +25,7 @@ pub(crate) enum ReadFor {
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
     /// The counts and ages of a queue.
-Survey,
+    Survey,
 }
 
 /// The batches that a queue needs.

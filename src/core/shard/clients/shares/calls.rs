@@ -56,9 +56,9 @@ pub(super) struct Call<P> {
     /// How often it has waited for the disk since it has records.
     pub disk_waits: u32,
     /// The Raft groups in which it has records of ordered queues. It waits for their commit, so
-/// that no other leader delivers an earlier record of the same key afterwards.
-pub ordered: Vec<RaftGroupId>,
-phase: Phase,
+    /// that no other leader delivers an earlier record of the same key afterwards.
+    pub ordered: Vec<RaftGroupId>,
+    phase: Phase,
     /// The time under which it is in the timers.
     timer: Option<Time>,
     /// The Raft groups whose commit it waits for.
@@ -94,7 +94,7 @@ impl<P: Page> Call<P> {
     /// Gives up on a Raft group. What was acknowledged there may or may not count.
     fn fail(&mut self, raft_group: RaftGroupId, code: ErrorCode) {
         self.ordered.retain(|it| *it != raft_group);
-let is_missing = self.missing.extract_if(.., |it| *it == raft_group).count() > 0;
+        let is_missing = self.missing.extract_if(.., |it| *it == raft_group).count() > 0;
         for part in self.parts.iter_mut().filter(|part| part.raft_group == Some(raft_group)) {
             // Java's consumer ends at most other errors of a fetch.
             (part.error, part.taken) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, Taken::new());
@@ -132,7 +132,8 @@ impl<P: Page> Sharing<'_, P> {
             first: 0,
             visited: 0,
             want: None,
-            disk_waits: 0, ordered: Vec::new(),
+            disk_waits: 0,
+            ordered: Vec::new(),
             phase: Phase::Running,
             timer: None,
             missing: Vec::new(),
@@ -181,9 +182,11 @@ impl<P: Page> Sharing<'_, P> {
     /// Lets a call wait, or answers it if there is nothing left to wait for.
     fn put(&mut self, caller: Caller, mut call: Box<Call<P>>, phase: Phase) {
         if matches!(phase, Phase::Confirming) {
-    while let Some(raft_group) = call.ordered.pop() { self.confirm(caller, &mut call, raft_group); }
-}
-call.timer = match phase {
+            while let Some(raft_group) = call.ordered.pop() {
+                self.confirm(caller, &mut call, raft_group);
+            }
+        }
+        call.timer = match phase {
             Phase::Confirming if call.missing.is_empty() => return self.respond(&mut call),
             Phase::Confirming => Some(self.now.time.after_ms(COMMIT_MS_MAX)),
             Phase::Parked => Some(call.deadline),

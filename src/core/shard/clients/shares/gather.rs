@@ -59,7 +59,7 @@ impl<P: Page> Sharing<'_, P> {
             let goes_on = match self.next_read(caller, call) {
                 None => None,
                 Some((reading, read)) => match self.opened_for(&reading, &read) {
-                    Some((step, batch)) => self.take_opened(call, step, batch),
+                    Some((step, batches)) => self.take_opened(call, step, &batches),
                     None => {
                         let now = self.now.time;
                         let (fetches, mut context) = self.fetching();
@@ -74,7 +74,7 @@ impl<P: Page> Sharing<'_, P> {
             match goes_on {
                 Some(bytes) => spent += STEP_BYTES + bytes,
                 None if call.want.is_some_and(|want| want.is_alone) => call.records_left = 0,
-None => (call.visited, call.want) = (call.visited + 1, None),
+                None => (call.visited, call.want) = (call.visited + 1, None),
             }
         }
         None
@@ -114,10 +114,10 @@ None => (call.visited, call.want) = (call.visited + 1, None),
         }
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
         let stretch_bytes = self.config.memory.queues.stretch_bytes;
-let bytes_max = match step.kind {
+        let bytes_max = match step.kind {
             Kind::Wake => None,
             Kind::Sift | Kind::Keys => Some(stretch_bytes),
-_ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
+            _ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);
@@ -171,20 +171,26 @@ _ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
         }
     }
 
-    /// The batch that a step begins in, if it was opened for an earlier one.
-    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Rc<OpenBatch>)> {
-        let step = match reading { Reading::Step(step) if step.kind.delivers() => step, _ => return None };
-let batch =
-            self.state.opened.find(read.place.key, read.committed_only, step.offsets.start)?;
-        Some((step.clone(), batch))
-    }
+    /// The first batches of a step, as far as they were opened for earlier ones.
+    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Vec<Rc<OpenBatch>>)> {
+        let step = match reading {
+            Reading::Step(step) if step.kind.delivers() => step,
+            _ => return None,
+        };
+        let find = |offset| {
+let wanted = step.offsets.contains(&offset).then_some(offset)?;
+self.state.opened.find(read.place.key, read.committed_only, wanted)
+};
+let all = std::iter::successors(Some(find(step.offsets.start)?), |it| find(it.header.last_offset() + 1));
+Some((step.clone(), all.collect()))
+}
 
-    fn take_opened(&mut self, call: &mut Call<P>, step: Step, batch: Rc<OpenBatch>) -> Option<u64> {
-        let covered = step.offsets.start..batch.header.last_offset() + 1;
-        self.take_batches(call, step, covered, [Batch::Opened(batch)].into_iter())
-    }
+fn take_opened(&mut self, call: &mut Call<P>, step: Step, batches: &[Rc<OpenBatch>]) -> Option<u64> {
+let covered = step.offsets.start..batches.last()?.header.last_offset() + 1;
+self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
+}
 
-    /// Takes the result of a read. If the call should go on at this queue, returns how many bytes
+/// Takes the result of a read. If the call should go on at this queue, returns how many bytes
     /// were looked at.
     pub(super) fn take_found(
         &mut self,
@@ -264,7 +270,10 @@ let batch =
             young.into_iter().for_each(|it| live.hold(&step, it.base_offset, it.max_timestamp));
             goes_on
         });
-        if !call.parts[at].taken.acquired.is_empty() { if spot.config.is_ordered && !call.ordered.contains(&spot.place.group) { call.ordered.push(spot.place.group); }
+        if !call.parts[at].taken.acquired.is_empty() {
+            if spot.config.is_ordered && !call.ordered.contains(&spot.place.group) {
+                call.ordered.push(spot.place.group);
+            }
             self.state.sessions.get_mut(call.owner)?.held.insert(spot.id);
         }
         goes_on?

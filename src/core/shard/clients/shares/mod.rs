@@ -34,7 +34,6 @@ use crate::shard::cluster::Cluster;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
-use survey::Survey;
 use calls::Call;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
@@ -42,9 +41,9 @@ use lines::Lines;
 use offsets::Questions;
 use opened::Opened;
 use sessions::ShareSessions;
+use survey::Survey;
 use upkeep::Upkeep;
 
-mod survey;
 mod calls;
 mod gather;
 mod images;
@@ -56,6 +55,7 @@ mod opened;
 mod requests;
 mod sessions;
 mod spot;
+mod survey;
 mod taken;
 mod upkeep;
 
@@ -156,7 +156,12 @@ impl<P: Page> Shares<P> {
             Some(append.min(locks).min(leader.members.next_expiry()))
         });
         let calls = self.timers.first().map(|(at, _)| *at);
-        let own = [calls, self.lines.next_deadline(), self.questions.next_deadline(), self.survey.next_deadline()];
+        let own = [
+            calls,
+            self.lines.next_deadline(),
+            self.questions.next_deadline(),
+            self.survey.next_deadline(),
+        ];
         of_leaders.chain(own.into_iter().flatten()).fold(self.upkeep.next_sweep, Time::min)
     }
 }
@@ -191,15 +196,17 @@ impl<'a, P: Page> Sharing<'a, P> {
     }
 
     /// Keeps the idle timeout from the connections whose sessions have locks.
-#[inline(never)]
-pub(crate) fn keep_workers_connected(&mut self) {
-    let leaders = self.groups.iter().filter_map(|it| it.log.leaders.queues.leader.as_deref());
-    for owner in leaders.flat_map(Leader::owners) {
-        if let Some(session) = self.state.sessions.get_mut(owner) { self.connections.note_busy(session.connection); }
+    #[inline(never)]
+    pub(crate) fn keep_workers_connected(&mut self) {
+        let leaders = self.groups.iter().filter_map(|it| it.log.leaders.queues.leader.as_deref());
+        for owner in leaders.flat_map(Leader::owners) {
+            if let Some(session) = self.state.sessions.get_mut(owner) {
+                self.connections.note_busy(session.connection);
+            }
+        }
     }
-}
 
-/// Does what is due. Returns whether there is more for the next turn.
+    /// Does what is due. Returns whether there is more for the next turn.
     pub(crate) fn advance(&mut self) -> bool {
         for connection in std::mem::take(&mut self.state.closed) {
             while let Some(owner) = self.state.sessions.of_connection(connection) {

@@ -170,7 +170,8 @@ impl<P: Page> Sharing<'_, P> {
         while let Some((group, bytes, is_from_here)) = self.state.questions.inbox.pop() {
             let is_taken =
                 Message::decode(&bytes).is_ok_and(|message| self.receive(group, message));
-            if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken) && let Ok(message) = Message::decode(&bytes)
+            if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken)
+                && let Ok(message) = Message::decode(&bytes)
             {
                 self.peers.tell_queues(leader.node, group, &message.encode(self.catalog.level()));
             }
@@ -189,7 +190,7 @@ impl<P: Page> Sharing<'_, P> {
 
     fn send(&mut self, group: RaftGroupId, message: &Message) {
         let to = shard_of_group(group, self.config.shards);
-let message = message.encode(FeatureLevel::NEWEST).into();
+        let message = message.encode(FeatureLevel::NEWEST).into();
         match to == self.config.shard {
             true => self.state.on_message(group, message, true),
             false => self.outputs.push_back(Output::SendShard {
@@ -226,11 +227,14 @@ let message = message.encode(FeatureLevel::NEWEST).into();
     }
 
     /// The state of a queue that this shard leads.
-    fn state_of(&self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
+    fn state_of(&mut self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
+// This brings its counts up to the log start.
+let spot = Spot::of_queue(self.catalog, asked.id);
+spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));
         let log = &self.groups.get(group)?.log;
         let number = log.stores.queues.get(asked.id).map(|queue| queue.number);
         let Some((_, offset)) = asked.altered.filter(|(wanted, _)| number < Some(*wanted)) else {
-            return Spot::of_queue(self.catalog, asked.id)?.state(log, self.now);
+            return spot?.state(log, self.now);
         };
         let partition = log.partitions.by_key(asked.id.partition)?;
         let start = within(partition, offset);

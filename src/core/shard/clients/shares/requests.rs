@@ -183,12 +183,12 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Ends a session, and releases the records that it still has. A lost one may claim them.
-pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
+    pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
         let Some(session) = self.state.sessions.remove(owner) else { return };
         session.fetch.into_iter().for_each(|caller| self.end_gathering(caller));
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
         let member = is_lost.then_some(session.claimant);
-for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
+        for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
             spot.with(self.groups, self.now, |live, env| live.release_all(env, owner, member));
             self.state.lines.stir(spot.named(), spot.group);
         }
@@ -248,14 +248,15 @@ for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id
             return Err(unknown);
         }
         // A renewal needs no room, so a full disk takes no running job away.
-if log.refuses_records(0) && all.iter().any(|(_, verdict)| *verdict != Verdict::Renew) {
+        if log.refuses_records(0) && all.iter().any(|(_, verdict)| *verdict != Verdict::Renew) {
             return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
         }
         let stored = log.stores.queues.get(spot.id).filter(|it| it.number >= spot.number());
         let session = self.state.sessions.get_mut(call.owner).ok_or(unknown)?;
-// A renewal may bring the lock of an earlier session back.
-session.held.extend(flags.is_renewal.then_some(spot.id));
-let (start, owner) = (stored.map_or(0, |queue| queue.start()), (call.owner, session.claimant));
+        // A renewal may bring the lock of an earlier session back.
+        session.held.extend(flags.is_renewal.then_some(spot.id));
+        let (start, owner) =
+            (stored.map_or(0, |queue| queue.start()), (call.owner, session.claimant));
         self.state.lines.stir(named, &call.group);
         spot.with(self.groups, self.now, |live, env| live.acknowledge(env, owner, start, &all))
             .ok_or(unknown)?
@@ -279,9 +280,9 @@ let (start, owner) = (stored.map_or(0, |queue| queue.start()), (call.owner, sess
         }
         // Partitions take turns, or a busy one could fill each response.
         let session = self.state.sessions.get_mut(call.owner).expect("it was just found");
-let turn = session.turn.get_or_insert_with(|| self.random.next_u64() as u32 as usize);
-*turn += usize::from(request.max_records > 0);
-call.first = *turn % call.parts.len().max(1);
+        let turn = session.turn.get_or_insert_with(|| self.random.next_u64() as u32 as usize);
+        *turn += usize::from(request.max_records > 0);
+        call.first = *turn % call.parts.len().max(1);
         call.records_left = usize::try_from(request.max_records).unwrap_or(0);
         call.bytes_left = self.fetching().1.response_bytes(connection, request.max_bytes);
     }

@@ -16,10 +16,10 @@ pub(super) struct Session {
     pub group: Rc<str>,
     member: Rc<str>,
     /// The hash of `member`, by which it claims the records of an earlier session.
-pub claimant: u64,
-pub connection: ConnectionId,
-/// Counts its fetches, from a random number on.
-pub turn: Option<usize>,
+    pub claimant: u64,
+    pub connection: ConnectionId,
+    /// Counts its fetches, from a random number on.
+    pub turn: Option<usize>,
     /// The epoch of its next request.
     pub epoch: i32,
     pub partitions: BTreeSet<Named>,
@@ -67,7 +67,17 @@ impl ShareSessions {
             self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
             let (partitions, held) = Default::default();
             let claimant = SipHasher13::new().hash(member.as_bytes());
-Session { group, member, claimant, turn: None, connection, epoch: 0, partitions, held, fetch: None }
+            Session {
+                group,
+                member,
+                claimant,
+                turn: None,
+                connection,
+                epoch: 0,
+                partitions,
+                held,
+                fetch: None,
+            }
         });
         self.by_connection.remove(&(session.connection, owner));
         self.by_connection.insert((connection, owner));

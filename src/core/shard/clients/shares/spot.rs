@@ -67,13 +67,14 @@ impl<'a> Spot<'a> {
     }
 
     /// A line for the log, which goes on with these words.
-pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
-    let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
-    let line = format!("share group {group:?} at partition {partition} of topic {topic} {what}");
-    Output::Log { level: LogLevel::Warn, line }
-}
+    pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
+        let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
+        let line =
+            format!("share group {group:?} at partition {partition} of topic {topic} {what}");
+        Output::Log { level: LogLevel::Warn, line }
+    }
 
-/// The altered start offset, behind its number.
+    /// The altered start offset, behind its number.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
         self.subscription.starts.get(&self.partition).copied()
     }
@@ -134,7 +135,9 @@ pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
             delay_ms: self.topic.config.delay_ms.max(config.delay_ms.into()),
             has_due_times: self.topic.config.delay_max_ms > 0,
             has_letters: self.letter_topic().is_some(),
-            is_ordered: config.is_ordered, is_paused: config.is_paused, filter: config.filter.as_ref(),
+            is_ordered: config.is_ordered,
+            is_paused: config.is_paused,
+            filter: config.filter.as_ref(),
         };
         let (log_start, end) = partition.map_or((0, 0), |it| (it.log_start().0, self.end(it)));
         Some(Env { now, rules, log_start, end, places: log.stores.queues.places(), parked, bounds })
@@ -145,8 +148,9 @@ pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
         let (stored, partition) =
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
         let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
-let live = leader.live(self.id);
-        let census = live.map_or_else(|| leader.load(stored, &env).census(&env), |live| live.census(&env));
+        let live = leader.live(self.id);
+        let census =
+            live.map_or_else(|| leader.load(stored, &env).census(&env), |live| live.census(&env));
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
         // Deleted records only leave the store with the leader's next change.
         let lag = stored.lag(end).min((end - start).max(0) + census.dying);
@@ -155,7 +159,7 @@ let live = leader.live(self.id);
             at.saturating_sub(oldest.timestamp).max(0)
         });
         let (ready, waiting) = (census.ready.min(lag), census.waiting.min(lag));
-Some(QueueState { start, lag, ready, waiting, age_ms, ..census })
+        Some(QueueState { start, lag, ready, waiting, age_ms, ..census })
     }
 
     /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.

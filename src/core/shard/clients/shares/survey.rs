@@ -110,8 +110,12 @@ impl<P: Page> Sharing<'_, P> {
         let start = state.filter(|it| it.lag > 0).map(|it| it.start);
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
         let (survey, place) = (&mut self.state.survey, spot.place);
-        let read = |offsets, bytes_max, committed_only| {
-            Read { place, offsets, bytes_max, committed_only, since: None }
+        let read = |offsets, bytes_max, committed_only| Read {
+            place,
+            offsets,
+            bytes_max,
+            committed_only,
+            since: None,
         };
         survey.bytes = 0;
         spot.with(self.groups, self.now, |live, env| {
@@ -121,7 +125,9 @@ impl<P: Page> Sharing<'_, P> {
             }));
             match (start, &mut live.oldest) {
                 (Some(start), Some(it)) if it.offset == start => it.seen_at = env.now.wallclock.0,
-                (Some(start), _) => survey.reads.push((id, read(start..i64::MAX, Some(1), false), None)),
+                (Some(start), _) => {
+                    survey.reads.push((id, read(start..i64::MAX, Some(1), false), None))
+                }
                 (None, oldest) => *oldest = None,
             }
         })

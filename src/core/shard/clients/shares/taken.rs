@@ -219,7 +219,9 @@ impl<P: Page> Delivery<'_, '_, P> {
         };
         let is_all = match gaps {
             // A batch that Kafka has compacted may end with a gap.
-Some(open) => open.runs_from(offsets.start).all(&mut take) && take(offsets.end..offsets.end),
+            Some(open) => {
+                open.runs_from(offsets.start).all(&mut take) && take(offsets.end..offsets.end)
+            }
             None => take(offsets),
         };
         let count = room - step.records;

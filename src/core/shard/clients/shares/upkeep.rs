@@ -7,8 +7,8 @@ use super::Sharing;
 use super::opened::Opened;
 use super::spot::{Spot, Start};
 use crate::journal::page::Page;
-use crate::queues::QueueId;
 use crate::metadata::Reset;
+use crate::queues::QueueId;
 use hutong_protocol::limits::QUEUES_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
@@ -45,14 +45,15 @@ impl<P: Page> Sharing<'_, P> {
         let sweeps = upkeep.next_sweep <= self.now.time;
         if sweeps {
             upkeep.next_sweep = self.now.time.after_ms(SWEEP_MS);
-            upkeep.proposed.clear(); self.state.survey.on_sweep(self.now.time);
+            upkeep.proposed.clear();
+            self.state.survey.on_sweep(self.now.time);
             // Compaction may have removed some of their records.
             self.state.opened = Opened::default();
             self.state.subscribing.retain(|_, again| *again > self.now.time);
             self.state.sessions.retain_held(|id| Spot::of_queue(self.catalog, id).is_some());
         }
         let mut has_more = false;
-for at in 0..self.state.led.len() {
+        for at in 0..self.state.led.len() {
             let (raft_group, now) = (self.state.led[at], self.now.time);
             let Some(leader) = self.leader(raft_group) else { continue };
             leader.members.expire(now);
@@ -112,7 +113,7 @@ for at in 0..self.state.led.len() {
             return;
         }
         for id in Vec::from_iter(log.stores.queues.iter().map(|(id, _)| id)) {
-let Some(spot) = Spot::of_queue(self.catalog, id) else {
+            let Some(spot) = Spot::of_queue(self.catalog, id) else {
                 // This node's catalog may be behind the journal.
                 let is_known = self.catalog.was_deleted(id.partition)
                     || self.catalog.partition(id.partition).is_some();
@@ -123,35 +124,41 @@ let Some(spot) = Spot::of_queue(self.catalog, id) else {
             };
             self.letter_partition(&spot).ok();
             self.state.survey.add(id);
-}
-self.begin_unasked(raft_group);
-}
-
-/// Begins the queues whose start doesn't depend on the time of their first fetch, so that their
-/// records are counted. Half of the room for queues is left to those that consumers ask for.
-fn begin_unasked(&mut self, raft_group: RaftGroupId) {
-    let (catalog, log) = (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
-    let partitions = log.partitions.iter().filter_map(|it| catalog.partition(it.key));
-    // A mirror takes a queue that has begun in a copy for the work of consumers.
-    let spots = partitions.filter(|(topic, _)| !topic.config.is_mirror).flat_map(|(topic, number)| {
-        let readers = catalog.share_groups().readers(topic.id);
-        readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
-    });
-    let fixed = spots.filter(|it| it.altered().is_some() || it.is_added() || it.config.reset == Reset::Earliest);
-    let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
-        Start::At(offset) => Some((spot, offset)),
-        _ => None,
-    });
-    let room = (QUEUES_MAX / 2).saturating_sub(log.stores.queues.iter().len());
-    for (spot, offset) in Vec::from_iter(starts.take(room.min(BEGINNINGS_MAX))) {
-        self.begin(&spot, offset);
-        self.state.survey.add(spot.id);
+        }
+        self.begin_unasked(raft_group);
     }
-}
+
+    /// Begins the queues whose start doesn't depend on the time of their first fetch, so that their
+    /// records are counted. Half of the room for queues is left to those that consumers ask for.
+    fn begin_unasked(&mut self, raft_group: RaftGroupId) {
+        let (catalog, log) =
+            (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
+        let partitions = log.partitions.iter().filter_map(|it| catalog.partition(it.key));
+        // A mirror takes a queue that has begun in a copy for the work of consumers.
+        let spots =
+            partitions.filter(|(topic, _)| !topic.config.is_mirror).flat_map(|(topic, number)| {
+                let readers = catalog.share_groups().readers(topic.id);
+                readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
+            });
+        let fixed = spots.filter(|it| {
+            it.altered().is_some() || it.is_added() || it.config.reset == Reset::Earliest
+        });
+        let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
+            Start::At(offset) => Some((spot, offset)),
+            _ => None,
+        });
+        let room = (QUEUES_MAX / 2).saturating_sub(log.stores.queues.iter().len());
+        for (spot, offset) in Vec::from_iter(starts.take(room.min(BEGINNINGS_MAX))) {
+            self.begin(&spot, offset);
+            self.state.survey.add(spot.id);
+        }
+    }
 
     /// Logs why a queue is stuck.
     pub(super) fn complain(&mut self, spot: &Spot<'_>, what: &str) {
         if self.state.upkeep.next_complaint <= self.now.time {
             self.state.upkeep.next_complaint = self.now.time.after_ms(COMPLAINT_MS);
             self.outputs.push_back(spot.warning(what));
-}}}
+        }
+    }
+}

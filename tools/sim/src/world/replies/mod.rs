@@ -352,7 +352,9 @@ impl World {
     /// The error of a partition. A consumer that is sent to another replica must leave, too.
     fn fetch_error(
         &mut self,
-        asked: &Asked, partition: &PartitionId, rack: &str,
+        asked: &Asked,
+        partition: &PartitionId,
+        rack: &str,
         part: &PartitionData,
     ) -> Result<ErrorCode, String> {
         if part.preferred_read_replica.0 < 0 {
@@ -362,8 +364,9 @@ impl World {
         let to = Place::of_broker(part.preferred_read_replica.0).node;
         let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
         let from = asked.place.node;
-let is_astray = self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at);
-if rack.is_empty() || to == from || is_astray || has_records || part.error_code != 0 {
+        let is_astray =
+            self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at);
+        if rack.is_empty() || to == from || is_astray || has_records || part.error_code != 0 {
             return Err(format!("racks: a consumer in '{rack}' is told {part:?}"));
         }
         self.report.racks.sent += u64::from(self.plan.rack_of(to) == rack);

@@ -6,12 +6,12 @@ use kafka_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
 use crate::base::Lie;
 use crate::checkers::Checker;
-use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, VERSION};
 use crate::checkers::shares::TURN;
-use hutong_protocol::kafka::share::without_lock_duration;
+use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, VERSION};
 use crate::kafka::{Asked, Reply, response, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::share::without_lock_duration;
 
 /// Errors after which a consumer begins anew. A node's catalog may lack the topic or the level.
 const FAULTS: &[ErrorCode] = &[
@@ -36,8 +36,9 @@ impl World {
     ) -> Result<Reply, String> {
         let (whole, part) = if ask.records == 0 {
             let (header, body) = frame.split_at(HEADER_BYTES);
-let body = without_lock_duration(body).map_err(|why| why.to_string())?;
-let answer: ShareAcknowledgeResponse = response(VERSION, &[header, &body].concat().into())?;
+            let body = without_lock_duration(body).map_err(|why| why.to_string())?;
+            let answer: ShareAcknowledgeResponse =
+                response(VERSION, &[header, &body].concat().into())?;
             let part = answer.responses.first().and_then(|topic| topic.partitions.first());
             let part =
                 part.map(|it| PartitionData::default().with_acknowledge_error_code(it.error_code));
@@ -68,12 +69,15 @@ let answer: ShareAcknowledgeResponse = response(VERSION, &[header, &body].concat
             return Ok(Reply::Shared(None));
         }
         let is_asleep = self.lie == Lie::LosesWakeUp && !self.is_loaded();
-        if (is_asleep || self.now > asked.sent_at + TURN) && ask.wait >= LONG_POLL && ask.records > 0 {
-let healed_at = self.healed_at;
-self.checker().waited(asked, ask, healed_at)?;
-}
-let got = if is_asleep { Vec::new() } else { self.acquired(asked, ask, &part)? };
-Ok(Reply::Shared(Some(got)))
+        if (is_asleep || self.now > asked.sent_at + TURN)
+            && ask.wait >= LONG_POLL
+            && ask.records > 0
+        {
+            let healed_at = self.healed_at;
+            self.checker().waited(asked, ask, healed_at)?;
+        }
+        let got = if is_asleep { Vec::new() } else { self.acquired(asked, ask, &part)? };
+        Ok(Reply::Shared(Some(got)))
     }
 
     fn acquired(
@@ -88,7 +92,7 @@ Ok(Reply::Shared(Some(got)))
         let mut checker =
             Checker { checks, hosts, topics, plan, report, trace, lie: *lie, now: *now };
         let until = ask.group.locked_until(asked.sent_at);
-let mut got = Vec::new();
+        let mut got = Vec::new();
         for range in &part.acquired_records {
             for offset in range.first_offset..=range.last_offset {
                 let record = records.iter().find(|record| record.offset == offset);
