@@ -15,9 +15,11 @@ const HOUR_MS: i64 = 3_600_000;
 /// Reminders for any time of the next month, behind one job that is due in about a second.
 fn batch(number: i64) -> Vec<u8> {
     let now = now_ms();
-    let far = (0..PER_BATCH).map(|at| HOUR_MS + (number * PER_BATCH + at) * 982_451_653 % (700 * HOUR_MS));
+    let far = (0..PER_BATCH)
+        .map(|at| HOUR_MS + (number * PER_BATCH + at) * 982_451_653 % (700 * HOUR_MS));
     let delays = [1000 + number % 500].into_iter().chain(far);
-    let headers = Vec::from_iter(delays.map(|ms| [(DELIVER_AT.into(), Some((now + ms).to_string().into()))]));
+    let headers =
+        Vec::from_iter(delays.map(|ms| [(DELIVER_AT.into(), Some((now + ms).to_string().into()))]));
     let record = NewRecord { value: Some(b"job"), ..NewRecord::default() };
     build_full_batch(headers.iter().map(|it| (record, &it[..])), now, Producer::NONE, 0).unwrap()
 }
@@ -33,7 +35,8 @@ fn memory(delays: bool) -> u64 {
         run(at, "group alter g --config hutong.filter=kind=last");
     }
     let jobs = 1 + if delays { batches } else { 0 };
-    let mut worker = Tool::start(at, &format!("consume t --queue g --from beginning --count {jobs}"));
+    let mut worker =
+        Tool::start(at, &format!("consume t --queue g --from beginning --count {jobs}"));
     let mut cpu = Vec::new();
     for number in 1..=batches {
         assert_eq!(client.produce("t", 0, batch(number)).0, 0);

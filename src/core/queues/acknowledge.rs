@@ -100,7 +100,8 @@ impl Live {
                 return Err((ErrorCode::INVALID_RECORD_STATE, why));
             }
         }
-        for (mut offsets, verdict) in counted.clone() { if has_claims {
+        for (mut offsets, verdict) in counted.clone() {
+            if has_claims {
                 self.lock_again(owner, &offsets);
             }
             while let Some((offsets, lock)) = self.locks.pop(&mut offsets) {
@@ -154,7 +155,7 @@ impl Live {
         self.lanes[usize::from(lock.lane)].put(offsets, span);
     }
 
-    /// What becomes of records whose delivery has failed. Without a backoff, they are due `at_once`.
+    /// The state of records after a failed delivery. Without a backoff, they are due `at_once`.
     fn after_failure(
         &mut self,
         env: &Env<'_>,
@@ -185,7 +186,7 @@ impl Live {
         self.next_expiry = next.max(env.now.time.after_ms(EXPIRY_INTERVAL_MS));
     }
 
-    /// Ends the locks of a session that is gone. If its connection was lost, `member` may claim them.
+    /// Ends the locks of a session. If its connection was lost, `member` may claim them.
     pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
         self.unlock(env, member, |lock| lock.owner == owner);
     }

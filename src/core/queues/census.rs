@@ -1,7 +1,7 @@
 //! Counts a queue's records by what they wait for, also while no consumer asks for them.
 //!
 //! Only their bytes tell whether unlisted records are due and wanted. So the leader reads them now
-//! and then, and keeps *tallies* in its memory. That changes no queue, so that one without consumers
+//! and then, and keeps *tallies* in its memory. That changes no queue, so one without consumers
 //! writes nothing, and stays the same for a mirror.
 
 use std::collections::BTreeMap;

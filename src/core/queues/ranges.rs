@@ -14,19 +14,25 @@ const CHUNK_MAX: usize = 32;
 
 #[derive(Clone, Debug)]
 pub struct Ranges<T> {
-/// None of them is empty.
-chunks: VecDeque<Vec<(Range<i64>, T)>>,
-count: usize,
-offsets: u64,
+    /// None of them is empty.
+    chunks: VecDeque<Vec<(Range<i64>, T)>>,
+    count: usize,
+    offsets: u64,
 }
 
 /// The index of a chunk, and one in it.
 type Place = (usize, usize);
 
-impl<T> Default for Ranges<T> { fn default() -> Self { Ranges { chunks: VecDeque::new(), count: 0, offsets: 0 } } }
+impl<T> Default for Ranges<T> {
+    fn default() -> Self {
+        Ranges { chunks: VecDeque::new(), count: 0, offsets: 0 }
+    }
+}
 
 impl<T: PartialEq> PartialEq for Ranges<T> {
-fn eq(&self, other: &Self) -> bool { self.chunks.iter().flatten().eq(other.chunks.iter().flatten()) }
+    fn eq(&self, other: &Self) -> bool {
+        self.chunks.iter().flatten().eq(other.chunks.iter().flatten())
+    }
 }
 
 impl<T: Eq> Eq for Ranges<T> {}
@@ -59,23 +65,22 @@ impl<T: Copy + PartialEq> Ranges<T> {
     /// The parts of the ranges that lie within `wanted`, in ascending order.
     pub fn within(&self, wanted: Range<i64>) -> impl Iterator<Item = (Range<i64>, T)> {
         let (mut chunk, mut at) = self.find(wanted.start);
-std::iter::from_fn(move || {
-    let ranges = self.chunks.get(chunk)?;
-    let (range, value) = &ranges[at];
-    (chunk, at) = if at + 1 < ranges.len() { (chunk, at + 1) } else { (chunk + 1, 0) };
-    let part = wanted.start.max(range.start)..wanted.end.min(range.end);
-    (!part.is_empty()).then_some((part, *value))
-})
-}
+        std::iter::from_fn(move || {
+            let ranges = self.chunks.get(chunk)?;
+            let (range, value) = &ranges[at];
+            (chunk, at) = if at + 1 < ranges.len() { (chunk, at + 1) } else { (chunk + 1, 0) };
+            let part = wanted.start.max(range.start)..wanted.end.min(range.end);
+            (!part.is_empty()).then_some((part, *value))
+        })
+    }
 
-/// The end of the last range.
+    /// The end of the last range.
     pub fn end(&self) -> Option<i64> {
         Some(self.chunks.back()?.last()?.0.end)
     }
 
     /// The offsets to read for its first `records` within `wanted`, up to a wide gap.
     pub fn near(&self, wanted: Range<i64>, records: u64) -> Option<Range<i64>> {
-        
         let mut parts = self.within(wanted).peekable();
         let start = parts.peek()?.0.start;
         let (mut end, mut left) = (start, records);
@@ -92,80 +97,94 @@ std::iter::from_fn(move || {
     /// Removes what lies within `wanted`, and returns it.
     pub fn take(&mut self, mut wanted: Range<i64>) -> Vec<(Range<i64>, T)> {
         std::iter::from_fn(|| self.pop(&mut wanted)).collect()
-}
-
-/// Removes what lies within `wanted`.
-pub fn remove(&mut self, mut wanted: Range<i64>) { while self.pop(&mut wanted).is_some() {} }
-
-/// Removes the first part that lies within `wanted`, which then begins behind it.
-pub fn pop(&mut self, wanted: &mut Range<i64>) -> Option<(Range<i64>, T)> {
-if wanted.is_empty() || self.count == 0 { return None; }
-let (chunk, at) = self.find(wanted.start);
-let (range, value) = &mut self.chunks.get_mut(chunk)?[at];
-let (part, value) = (wanted.start.max(range.start)..wanted.end.min(range.end), *value);
-match (range.start < part.start, part.end < range.end) {
-    _ if part.is_empty() => return None,
-    (false, false) => self.delete((chunk, at)),
-    (false, true) => range.start = part.end,
-    (true, false) => range.end = part.start,
-    (true, true) => {
-        let rest = part.end..std::mem::replace(&mut range.end, part.start);
-        self.insert((chunk, at + 1), rest, value);
     }
-}
-(self.offsets, wanted.start) = (self.offsets - size(&part), part.end);
-Some((part, value))
-}
 
-/// Adds a range, none of whose offsets is there yet.
-pub fn put(&mut self, range: Range<i64>, value: T) {
-if range.is_empty() { return; }
-self.offsets += size(&range);
-let behind = self.find(range.start);
-let later = self.chunks.get_mut(behind.0).map(|chunk| &mut chunk[behind.1]);
-let later = later.filter(|(it, same)| it.start == range.end && *same == value);
-let joined_end = later.map(|(it, _)| { it.start = range.start; it.end });
-let (chunk, at) = match behind {
-    (chunk @ 1.., 0) => (chunk - 1, self.chunks[chunk - 1].len()),
-    place => place,
-};
-let earlier = at.checked_sub(1).map(|at| &mut self.chunks[chunk][at]);
-match (earlier.filter(|(it, same)| it.end == range.start && *same == value), joined_end) {
-    (None, None) => self.insert((chunk, at), range, value),
-    (None, Some(_)) => {}
-    (Some((earlier, _)), None) => earlier.end = range.end,
-    (Some((earlier, _)), Some(end)) => { earlier.end = end; self.delete(behind); }
-}
-}
+    /// Removes what lies within `wanted`.
+    pub fn remove(&mut self, mut wanted: Range<i64>) {
+        while self.pop(&mut wanted).is_some() {}
+    }
 
-/// The first range that ends behind an offset, or else the place behind the last chunk.
-fn find(&self, offset: i64) -> Place {
-let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
-let chunk = self.chunks.partition_point(|it| it.last().is_some_and(is_before));
-(chunk, self.chunks.get(chunk).map_or(0, |it| it.partition_point(is_before)))
-}
+    /// Removes the first part that lies within `wanted`, which then begins behind it.
+    pub fn pop(&mut self, wanted: &mut Range<i64>) -> Option<(Range<i64>, T)> {
+        if wanted.is_empty() || self.count == 0 {
+            return None;
+        }
+        let (chunk, at) = self.find(wanted.start);
+        let (range, value) = &mut self.chunks.get_mut(chunk)?[at];
+        let (part, value) = (wanted.start.max(range.start)..wanted.end.min(range.end), *value);
+        match (range.start < part.start, part.end < range.end) {
+            _ if part.is_empty() => return None,
+            (false, false) => self.delete((chunk, at)),
+            (false, true) => range.start = part.end,
+            (true, false) => range.end = part.start,
+            (true, true) => {
+                let rest = part.end..std::mem::replace(&mut range.end, part.start);
+                self.insert((chunk, at + 1), rest, value);
+            }
+        }
+        (self.offsets, wanted.start) = (self.offsets - size(&part), part.end);
+        Some((part, value))
+    }
 
-fn insert(&mut self, (chunk, at): Place, range: Range<i64>, value: T) {
-self.count += 1;
-let Some(ranges) = self.chunks.get_mut(chunk) else { return self.chunks.push_back(vec![(range, value)]) };
-ranges.insert(at, (range, value));
-if ranges.len() == CHUNK_MAX {
-    let mut half = Vec::with_capacity(CHUNK_MAX);
-    half.extend(ranges.drain(CHUNK_MAX / 2..));
-    self.chunks.insert(chunk + 1, half);
-}
-}
+    /// Adds a range, none of whose offsets is there yet.
+    pub fn put(&mut self, range: Range<i64>, value: T) {
+        if range.is_empty() {
+            return;
+        }
+        self.offsets += size(&range);
+        let behind = self.find(range.start);
+        let later = self.chunks.get_mut(behind.0).map(|chunk| &mut chunk[behind.1]);
+        let later = later.filter(|(it, same)| it.start == range.end && *same == value);
+        let joined_end = later.map(|(it, _)| {
+            it.start = range.start;
+            it.end
+        });
+        let (chunk, at) = match behind {
+            (chunk @ 1.., 0) => (chunk - 1, self.chunks[chunk - 1].len()),
+            place => place,
+        };
+        let earlier = at.checked_sub(1).map(|at| &mut self.chunks[chunk][at]);
+        match (earlier.filter(|(it, same)| it.end == range.start && *same == value), joined_end) {
+            (None, None) => self.insert((chunk, at), range, value),
+            (None, Some(_)) => {}
+            (Some((earlier, _)), None) => earlier.end = range.end,
+            (Some((earlier, _)), Some(end)) => {
+                earlier.end = end;
+                self.delete(behind);
+            }
+        }
+    }
 
-fn delete(&mut self, (chunk, at): Place) {
-self.count -= 1;
-self.chunks[chunk].remove(at);
-let left = self.chunks[chunk].len();
-// Chunks that are nearly empty would waste memory.
-if left == 0 {
-    self.chunks.remove(chunk);
-} else if chunk > 0 && self.chunks[chunk - 1].len() + left <= CHUNK_MAX / 2 {
-    let rest = self.chunks.remove(chunk).expect("it is there");
-    self.chunks[chunk - 1].extend(rest);
-}
-}
+    /// The first range that ends behind an offset, or else the place behind the last chunk.
+    fn find(&self, offset: i64) -> Place {
+        let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
+        let chunk = self.chunks.partition_point(|it| it.last().is_some_and(is_before));
+        (chunk, self.chunks.get(chunk).map_or(0, |it| it.partition_point(is_before)))
+    }
+
+    fn insert(&mut self, (chunk, at): Place, range: Range<i64>, value: T) {
+        self.count += 1;
+        let Some(ranges) = self.chunks.get_mut(chunk) else {
+            return self.chunks.push_back(vec![(range, value)]);
+        };
+        ranges.insert(at, (range, value));
+        if ranges.len() == CHUNK_MAX {
+            let mut half = Vec::with_capacity(CHUNK_MAX);
+            half.extend(ranges.drain(CHUNK_MAX / 2..));
+            self.chunks.insert(chunk + 1, half);
+        }
+    }
+
+    fn delete(&mut self, (chunk, at): Place) {
+        self.count -= 1;
+        self.chunks[chunk].remove(at);
+        let left = self.chunks[chunk].len();
+        // Chunks that are nearly empty would waste memory.
+        if left == 0 {
+            self.chunks.remove(chunk);
+        } else if chunk > 0 && self.chunks[chunk - 1].len() + left <= CHUNK_MAX / 2 {
+            let rest = self.chunks.remove(chunk).expect("it is there");
+            self.chunks[chunk - 1].extend(rest);
+        }
+    }
 }

@@ -4,7 +4,7 @@
 //! others are only summed up in a stretch, which is sifted again when its earliest record is due.
 //! This is exact because a due time follows from a record's bytes alone, and a floor never falls.
 //!
-//! An ordered queue makes no stretches, because a delayed record holds up the later ones of its key.
+//! An ordered queue makes no stretches: a delayed record holds up the later ones of its key.
 
 use std::ops::Range;
 
@@ -67,11 +67,16 @@ impl Live {
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { lane.next };
+        // A small stretch is cheap to read again. So one that wakes soon only grows beside many.
+        let has_many = lane.stretches.len() > env.bounds.stretches / 16;
         // The stretch that is replaced: the one that wakes, or the last one if it may grow.
         let old = match is_wake {
             true => lane.stretches.get_key_value(&start),
             false => lane.stretches.last_key_value().filter(|(_, it)| {
-                it.end == start && env.rules.has_due_times && !env.rules.is_ordered
+                it.end == start
+                    && (it.wake > soon || has_many)
+                    && env.rules.has_due_times
+                    && !env.rules.is_ordered
             }),
         };
         let old = old.map(|(first, stretch)| (*first, *stretch));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::members::Members;
+use super::ranges::Ranges;
 use super::record::Span;
 use super::*;
 use crate::replicated::Store as _;
@@ -263,7 +264,7 @@ proptest! {
     fn ranges_hold_what_a_map_of_offsets_holds(
         changes in prop::collection::vec((0..600_i64, 0..7_i64, 0..3_u8), 1..600),
     ) {
-        let (mut ranges, mut model) = (super::ranges::Ranges::default(), BTreeMap::new());
+        let (mut ranges, mut model) = (Ranges::<u8>::default(), BTreeMap::<i64, u8>::new());
         for (start, count, value) in changes {
             let offsets = start..start + count;
             let seen = Vec::from_iter(ranges.within(offsets.clone()));
@@ -275,7 +276,7 @@ proptest! {
                 model.extend(offsets.map(|at| (at, value)));
             }
         }
-        let runs = model.iter().filter(|(at, value)| model.get(&(*at - 1)) != Some(value)).count();
+        let runs = model.keys().filter(|at| model.get(&(**at - 1)) != model.get(*at)).count();
         prop_assert_eq!((ranges.count(), ranges.offsets()), (runs, model.len() as u64));
     }
 

@@ -91,9 +91,9 @@ fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
     });
     ask(at, "group list").expect(0, "share");
     ask(at, "group describe g").expect(0, "WAITING");
-run(at, "topic trim t --before 1 --execute");
-wait_until("the page has the loss", PATIENCE, || browser.get("group?group=g")["lost"] == 1);
-ask(at, "group describe g").expect(0, "\n  Partition 0 of t has lost 1 unfinished");
+    run(at, "topic trim t --before 1 --execute");
+    wait_until("the page has the loss", PATIENCE, || browser.get("group?group=g")["lost"] == 1);
+    ask(at, "group describe g").expect(0, "\n  Partition 0 of t has lost 1 unfinished");
 
     run(at, "group reset-offsets g --topic t --to-offset 3 --execute");
     assert_eq!(consume(at, "t --queue g"), "c\n");

@@ -114,8 +114,14 @@ impl Shares {
 
     /// Reads a shard's metrics of queues.
     pub fn note_stalls(&mut self, shard: &Shard<MemoryPage>, clock: Wallclock, now: u64) {
-        let sums = shard.queues(QueuesFrom::START, clock).sums.into_iter();
-        self.stalled_at.extend(sums.filter(|it| it.1.state.stalled > 0).map(|it| (it.0, now)));
+        for (names, sum) in shard.queues(QueuesFrom::START, clock).sums {
+            let group = self.groups.iter().find(|it| it.name() == names.0);
+            if sum.state.stalled > 0
+                || group.is_some_and(|it| sum.state.locked >= i64::from(it.locks))
+            {
+                self.stalled_at.insert(names, now);
+            }
+        }
     }
 
     /// A consumer sends its verdicts.

@@ -178,19 +178,26 @@ impl<P: Page> Sharing<'_, P> {
             _ => return None,
         };
         let find = |offset| {
-let wanted = step.offsets.contains(&offset).then_some(offset)?;
-self.state.opened.find(read.place.key, read.committed_only, wanted)
-};
-let all = std::iter::successors(Some(find(step.offsets.start)?), |it| find(it.header.last_offset() + 1));
-Some((step.clone(), all.collect()))
-}
+            let wanted = step.offsets.contains(&offset).then_some(offset)?;
+            self.state.opened.find(read.place.key, read.committed_only, wanted)
+        };
+        let all = std::iter::successors(Some(find(step.offsets.start)?), |it| {
+            find(it.header.last_offset() + 1)
+        });
+        Some((step.clone(), all.collect()))
+    }
 
-fn take_opened(&mut self, call: &mut Call<P>, step: Step, batches: &[Rc<OpenBatch>]) -> Option<u64> {
-let covered = step.offsets.start..batches.last()?.header.last_offset() + 1;
-self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
-}
+    fn take_opened(
+        &mut self,
+        call: &mut Call<P>,
+        step: Step,
+        batches: &[Rc<OpenBatch>],
+    ) -> Option<u64> {
+        let covered = step.offsets.start..batches.last()?.header.last_offset() + 1;
+        self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
+    }
 
-/// Takes the result of a read. If the call should go on at this queue, returns how many bytes
+    /// Takes the result of a read. If the call should go on at this queue, returns how many bytes
     /// were looked at.
     pub(super) fn take_found(
         &mut self,

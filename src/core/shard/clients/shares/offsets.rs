@@ -228,9 +228,9 @@ impl<P: Page> Sharing<'_, P> {
 
     /// The state of a queue that this shard leads.
     fn state_of(&mut self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
-// This brings its counts up to the log start.
-let spot = Spot::of_queue(self.catalog, asked.id);
-spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));
+        // This brings its counts up to the log start.
+        let spot = Spot::of_queue(self.catalog, asked.id);
+        spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));
         let log = &self.groups.get(group)?.log;
         let number = log.stores.queues.get(asked.id).map(|queue| queue.number);
         let Some((_, offset)) = asked.altered.filter(|(wanted, _)| number < Some(*wanted)) else {

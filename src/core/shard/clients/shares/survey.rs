@@ -194,7 +194,7 @@ fn of_bound(bound: Bound, bounds: QueueBounds) -> String {
              what fails, or add partitions"
         ),
         Bound::Stretches => format!(
-            "its delayed records lie in {stretches} stretches: give long delays a topic of their own"
+            "its delayed records lie in {stretches} stretches: give long delays their own topic"
         ),
         Bound::Shared => format!(
             "the queues of its Raft group keep track of {places} waiting records or ranges: mend \
