@@ -59,7 +59,7 @@ impl<P: Page> Sharing<'_, P> {
             let goes_on = match self.next_read(caller, call) {
                 None => None,
                 Some((reading, read)) => match self.opened_for(&reading, &read) {
-                    Some((step, batch)) => self.take_opened(call, step, batch),
+                    Some((step, batches)) => self.take_opened(call, step, &batches),
                     None => {
                         let now = self.now.time;
                         let (fetches, mut context) = self.fetching();
@@ -73,6 +73,7 @@ impl<P: Page> Sharing<'_, P> {
             };
             match goes_on {
                 Some(bytes) => spent += STEP_BYTES + bytes,
+                None if call.want.is_some_and(|want| want.is_alone) => call.records_left = 0,
                 None => (call.visited, call.want) = (call.visited + 1, None),
             }
         }
@@ -112,9 +113,11 @@ impl<P: Page> Sharing<'_, P> {
             call.want = Some(Want::new(self.share_of(&spot, call.records_left), call.has_records));
         }
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
+        let stretch_bytes = self.config.memory.queues.stretch_bytes;
         let bytes_max = match step.kind {
             Kind::Wake => None,
-            Kind::Sift => Some(self.config.memory.queues.stretch_bytes),
+            Kind::Sift | Kind::Keys => Some(stretch_bytes),
+            _ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);
@@ -137,7 +140,7 @@ impl<P: Page> Sharing<'_, P> {
         if waiting == 0 {
             return share;
         }
-        let ready = spot.with(self.groups, self.now, |live, env| live.census(env).ready);
+        let ready = spot.with(self.groups, self.now, |live, env| live.offer(env));
         share.min((ready.unwrap_or(0) as usize).div_ceil(waiting + 1).max(1))
     }
 
@@ -168,21 +171,30 @@ impl<P: Page> Sharing<'_, P> {
         }
     }
 
-    /// The batch that a step begins in, if it was opened for an earlier one.
-    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Rc<OpenBatch>)> {
-        let Reading::Step(step @ Step { kind: Kind::Again | Kind::Fresh | Kind::New, .. }) =
-            reading
-        else {
-            return None;
+    /// The first batches of a step, as far as they were opened for earlier ones.
+    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Vec<Rc<OpenBatch>>)> {
+        let step = match reading {
+            Reading::Step(step) if step.kind.delivers() => step,
+            _ => return None,
         };
-        let batch =
-            self.state.opened.find(read.place.key, read.committed_only, step.offsets.start)?;
-        Some((step.clone(), batch))
+        let find = |offset| {
+            let wanted = step.offsets.contains(&offset).then_some(offset)?;
+            self.state.opened.find(read.place.key, read.committed_only, wanted)
+        };
+        let all = std::iter::successors(Some(find(step.offsets.start)?), |it| {
+            find(it.header.last_offset() + 1)
+        });
+        Some((step.clone(), all.collect()))
     }
 
-    fn take_opened(&mut self, call: &mut Call<P>, step: Step, batch: Rc<OpenBatch>) -> Option<u64> {
-        let covered = step.offsets.start..batch.header.last_offset() + 1;
-        self.take_batches(call, step, covered, [Batch::Opened(batch)].into_iter())
+    fn take_opened(
+        &mut self,
+        call: &mut Call<P>,
+        step: Step,
+        batches: &[Rc<OpenBatch>],
+    ) -> Option<u64> {
+        let covered = step.offsets.start..batches.last()?.header.last_offset() + 1;
+        self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
     }
 
     /// Takes the result of a read. If the call should go on at this queue, returns how many bytes
@@ -253,7 +265,7 @@ impl<P: Page> Sharing<'_, P> {
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
-                Kind::Sift | Kind::Wake => {
+                Kind::Sift | Kind::Wake | Kind::Keys => {
                     Some(live.sift(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
@@ -266,6 +278,9 @@ impl<P: Page> Sharing<'_, P> {
             goes_on
         });
         if !call.parts[at].taken.acquired.is_empty() {
+            if spot.config.is_ordered && !call.ordered.contains(&spot.place.group) {
+                call.ordered.push(spot.place.group);
+            }
             self.state.sessions.get_mut(call.owner)?.held.insert(spot.id);
         }
         goes_on?

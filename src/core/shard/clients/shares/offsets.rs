@@ -27,6 +27,7 @@ use hutong_protocol::kafka::share_offsets::{
 };
 use hutong_protocol::limits::SHARE_OFFSETS_PER_REQUEST_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId, shard_of_group};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
@@ -170,8 +171,9 @@ impl<P: Page> Sharing<'_, P> {
             let is_taken =
                 Message::decode(&bytes).is_ok_and(|message| self.receive(group, message));
             if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken)
+                && let Ok(message) = Message::decode(&bytes)
             {
-                self.peers.tell_queues(leader.node, group, &bytes);
+                self.peers.tell_queues(leader.node, group, &message.encode(self.catalog.level()));
             }
         }
         let is_over = |_: &u64, it: &mut Question| it.open.is_empty() || it.asks > ASKS_MAX;
@@ -187,7 +189,8 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     fn send(&mut self, group: RaftGroupId, message: &Message) {
-        let (to, message) = (shard_of_group(group, self.config.shards), message.encode().into());
+        let to = shard_of_group(group, self.config.shards);
+        let message = message.encode(FeatureLevel::NEWEST).into();
         match to == self.config.shard {
             true => self.state.on_message(group, message, true),
             false => self.outputs.push_back(Output::SendShard {
@@ -224,11 +227,14 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// The state of a queue that this shard leads.
-    fn state_of(&self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
+    fn state_of(&mut self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
+        // This brings its counts up to the log start.
+        let spot = Spot::of_queue(self.catalog, asked.id);
+        spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));
         let log = &self.groups.get(group)?.log;
         let number = log.stores.queues.get(asked.id).map(|queue| queue.number);
         let Some((_, offset)) = asked.altered.filter(|(wanted, _)| number < Some(*wanted)) else {
-            return Spot::of_queue(self.catalog, asked.id)?.state(log, self.now);
+            return spot?.state(log, self.now);
         };
         let partition = log.partitions.by_key(asked.id.partition)?;
         let start = within(partition, offset);
