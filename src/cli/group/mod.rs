@@ -58,9 +58,7 @@ pub fn run(args: GroupArgs) -> anyhow::Result<()> {
         GroupCommand::Alter(args) => return alter::run(cluster, &args),
         GroupCommand::Describe(args) => (describe::run(cluster, &args), args.groups),
         GroupCommand::ResetOffsets(args) => (reset::run(cluster, &args), vec![args.group]),
-        GroupCommand::ResendDead(own) => {
-            (resend::run(cluster, &args.connect, &own), vec![own.group])
-        }
+        GroupCommand::ResendDead(own) => (resend::run(cluster, &own), vec![own.group]),
         GroupCommand::Delete(args) => (delete::run(cluster, &args), args.groups),
     };
     nearest::ask_after(outcome, || nearest::group(cluster, &ids))

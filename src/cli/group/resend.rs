@@ -1,32 +1,44 @@
 //! The `hutong group resend-dead` command.
 //!
 //! How far it has come is kept as the start offsets of a share group without members. Unlike the
-//! offsets of a consumer group, those never expire.
+//! offsets of a consumer group, those never expire. Letters are sent in their order, so one offset
+//! says which were sent, wherever a run stops.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 
 use crate::cli::complain;
-use crate::cli::limits::{CONSOLE_DECOMPRESSED_BYTES_MAX, CONSOLE_FETCH_BYTES};
+use crate::cli::limits::{
+    CONSOLE_DECOMPRESSED_BYTES_MAX, CONSOLE_FETCH_BYTES, CONSOLE_QUEUE_BYTES_MAX,
+};
 use crate::cli::output::{plural, print};
+use crate::cli::position::Position;
 use crate::cli::retry::RetryArgs;
-use hutong_client::cluster::{Cluster, ConnectArgs};
-use hutong_client::connection::check;
+use hutong_client::cluster::{Cluster, Key, topic};
+use hutong_client::command_line::signals::stop_on_signal;
+use hutong_client::connection::{check, code_of};
 use hutong_client::group::settings::settings;
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
-use hutong_client::queue::describe::{alter_starts, queues};
+use hutong_client::queue::describe::{Queues, alter_starts, queues};
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::Patience;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, of_letter};
+use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
 use hutong_protocol::model::text::printable;
+
+/// How far a producer's clock may be ahead of the broker's.
+const CLOCK_SKEW_MS: i64 = 1000;
+/// The errors that are about one record, and not about its topic.
+const REFUSALS: [ErrorCode; 3] =
+    [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::RECORD_LIST_TOO_LARGE, ErrorCode::INVALID_RECORD];
 
 #[derive(Debug, Args)]
 #[command(
@@ -45,27 +57,44 @@ pub struct ResendArgs {
     /// The topic with the letters [default: the group's errors.deadletterqueue.topic.name]
     #[arg(long, value_name = "TOPIC")]
     letters: Option<String>,
+    /// Send just the letter at this place, which a run has passed over. If the letter has no copy,
+    /// the record at its offset is sent unchecked
+    #[arg(long, value_name = "PARTITION:OFFSET", value_parser = place)]
+    only: Option<(i32, i64)>,
     #[command(flatten)]
     retry: RetryArgs,
 }
 
+fn place(text: &str) -> Result<(i32, i64), &'static str> {
+    let numbers = text.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+    numbers.ok_or("write two numbers, such as 0:17")
+}
+
 /// Where a letter's record came from.
+#[derive(Clone)]
 struct Origin {
     topic: String,
     partition: i32,
     offset: i64,
+    /// The partition and the offset of the letter, and its timestamp.
+    letter: (i32, i64),
+    died: i64,
 }
 
 struct Resender<'a> {
     args: &'a ResendArgs,
     cluster: &'a mut Cluster,
-    connect: &'a ConnectArgs,
     patience: Patience,
+    /// The queues of the group. They end with their topic.
+    queues: Queues,
+    /// The offset of the first letter that is neither sent nor passed over.
+    next: i64,
     sent: usize,
+    passed_over: usize,
 }
 
 /// Sends the letters that are there now. Those that come meanwhile are left for the next run.
-pub fn run(cluster: &mut Cluster, connect: &ConnectArgs, args: &ResendArgs) -> Result<()> {
+pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     let group = printable(&args.group);
     let set = settings(cluster, &args.group)?.unwrap_or_default();
     let set = set.into_iter().find(|it| it.name.as_str() == "errors.deadletterqueue.topic.name");
@@ -73,11 +102,20 @@ pub fn run(cluster: &mut Cluster, connect: &ConnectArgs, args: &ResendArgs) -> R
     let letters = letters.with_context(|| {
         format!("group {group} has no topic for dead letters: name one with --letters")
     })?;
-    let patience = args.retry.patience(Arc::default());
-    let mut resender = Resender { args, cluster, connect, patience, sent: 0 };
+    let stop = Arc::default();
+    stop_on_signal(Arc::clone(&stop))?;
+    let (patience, queues) = (args.retry.patience(stop), Queues::new());
+    let mut resender =
+        Resender { args, cluster, patience, queues, next: 0, sent: 0, passed_over: 0 };
     let outcome = resender.resend_all(&letters);
     let sent = plural(resender.sent, "dead letter");
     outcome.with_context(|| format!("stopped with {sent} of group {group} sent back"))?;
+    let passed_over = resender.passed_over;
+    ensure!(passed_over == 0, "{sent} of group {group} sent back, and {passed_over} passed over");
+    ensure!(
+        args.only.is_none() || resender.sent > 0,
+        "--only names no letter of group {group} that can be sent back"
+    );
     print(&format!("{sent} of group {group} sent back\n"))
 }
 
@@ -91,23 +129,49 @@ impl Resender<'_> {
         for (key, ends) in offsets(self.cluster, &topics) {
             let ends =
                 ends.map_err(|why| anyhow!("can't find the ends of partition {}: {why}", key.1))?;
-            let mut next = starts.get(&key).and_then(|it| it.start).unwrap_or(0).max(ends.earliest);
-            while next < ends.latest {
-                let fetched = self.fetch(letters, key.1, next, CONSOLE_FETCH_BYTES)?;
-                check(fetched.code.0, None)?;
-                let mut found = Vec::new();
-                let after = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |letter| {
-                    let origin =
-                        origin_of(letter, &self.args.group).filter(|_| letter.offset < ends.latest);
-                    found.extend(origin.map(|origin| entry_of(letter, origin)));
-                    ControlFlow::Continue(())
-                })?;
-                self.resend(found)?;
-                next = after.min(ends.latest);
-                let reached = BTreeMap::from([(key.clone(), next)]);
-                self.patience.retry(|| alter_starts(self.cluster, &bookmark, &reached))?;
+            let wanted = match self.args.only {
+                Some((partition, offset)) if partition == key.1 => offset..offset.saturating_add(1),
+                Some(_) => continue,
+                None => starts.get(&key).and_then(|it| it.start).unwrap_or(0)..ends.latest,
+            };
+            let end = wanted.end.min(ends.latest);
+            self.next = wanted.start.max(ends.earliest);
+            // Without the right to move the bookmark, each run would send the same letters.
+            if self.next < end {
+                self.remember(&bookmark, &key)?;
+            }
+            while self.next < end {
+                let outcome = self.resend_some(&key, self.next..end);
+                outcome.and(self.remember(&bookmark, &key))?;
             }
         }
+        Ok(())
+    }
+
+    fn remember(&mut self, bookmark: &str, key: &Key) -> Result<()> {
+        let reached = BTreeMap::from([(key.clone(), self.next)]);
+        match self.args.only {
+            Some(_) => Ok(()),
+            None => self.patience.retry(|| alter_starts(self.cluster, bookmark, &reached)),
+        }
+    }
+
+    /// Sends the letters of one fetch.
+    fn resend_some(&mut self, (letters, partition): &Key, offsets: Range<i64>) -> Result<()> {
+        let fetched = self.fetch(letters, *partition, offsets.start, CONSOLE_FETCH_BYTES)?;
+        check(fetched.code.0, None)?;
+        let mut found = Vec::new();
+        let after = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |letter| {
+            let origin = origin_of(letter, *partition, &self.args.group);
+            found.extend(
+                origin.filter(|_| letter.offset < offsets.end).map(|it| entry_of(letter, it)),
+            );
+            ControlFlow::Continue(())
+        })?;
+        found
+            .chunk_by(|a, b| a.origin.topic == b.origin.topic)
+            .try_for_each(|it| self.resend(it))?;
+        self.next = after.min(offsets.end);
         Ok(())
     }
 
@@ -127,56 +191,125 @@ impl Resender<'_> {
         })
     }
 
-    fn resend(&mut self, entries: Vec<Entry<Origin>>) -> Result<()> {
-        let mut by_topic = BTreeMap::<String, Vec<_>>::new();
-        for entry in entries {
-            by_topic.entry(entry.origin.topic.clone()).or_default().push(entry);
-        }
-        for (topic, entries) in by_topic {
-            // A producer would create it again.
-            if self.patience.retry(|| Leaders::find(self.cluster, &topic, false))?.is_none() {
-                let (letters, topic) = (plural(entries.len(), "letter"), printable(&topic));
-                complain(&format!("topic {topic} is gone, so {letters} can't be sent back"));
-                continue;
+    /// Sends letters of one topic.
+    fn resend(&mut self, letters: &[Entry<Origin>]) -> Result<()> {
+        let topic = &letters[0].origin.topic;
+        // A producer would create it again.
+        let Some(leaders) = self.patience.retry(|| Leaders::find(self.cluster, topic, false))?
+        else {
+            let (letters, topic) = (plural(letters.len(), "letter"), printable(topic));
+            complain(&format!("topic {topic} is gone, so {letters} can't be sent back"));
+            return Ok(());
+        };
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for letter in letters {
+            self.patience.check_stop()?;
+            if let Err(error) = leaders.check_partition(letter.origin.partition) {
+                self.pass_over(
+                    &letter.origin,
+                    &format!("{}: {error}", Quiet.describe(&letter.origin)),
+                );
+            } else if let Some(entry) = self.filled(letter)? {
+                bytes += entry.bytes();
+                entries.push(entry);
             }
-            let filled = entries.into_iter().filter_map(|entry| self.filled(entry).transpose());
-            let filled = filled.collect::<Result<Vec<_>>>()?;
-            let options = SendOptions { topic: &topic, needed_partition: None, codec: 0 };
-            let cluster = &mut self.connect.connect()?;
-            let mut sender = Sender::new(cluster, options, self.patience.clone(), Quiet)?;
-            let outcome = sender.send(filled);
-            self.sent += sender.acknowledged();
-            outcome?;
+            if bytes >= CONSOLE_QUEUE_BYTES_MAX {
+                self.send_all(&std::mem::take(&mut entries))?;
+                bytes = 0;
+            }
+        }
+        self.send_all(&entries)
+    }
+
+    /// Sends records of one topic. One that the topic refuses holds up no other.
+    fn send_all(&mut self, mut entries: &[Entry<Origin>]) -> Result<()> {
+        let mut codec = CODEC_NONE;
+        while !entries.is_empty() {
+            let Err(error) = self.send(&mut entries, codec) else { break };
+            if !code_of(&error).is_some_and(|code| REFUSALS.contains(&code)) {
+                return Err(error);
+            }
+            // The record may only have fitted because its producer had compressed it.
+            if std::mem::replace(&mut codec, CODEC_ZSTD) == CODEC_ZSTD {
+                let refused = entries.split_off_first().context("no record was sent")?;
+                self.pass_over(&refused.origin, &format!("{error:#}"));
+                codec = CODEC_NONE;
+            }
         }
         Ok(())
     }
 
+    /// Sends records in their order, and takes those off that are acknowledged.
+    fn send(&mut self, entries: &mut &[Entry<Origin>], codec: u8) -> Result<()> {
+        let all = *entries;
+        let options = SendOptions { topic: &all[0].origin.topic, needed_partition: None, codec };
+        let mut sender = Sender::new(self.cluster, options, self.patience.clone(), Quiet)?;
+        let mut runs = all.chunk_by(|a, b| a.partition == b.partition);
+        let outcome = runs.try_for_each(|run| sender.send(run.to_vec()));
+        let (sent, rest) = all.split_at(sender.acknowledged());
+        self.next = sent.last().map_or(self.next, |last| last.origin.letter.1 + 1);
+        (self.sent, *entries) = (self.sent + sent.len(), rest);
+        outcome
+    }
+
+    fn pass_over(&mut self, origin: &Origin, why: &str) {
+        let ((partition, offset), why) = (origin.letter, why.trim_end_matches('.'));
+        self.passed_over += 1;
+        complain(&format!("{why}; it is passed over, and --only {partition}:{offset} sends it"));
+    }
+
     /// Takes the record from its partition if the letter has no copy. `None` if it is gone.
-    fn filled(&mut self, entry: Entry<Origin>) -> Result<Option<Entry<Origin>>> {
-        if entry.key.is_some() || entry.value.is_some() {
-            return Ok(Some(entry));
+    fn filled(&mut self, letter: &Entry<Origin>) -> Result<Option<Entry<Origin>>> {
+        if letter.key.is_some() || letter.value.is_some() {
+            return Ok(Some(letter.clone()));
         }
-        let (which, Origin { partition, offset, .. }) =
-            (Quiet.describe(&entry.origin), &entry.origin);
-        let (partition, offset) = (*partition, *offset);
-        let fetched = self.fetch(&entry.origin.topic, partition, offset, 1)?;
-        let (mut origin, mut found) = (Some(entry.origin), None);
+        let (origin, which) = (&letter.origin, Quiet.describe(&letter.origin));
+        let (fetched, mut found) =
+            (self.fetch(&origin.topic, origin.partition, origin.offset, 1)?, None);
         fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {
-            found =
-                origin.take().filter(|_| record.offset == offset).map(|it| entry_of(record, it));
+            let is_it = record.offset == origin.offset;
+            found = is_it.then(|| (entry_of(record, origin.clone()), record.timestamp));
             ControlFlow::Break(())
         })?;
-        if found.is_none() {
+        let Some((entry, timestamp)) = found else {
             complain(&format!("{which} is gone, and its letter has no copy of it"));
+            return Ok(None);
+        };
+        if self.args.only.is_none() && self.may_be_another(origin, timestamp)? {
+            let why =
+                "may not be the record that died, since the topic seems newer than the letter";
+            self.pass_over(origin, &format!("{which} {why}"));
+            return Ok(None);
         }
-        Ok(found)
+        Ok(Some(entry))
+    }
+
+    /// Whether the topic may have been made anew since the letter, which only has its name.
+    fn may_be_another(&mut self, origin: &Origin, timestamp: i64) -> Result<bool> {
+        if self.queues.is_empty() {
+            self.queues = self.patience.retry(|| queues(self.cluster, &self.args.group))?;
+        }
+        let queue = self.queues.get(&(topic(&origin.topic), origin.partition));
+        let mut find = |it: Position| {
+            self.patience.retry(|| it.find(self.cluster, &origin.topic, &[origin.partition], false))
+        };
+        Ok(match timestamp.saturating_sub(origin.died) {
+            _ if queue.is_none() => true,
+            ..=0 => false,
+            // It is only the producer's clock if the partition has records from before the letter.
+            1..=CLOCK_SKEW_MS => {
+                find(Position::Time(origin.died + 1))? == find(Position::BEGINNING)?
+            }
+            _ => true,
+        })
     }
 }
 
 /// `None` unless the record is a letter of this group.
-fn origin_of(letter: &Record<'_>, group: &str) -> Option<Origin> {
+fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
     let (partition, offset) = (of_letter(letter, "partition")?, of_letter(letter, "offset")?);
-    let origin = Origin { topic: of_letter(letter, "topic")?, partition, offset };
+    let (topic, died) = (of_letter(letter, "topic")?, letter.timestamp);
+    let origin = Origin { topic, partition, offset, letter: (lies_in, letter.offset), died };
     (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 
@@ -201,7 +334,7 @@ struct Quiet;
 impl Receipts for Quiet {
     type Origin = Origin;
 
-    fn describe(&self, Origin { topic, partition, offset }: &Origin) -> String {
+    fn describe(&self, Origin { topic, partition, offset, .. }: &Origin) -> String {
         format!("offset {offset} of partition {partition} of topic {}", printable(topic))
     }
 

@@ -7,7 +7,7 @@ const RECORD_FRAME_BYTES: usize = 32;
 const HEADER_FRAME_BYTES: usize = 8;
 
 /// A record that is to be sent.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Entry<O> {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
