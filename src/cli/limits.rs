@@ -12,3 +12,7 @@ pub const CONSOLE_QUEUE_BYTES_MAX: usize = 4 << 20;
 pub const CONSOLE_FETCH_BYTES: i32 = 2 << 20;
 /// How much it decompresses at a time. It can't read a batch that holds more.
 pub const CONSOLE_DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
+/// How many jobs a worker runs at a time. They fit into the usual limit of 1,024 open files.
+pub const WORKER_JOBS_MAX: u64 = 256;
+/// How much `--post` puts into the headers of a request. Most servers take less.
+pub const POST_HEADER_BYTES_MAX: usize = 64 << 10;

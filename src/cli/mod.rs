@@ -150,6 +150,9 @@ pub fn command() -> clap::Command {
 
 /// Runs the command that the arguments of this process name.
 pub fn main() -> ExitCode {
+    if std::env::args_os().eq([consume::guard::NAME]) {
+        return consume::guard::run();
+    }
     program::set_name(RELEASE);
     let cli: Cli = match bootstrap::parse(std::env::args_os()) {
         Ok(cli) => cli,

@@ -105,6 +105,21 @@ impl Cluster {
         })
     }
 
+    /// Connects to the same cluster again, for another thread.
+    pub fn another(&self) -> anyhow::Result<Cluster> {
+        let known = Vec::from_iter(self.bootstrap.iter().chain(self.brokers.values()).cloned());
+        Cluster::connect_as(&known, self.timeout, &self.login)
+    }
+
+    /// Lets `ask` wait at most this long for each broker that is asked for metadata.
+    pub fn hurried<T>(&mut self, timeout: Duration, ask: impl FnOnce(&mut Cluster) -> T) -> T {
+        let (usual, short) = (self.timeout, self.timeout.min(timeout));
+        (self.timeout, self.seed.timeout) = (short, short);
+        let answer = ask(self);
+        (self.timeout, self.seed.timeout) = (usual, usual);
+        answer
+    }
+
     /// Asks for these topics, or for all, and remembers the brokers that the answer names.
     pub fn metadata(&mut self, topics: Option<&[String]>) -> anyhow::Result<MetadataResponse> {
         // Looking at a topic must not create it.

@@ -5,6 +5,8 @@ mod faults;
 mod forms;
 mod groups;
 mod queues;
+mod web_workers;
+mod workers;
 
 use std::fs::File;
 use std::io::Write;
@@ -33,12 +35,22 @@ impl Tool {
     }
 
     fn start_into(bootstrap: &str, line: &str, output: Option<Stdio>) -> Tool {
+        Tool::start_with(bootstrap, line, |command| {
+            output.into_iter().fold(command, Command::stdout)
+        })
+    }
+
+    fn start_with(
+        bootstrap: &str,
+        line: &str,
+        change: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Tool {
         let dir = Scratch::new();
         let file = |name| File::create(dir.path.join(name)).unwrap();
         let mut command = Command::new(HUTONG);
         command.args(line.split_whitespace()).args(["--bootstrap", bootstrap]);
-        command.stdin(Stdio::piped()).stdout(output.unwrap_or(file("out").into()));
-        kill_with_test(command.stderr(file("err")));
+        command.stdin(Stdio::piped()).stdout(file("out"));
+        kill_with_test(change(command.stderr(file("err"))));
         Tool { child: Process(command.spawn().unwrap()), dir }
     }
 
@@ -58,6 +70,10 @@ impl Tool {
 
     fn wait_for_lines(&self, count: usize) {
         wait_until("the lines are printed", PATIENCE, || self.printed().lines().count() >= count);
+    }
+
+    fn wait_for_words(&self, words: &str) {
+        wait_until(words, PATIENCE, || self.said().contains(words));
     }
 
     /// Ends the input, expects this exit code, and returns the output.

@@ -88,8 +88,13 @@ impl Drop for Process {
 
 /// The first block of shell commands on a page of the manual.
 pub fn first_block(page: &str) -> String {
+    block(page, 1)
+}
+
+/// The same for any block. They count from 1.
+pub fn block(page: &str, number: usize) -> String {
     let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
-    page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap().into()
+    page.split("```sh\n").nth(number).unwrap().split("```").next().unwrap().into()
 }
 
 /// A shell that finds `hutong`, and stops at the first command that fails.

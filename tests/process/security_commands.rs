@@ -300,3 +300,12 @@ fn a_connection_outlives_its_session() {
     std::thread::sleep(connection.session().unwrap() + Duration::from_millis(100));
     assert_eq!(connection.send(&MetadataRequest::default()).unwrap().brokers.len(), 1);
 }
+
+#[test]
+fn a_worker_keeps_its_lock_when_it_must_log_in_again() {
+    let site = Site::start("SASL_PLAINTEXT", "--connections-max-reauth-ms 4000");
+    let tool = site.tool("--user admin --password-file admin.txt");
+    fs::write(site.dir.path.join("job"), "sleep 5; echo delivery $HUTONG_DELIVERY").unwrap();
+    tool.ok("produce t job");
+    assert_eq!(tool.ok("consume t --queue g --exec sh --count 1"), "delivery 1\n");
+}

@@ -5,9 +5,8 @@
 //! heartbeats nor Ctrl-C. The threads meet in `progress`. `topics` finds the topics, and
 //! `printer` writes records as `format` or `json` shape them.
 //!
-//! `queue` consumes as a member of a share group instead, and `exec` runs a command for a record.
+//! `queue` consumes as a member of a share group instead.
 
-mod exec;
 mod format;
 mod json;
 mod printer;
@@ -18,11 +17,13 @@ mod session;
 mod topics;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::limits::WORKER_JOBS_MAX;
 use super::position::Position;
 use super::retry::RetryArgs;
 use format::Format;
@@ -30,6 +31,9 @@ use hutong_client::cluster::ConnectArgs;
 use hutong_client::command_line::UsageError;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::records::retry::Interrupted;
+use hutong_protocol::model::units::duration;
+pub(super) use queue::guard;
+use queue::request::Url;
 
 #[derive(Debug, Args)]
 #[command(
@@ -43,7 +47,8 @@ use hutong_client::records::retry::Interrupted;
                   hutong consume orders --partition 3 --from 1200 --count 1 --json\n  \
                   hutong consume --regex 'shop[.].*' --format '%t %v\\n'\n  \
                   hutong consume orders --group billing\n  \
-                  hutong consume jobs --queue workers --exec ./resize.sh"
+                  hutong consume jobs --queue workers --exec ./resize.sh\n  \
+                  hutong consume jobs --queue workers --post http://localhost:8080/job --jobs 16"
 )]
 pub struct ConsumeArgs {
     /// The topics' names
@@ -84,8 +89,22 @@ pub struct ConsumeArgs {
     /// the record, 65 rejects it, and any other has it delivered again. HUTONG_TOPIC,
     /// HUTONG_PARTITION, HUTONG_OFFSET and HUTONG_DELIVERY say which record it is
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
-    #[arg(requires = "queue")]
+    #[arg(requires = "queue", group = "work")]
     exec: Option<String>,
+    /// Send each record's value to this URL in a POST request, and the rest in headers that begin
+    /// with Hutong-. Status 2xx accepts the record, and 400 and 422 reject it. It waits while the
+    /// endpoint is down or answers 429, 502 or 503. Any other status has it delivered again
+    #[arg(long, value_name = "URL", requires = "queue", group = "work")]
+    #[arg(conflicts_with_all = ["format", "null"])]
+    post: Option<Url>,
+    /// How many commands of --exec or requests of --post run at a time
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "work")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=WORKER_JOBS_MAX))]
+    jobs: u64,
+    /// End a command or a request after this time, such as 30s or 10m, and have its record
+    /// delivered again [default: never]
+    #[arg(long, value_name = "TIME", requires = "work", value_parser = job_timeout)]
+    job_timeout: Option<Duration>,
     /// Print each record as a line of JSON, which 'hutong produce --json' reads
     #[arg(long, conflicts_with_all = ["format", "null"])]
     json: bool,
@@ -106,7 +125,16 @@ pub struct ConsumeArgs {
     connect: ConnectArgs,
 }
 
+fn job_timeout(text: &str) -> Result<Duration, String> {
+    Some(duration(text)?).filter(|it| !it.is_zero()).ok_or("leave it out for no timeout".into())
+}
+
 impl ConsumeArgs {
+    /// Whether records go to a command or an endpoint, and not to standard output.
+    fn runs_jobs(&self) -> bool {
+        self.exec.is_some() || self.post.is_some()
+    }
+
     /// Where to stop. `None` if new records are waited for.
     fn stop(&self) -> Option<Position> {
         self.until.or(self.until_end.then_some(Position::END))
@@ -117,6 +145,10 @@ impl ConsumeArgs {
 pub fn run(args: &ConsumeArgs) -> Result<()> {
     if args.queue.is_some() && args.topics.len() > 1 {
         bail!(UsageError("--queue reads one topic: start a consumer for each".into()));
+    }
+    // clap drops a requirement that conflicts with another option, such as --group.
+    if args.runs_jobs() && args.queue.is_none() {
+        bail!(UsageError("--exec and --post need --queue GROUP".into()));
     }
     let cluster = args.connect.connect()?;
     let stop = Arc::default();

@@ -31,11 +31,15 @@ impl Printer {
     pub fn new(args: &ConsumeArgs) -> Result<Printer> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let null = args.null.clone().unwrap_or_default();
+        let format = match args.post {
+            Some(_) => "%v".parse().expect("it is a format"),
+            None => args.format.clone(),
+        };
         Ok(Printer {
-            style: Style { null, is_terminal: output.is_terminal() && args.exec.is_none() },
+            style: Style { null, is_terminal: output.is_terminal() && !args.runs_jobs() },
             output,
             gathered: Vec::new(),
-            format: (!args.json).then(|| args.format.clone()),
+            format: (!args.json).then_some(format),
             records_left: args.count.unwrap_or(u64::MAX),
         })
     }

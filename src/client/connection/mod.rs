@@ -123,7 +123,7 @@ pub struct Connection {
     is_admitted: bool,
     /// Whether a request has got no response. The stream is out of step then.
     is_broken: bool,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     versions: Vec<ApiVersion>,
     correlation_id: i32,
 }
@@ -255,7 +255,8 @@ impl Connection {
         if !self.versions.iter().any(|api| api.api_key == R::KEY && api.max_version > known) {
             return Err(ClientError::Unsupported { at: self.at.clone(), what: name::<R>() });
         }
-        self.renew()?;
+        // Only share sessions come here, and their locks would end with the connection.
+        self.renew_in_place()?;
         let answer = self.exchange_body::<R>(known + 1, |frame| {
             let mut body = Vec::new();
             request.encode(&mut body, known)?;

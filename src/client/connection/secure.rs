@@ -93,6 +93,17 @@ impl Connection {
         Ok(())
     }
 
+    /// Like `renew`, but logs in again on the same connection while that is still possible.
+    pub(super) fn renew_in_place(&mut self) -> Result<(), ClientError> {
+        let is_due = |(began, lifetime): (Instant, Duration)| {
+            (renew_after(lifetime)..lifetime).contains(&began.elapsed())
+        };
+        if !self.is_broken && self.session.is_some_and(is_due) && self.log_in().is_ok() {
+            return Ok(());
+        }
+        self.renew()
+    }
+
     /// The refusal of a listener that expects TLS or SASL, if `login` lacks it.
     pub(crate) fn find_forgotten(at: &Endpoint, login: &Login) -> Option<ClientError> {
         if login.mechanism().is_some() {

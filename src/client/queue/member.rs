@@ -76,6 +76,11 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
+    /// Whether the last heartbeat has failed.
+    pub fn is_failing(&self) -> bool {
+        self.coordinator.is_none()
+    }
+
     /// Leaves the group. If that fails, the coordinator removes the member a little later.
     pub fn leave(mut self, cluster: &mut Cluster) {
         if self.epoch != OPENING_EPOCH {

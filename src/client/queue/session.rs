@@ -1,8 +1,9 @@
 //! A member's share session at one broker: it acquires records, and acknowledges them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result};
 use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic,
@@ -13,7 +14,6 @@ use kafka_protocol::messages::{
     share_acknowledge_request as acknowledge,
 };
 
-use super::member::Member;
 use crate::cluster::text;
 use crate::connection::{Connection, check};
 use crate::group::coordinator::group_id;
@@ -52,10 +52,25 @@ pub struct Acquired {
 
 impl Session {
     /// A session that the first fetch will open.
-    pub fn new(connection: Connection, member: &Member<'_>) -> Session {
-        let (group, partitions) = (member.group.to_owned(), (member.assigned.0, Vec::new()));
-        let (member, lock) = (member.id.clone(), Duration::ZERO);
+    pub fn new(connection: Connection, group: &str, member: &str) -> Session {
+        let (group, partitions) = (group.to_owned(), (TopicId([0; 16]), Vec::new()));
+        let (member, lock) = (member.to_owned(), Duration::ZERO);
         Session { connection, group, member, epoch: OPENING_EPOCH, partitions, lock }
+    }
+
+    /// Whether the broker has taken the last request. If not, the next fetch opens the session.
+    pub fn is_open(&self) -> bool {
+        self.epoch != OPENING_EPOCH
+    }
+
+    /// Whether it is open, and has just these partitions.
+    pub fn is_open_for(&self, partitions: &(TopicId, Vec<i32>)) -> bool {
+        self.is_open() && self.partitions == *partitions
+    }
+
+    /// Whether the last request got no response.
+    pub fn is_broken(&self) -> bool {
+        self.connection.broken_at().is_some()
     }
 
     /// Acquires up to `records` records of these partitions, and waits for the first one.
@@ -95,7 +110,7 @@ impl Session {
             partition(own[0].0).with_acknowledgement_batches(batches.collect())
         }));
         // A session that is opened again has just the partitions that its request names.
-        if self.epoch == OPENING_EPOCH || self.partitions != partitions {
+        if !self.is_open_for(&partitions) {
             named.extend(partitions.1.iter().copied().map(partition));
             (self.epoch, self.partitions) = (OPENING_EPOCH, partitions);
         }
@@ -109,6 +124,7 @@ impl Session {
             .connection
             .send_in_next(&request, strict, |body| Ok(Bytes::copy_from_slice(body)))?;
         check(answer.error_code, answer.error_message.as_ref())?;
+        self.epoch = next_session_epoch(request.share_session_epoch);
         self.lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
         let (mut acquired, mut refusal) = (Vec::new(), Ok(()));
         for it in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
@@ -131,11 +147,22 @@ impl Session {
     /// Returns when the broker has stored the verdicts. Those of one partition must be together,
     /// and in ascending order.
     pub fn acknowledge(&mut self, verdicts: &[Acknowledgement]) -> Result<()> {
+        self.acknowledge_each(verdicts)?.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// The same, but returns the error of each partition that has one.
+    pub fn acknowledge_each(
+        &mut self,
+        verdicts: &[Acknowledgement],
+    ) -> Result<BTreeMap<i32, Error>> {
         let epoch = self.take_epoch();
         let answer = self.send(epoch, verdicts)?;
         check(answer.error_code, answer.error_message.as_ref())?;
-        let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        partitions.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+        self.epoch = next_session_epoch(epoch);
+        let errors = answer.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| {
+            Some((it.partition_index, check(it.error_code, it.error_message.as_ref()).err()?))
+        });
+        Ok(errors.collect())
     }
 
     /// Ends the session, which releases its records. The end of the connection would do so, too.
@@ -143,9 +170,9 @@ impl Session {
         let _ = self.send(CLOSING_EPOCH, &[]);
     }
 
+    /// The session counts as closed until the response shows that the broker still has it.
     fn take_epoch(&mut self) -> i32 {
-        let next = next_session_epoch(self.epoch);
-        std::mem::replace(&mut self.epoch, next)
+        std::mem::replace(&mut self.epoch, OPENING_EPOCH)
     }
 
     fn send(
@@ -180,6 +207,23 @@ impl Session {
 }
 
 impl Acquired {
+    /// One verdict on all its offsets.
+    pub fn all(&self, verdict: Verdict) -> Vec<Acknowledgement> {
+        let ranges = self.ranges.iter();
+        ranges.map(|it| (self.partition, it.first_offset, it.last_offset, verdict)).collect()
+    }
+
+    /// Each offset by itself. They share the batches.
+    pub fn singles(&self) -> impl Iterator<Item = Acquired> {
+        self.ranges.iter().flat_map(move |range| {
+            (range.first_offset..=range.last_offset).map(move |offset| Acquired {
+                partition: self.partition,
+                batches: self.batches.clone(),
+                ranges: vec![range.clone().with_first_offset(offset).with_last_offset(offset)],
+            })
+        })
+    }
+
     /// Calls `each` with every acquired record and the number of its delivery. Returns its
     /// verdicts, with gaps for the offsets that have no record. What is decompressed counts
     /// `bytes_left` down.
@@ -196,6 +240,11 @@ impl Acquired {
         };
         let mut ranges = self.ranges.iter().cloned().peekable();
         for (place, header) in batches(&self.batches).filter(|(_, header)| !header.is_control()) {
+            if self.ranges.first().is_some_and(|it| header.last_offset() < it.first_offset)
+                || self.ranges.last().is_some_and(|it| header.base_offset > it.last_offset)
+            {
+                continue;
+            }
             let which = || {
                 format!(
                     "the batch at offset {} of partition {}",

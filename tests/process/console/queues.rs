@@ -10,11 +10,11 @@ use crate::program::{Ran, ask, first_block, shell};
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
 
-fn script(bootstrap: &str, script: &str) -> Ran {
+pub fn script(bootstrap: &str, script: &str) -> Ran {
     Ran::of(shell(script, &Scratch::new()).env("HUTONG_BOOTSTRAP", bootstrap))
 }
 
-fn partitions(bootstrap: &str, group: &str) -> Value {
+pub fn partitions(bootstrap: &str, group: &str) -> Value {
     let told = run(bootstrap, &format!("group describe {group} --json"));
     serde_json::from_str::<Value>(&told).unwrap()[0]["partitions"].take()
 }

@@ -1,0 +1,66 @@
+//! A second process that kills the commands of a worker which can't do so itself, because it was
+//! killed or is stopped. Their records go to other workers then.
+
+use std::collections::BTreeMap;
+use std::io::{self, PipeWriter, Write};
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::unistd::{Pid, read};
+
+/// The program is a guard if it is called by this name.
+pub const NAME: &str = "hutong-guard";
+
+/// The worker's end of the pipe to its guard. A message has a process group, and the milliseconds
+/// for which that may still run. Zero takes the group off the list.
+pub struct Guard(PipeWriter);
+
+impl Guard {
+    pub fn start() -> Result<Guard> {
+        let (messages, pipe) = io::pipe().context("can't make a pipe")?;
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0(NAME).process_group(0);
+        command.stdin(messages).stdout(Stdio::null()).stderr(Stdio::null());
+        command.spawn().context("can't start the guard of --exec, which needs /proc")?;
+        Ok(Guard(pipe))
+    }
+
+    /// Has a process group killed after this time, or at the worker's end. `None` takes that back.
+    pub fn limit(&self, group: Pid, time: Option<Duration>) -> Result<()> {
+        let ms = time.map_or(0, |time| (time.as_millis() + 1).min(i32::MAX as u128) as i32);
+        let message = [group.as_raw(), ms].map(i32::to_ne_bytes);
+        let sent = (&self.0).write_all(message.as_flattened());
+        sent.with_context(|| format!("the process {NAME} was killed: start the worker again"))
+    }
+}
+
+/// The guard's whole life.
+pub fn run() -> ExitCode {
+    // A supervisor may send its signal to all processes of the service.
+    let _ = SigSet::all().thread_block();
+    let (pipe, mut ends) = (io::stdin(), BTreeMap::<i32, Instant>::new());
+    let kill = |(group, _)| _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+    loop {
+        let left = ends.values().min().map(|end| end.saturating_duration_since(Instant::now()));
+        let left = left.and_then(|left| left.try_into().ok()).unwrap_or(PollTimeout::NONE);
+        if poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::POLLIN)], left) != Ok(1) {
+            ends.extract_if(.., |_, end| *end <= Instant::now()).for_each(kill);
+            continue;
+        }
+        let mut message = [[0; 4]; 2];
+        match (read(&pipe, message.as_flattened_mut()), message.map(i32::from_ne_bytes)) {
+            (Ok(8), [group, 0]) => ends.remove(&group),
+            (Ok(8), [group, ms]) if group > 1 && ms > 0 => {
+                ends.insert(group, Instant::now() + Duration::from_millis(ms as u64))
+            }
+            _ => break,
+        };
+    }
+    ends.into_iter().for_each(kill);
+    ExitCode::SUCCESS
+}

@@ -1,0 +1,68 @@
+//! The time until which a job may run, because its record is locked for this worker.
+
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use hutong_client::records::retry::TICK;
+
+/// The reasons for which the worker ends a job.
+pub const LOST: &str = "it was ended, because its lock couldn't be renewed";
+pub const TIMED_OUT: &str = "it took longer than --job-timeout";
+
+/// A lease is shared by the thread that renews a lock and the thread that runs the job.
+#[derive(Clone)]
+pub struct Lease {
+    until: Arc<Mutex<Instant>>,
+    pub length: Duration,
+}
+
+impl Lease {
+    /// A lease is a little shorter than its lock, which leaves time to end the job.
+    pub fn new(lock: Duration) -> Lease {
+        let length = lock - (lock / 10).min(Duration::from_secs(1));
+        Lease { until: Arc::new(Mutex::new(Instant::now() + length)), length }
+    }
+
+    pub fn left(&self) -> Duration {
+        self.until.lock().expect("nothing panics").saturating_duration_since(Instant::now())
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.left().is_zero()
+    }
+
+    /// Notes a renewal that was sent at this time. A lost lease stays lost.
+    pub fn extend(&self, sent: Instant) {
+        let mut until = self.until.lock().expect("nothing panics");
+        if *until > Instant::now() {
+            *until = (sent + self.length).max(*until);
+        }
+    }
+
+    pub fn lose(&self) {
+        *self.until.lock().expect("nothing panics") = Instant::now();
+    }
+}
+
+/// Runs `work` in a thread, and calls `meanwhile` every few milliseconds. Returns the first result
+/// that either has.
+pub fn watch<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+    mut meanwhile: impl FnMut() -> Option<T>,
+) -> Result<T> {
+    let (ended, end) = channel();
+    thread::Builder::new().spawn(move || ended.send(work())).context("can't start a thread")?;
+    loop {
+        match end.recv_timeout(TICK) {
+            Err(RecvTimeoutError::Timeout) => {}
+            result => return Ok(result?),
+        }
+        if let Some(result) = meanwhile() {
+            return Ok(result);
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Tests `hutong consume --post`. Each test plays the web application, one request at a time.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use super::queues::{partitions, script};
+use super::{Tool, produce, run};
+use crate::broker::{Broker, Scratch, free_ports};
+use crate::program::{ask, block, system};
+use crate::waiting::{PATIENCE, wait_for};
+use hutong_testkit::or_skip;
+
+struct Request<S = TcpStream> {
+    stream: S,
+    head: Vec<String>,
+    body: Vec<u8>,
+}
+
+impl<S: Read + Write> Request<S> {
+    /// `None` if the connection ends first.
+    fn read(mut stream: S) -> Option<Request<S>> {
+        let mut reader = BufReader::new(&mut stream);
+        let lines = reader.by_ref().lines().map_while(Result::ok);
+        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "))?;
+        let mut body = vec![0; length.parse().unwrap()];
+        reader.read_exact(&mut body).unwrap();
+        Some(Request { stream, head, body })
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        self.head.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+
+    #[track_caller]
+    fn is(self, body: &str, delivery: u32) -> Self {
+        let found = (str::from_utf8(&self.body).unwrap(), self.header("hutong-delivery").unwrap());
+        assert_eq!(found, (body, &*delivery.to_string()));
+        self
+    }
+
+    fn answer(mut self, status: u16) {
+        let rest = "Location: /other\r\nConnection: close\r\nContent-Length: 0";
+        write!(self.stream, "HTTP/1.1 {status} So\r\n{rest}\r\n\r\n").unwrap();
+    }
+}
+
+struct App(TcpListener);
+
+impl App {
+    fn at(port: u16) -> App {
+        let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        App(listener)
+    }
+
+    fn port(&self) -> u16 {
+        self.0.local_addr().unwrap().port()
+    }
+
+    fn next_by<S: Read + Write>(&self, wrap: impl Fn(TcpStream) -> S) -> Request<S> {
+        wait_for("a request comes", PATIENCE, || {
+            let (socket, _) = self.0.accept().ok()?;
+            socket.set_read_timeout(Some(PATIENCE)).unwrap();
+            Request::read(wrap(socket))
+        })
+    }
+
+    fn next(&self) -> Request {
+        self.next_by(|socket| socket)
+    }
+}
+
+/// The worker is offered a proxy that is none.
+fn worker(at: &str, port: u16, options: &str) -> Tool {
+    let line = format!("consume t --queue g --post http://me:pw@127.0.0.1:{port}/job?a {options}");
+    Tool::start_with(at, &line, |it| it.env_clear().env("ALL_PROXY", format!("http://{at}")))
+}
+
+#[test]
+fn the_web_worker_of_the_manual_works_as_written() {
+    let Some(()) = or_skip("the manual's web worker", system("python3", &["-V"])) else { return };
+    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/workers.md", 1));
+    assert!(lines.lines().count() <= 10);
+    let ran = script(&broker.address(), &lines.replace("8000", &free_ports(1).to_string()));
+    ran.expect(0, "ann b'welcome'");
+    ran.expect(0, "bob b'invoice'");
+}
+
+#[test]
+fn a_record_arrives_as_data_whatever_it_holds() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    run(at, "group alter g --config hutong.backoff.ms=1h");
+    let headers = r#"[{"key":"Host","value":"a&b=+"},{"key":"ü","value":null}]"#;
+    let odd = format!(r#"{{"key":"k\r\nX: 1","value_base64":"AP8NCg==","headers":{headers}}}"#);
+    let large = format!(r#"{{"key":"{}","value":"v"}}"#, "k".repeat(200_000));
+    produce(at, "t --json", [&odd, r#"{"value":null}"#, &large, &large].join("\n"));
+    let mut plain = worker(at, app.port(), "--count 3");
+    let request = app.next();
+    assert_eq!((&*request.head[0], &*request.body), ("POST /job?a HTTP/1.1", &b"\0\xff\r\n"[..]));
+    assert_eq!(request.header("hutong-key"), Some("k%0D%0AX%3A%201"));
+    assert_eq!(request.header("hutong-headers"), Some("Host=a%26b%3D%2B&%C3%BC"));
+    assert_eq!(request.header("authorization"), Some("Basic bWU6cHc="));
+    request.answer(200);
+    let request = app.next().is("", 1);
+    let told = ["hutong-key", "hutong-tombstone", "hutong-offset"].map(|it| request.header(it));
+    assert_eq!(told, [None, Some("true"), Some("1")]);
+    request.answer(200);
+    plain.wait_for_words("too large for HTTP");
+    plain.ends_with(0);
+
+    let _json = worker(at, app.port(), "--json");
+    let record: serde_json::Value = serde_json::from_slice(&app.next().body).unwrap();
+    assert_eq!(record["key"].as_str().unwrap().len(), 200_000);
+}
+
+#[test]
+fn the_answer_decides_and_a_request_without_one_is_ended() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    produce(at, "t", "a\n");
+    let mut worker = worker(at, app.port(), "--job-timeout 3s --count 7");
+    app.next().is("a", 1).answer(500);
+    app.next().is("a", 2).answer(307);
+    assert_eq!(app.next().is("a", 3).stream.read(&mut [0]).unwrap(), 0);
+    (0..2).for_each(|_| drop(app.next().is("a", 4)));
+    let mut endless = app.next().is("a", 5).stream;
+    endless.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+    while endless.write_all(&[0; 1 << 16]).is_ok() {}
+    produce(at, "t", "b\nc\n");
+    app.next().is("b", 1).answer(400);
+    app.next().is("c", 1).answer(422);
+    worker.ends_with(0);
+    assert_eq!(["lag", "dead"].map(|it| partitions(at, "g")[0][it].take()), [0, 2]);
+    assert!(!worker.said().contains("pw"), "{}", worker.said());
+}
+
+#[test]
+fn an_endpoint_that_is_down_or_busy_uses_up_no_deliveries() {
+    let (broker, port) = (Broker::start(1, &[]), free_ports(1));
+    let at = &broker.address();
+    produce(at, "t", "a\nb\n");
+    let [_, mut worker] = [true, false].map(|is_killed| {
+        let worker = worker(at, port, "--until-end");
+        worker.wait_for_words("jobs wait for the endpoint");
+        if is_killed {
+            worker.signal(nix::sys::signal::Signal::SIGKILL);
+        }
+        worker
+    });
+    let app = App::at(port);
+    [429, 502, 503].into_iter().for_each(|status| app.next().is("a", 1).answer(status));
+    let mut kept = app.next().is("a", 1).stream;
+    kept.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
+    let unanswered = Request::read(kept).unwrap().is("b", 1);
+    drop((app, unanswered));
+    wait_for("it is down again", PATIENCE, || worker.said().matches("jobs wait").nth(2).map(drop));
+    App::at(port).next().is("b", 1).answer(200);
+    worker.ends_with(0);
+}
+
+#[test]
+fn a_job_that_alone_is_turned_away_is_released() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    produce(at, "t", "bad\n");
+    let _worker = worker(at, app.port(), "--jobs 2");
+    for _ in 0..5 {
+        let bad = app.next().is("bad", 1);
+        // The second one only comes when the first one has counted.
+        produce(at, "t", "good\ngood\n");
+        (0..2).for_each(|_| app.next().is("good", 1).answer(200));
+        bad.answer(503);
+    }
+    app.next().is("bad", 2);
+}
+
+#[test]
+fn over_https_a_job_waits_for_a_certificate_that_is_trusted() {
+    let (broker, app, dir) = (Broker::start(1, &[]), App::at(0), Scratch::new());
+    let (at, file) = (&broker.address(), dir.path.join("ca.pem"));
+    let [unknown, trusted] = [(); 2].map(|()| {
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        std::fs::write(&file, made.cert.pem()).unwrap();
+        let (chain, key) = (vec![made.cert.der().clone()], made.signing_key.serialize_der());
+        let config = ServerConfig::builder_with_provider(default_provider().into());
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        Arc::new(config.with_single_cert(chain, key.try_into().unwrap()).unwrap())
+    });
+    produce(at, "t", "a\n");
+    let line = format!("consume t --queue g --post https://127.0.0.1:{} --count 1", app.port());
+    let mut worker = Tool::start_with(at, &line, |it| it.env("SSL_CERT_FILE", &file));
+    let request = app.next_by(|socket| {
+        let config = if worker.said().contains("certificate") { &trusted } else { &unknown };
+        StreamOwned::new(ServerConnection::new(Arc::clone(config)).unwrap(), socket)
+    });
+    request.is("a", 1).answer(200);
+    worker.ends_with(0);
+    worker.wait_for_words("certificate");
+}
+
+#[test]
+fn options_that_make_no_sense_are_refused() {
+    let at = &format!("127.0.0.1:{}", free_ports(1));
+    for (options, words) in [
+        (format!("--queue g --post {at}"), "write a URL"),
+        (format!("--queue g --post http://{at}999"), "write a URL"),
+        (format!("--queue g --post http://{at} --exec true"), "cannot be used"),
+        (format!("--group g --post http://{at}"), "--queue"),
+        ("--queue g --jobs 2".into(), "--exec"),
+        ("--queue g --exec true --jobs 0".into(), "--jobs"),
+        ("--queue g --exec true --job-timeout 0s".into(), "leave it out"),
+    ] {
+        ask(at, &format!("consume t {options}")).expect(2, words);
+    }
+}
