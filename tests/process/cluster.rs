@@ -159,6 +159,12 @@ fn whatever_happens_to_the_nodes_each_job_is_accepted_or_has_one_letter() {
     std::thread::spawn(|| in_long_chaos("--queue --idempotent")).join().unwrap();
 }
 
+#[test]
+#[ignore = "it takes minutes: tests/transactions_under_faults --ordered runs it"]
+fn whatever_happens_to_the_nodes_the_jobs_of_a_key_come_in_order() {
+    std::thread::spawn(|| in_long_chaos("--queue --ordered --idempotent")).join().unwrap();
+}
+
 fn in_long_chaos(flags: &str) {
     let mut dice = Dice::of_this_run();
     let (mut nodes, mut network) = start_nodes();

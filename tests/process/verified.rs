@@ -7,6 +7,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::broker::Broker;
+use crate::console::run;
 use crate::disk::copy;
 use crate::progress::{PERSISTENT, finish, finish_whole, start_load, wait_for_records};
 use crate::scrape::Scrape;
@@ -106,5 +107,27 @@ fn a_queue_goes_through_kills_and_one_that_forgets_acknowledgements_is_found_out
         let came_again = report.failures.iter().any(|it| it.contains("came again"));
         assert!(came_again == forgets && report.is_clean() != forgets, "{:?}", report.failures);
         assert!(report.queue.is_some_and(|it| it.letters > 0 && it.deliveries > it.accepted));
+    }
+}
+
+#[test]
+fn an_ordered_queue_goes_through_a_kill_and_one_without_order_is_found_out() {
+    for keeps_order in [true, false] {
+        let mut broker = Broker::small(1, &[]);
+        let at = &broker.address();
+        let flags = format!("--partitions 1 --rate 3000 --queue --ordered {PERSISTENT}");
+        let running = start_load(at, &flags);
+        wait_for_records(&running, RECORDS / 2);
+        if keeps_order {
+            broker.kill_and_restart();
+        } else {
+            let groups = run(at, "group list");
+            let group = groups.split_whitespace().find(|it| it.starts_with("verify-")).unwrap();
+            run(at, &format!("group alter {group} --delete-config hutong.order"));
+        }
+        wait_for_records(&running, RECORDS);
+        let report = finish(running);
+        let is_found = report.failures.iter().any(|it| it.contains("of their key"));
+        assert!(is_found != keeps_order && report.is_clean() == keeps_order, "{report}");
     }
 }

@@ -64,6 +64,7 @@ $(call step,settled-kills-3,$(both),HUTONG_SETTLE_KILLS=100 $(process) --ignored
 $(call step,chaos-records,$(both),HUTONG_CHAOS_SECONDS=300 $(process) whatever_happens)
 $(call step,chaos-transactions,$(both),tests/transactions_under_faults)
 $(call step,chaos-queue,$(both),tests/transactions_under_faults --queue)
+$(call step,chaos-ordered-queue,$(both),tests/transactions_under_faults --ordered)
 $(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
 
 # --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.

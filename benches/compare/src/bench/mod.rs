@@ -2,11 +2,12 @@
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
 //! benches are in `rates`, `costs`, `cluster`, `tls`, `settling` and `queues`. The last one also
-//! starts Kafka and `rabbitmq`.
+//! starts Kafka and `rabbitmq`, and has more parts in `jobs`.
 
 mod cluster;
 mod costs;
 mod disks;
+mod jobs;
 mod queues;
 mod rabbitmq;
 mod rates;

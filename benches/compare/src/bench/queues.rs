@@ -5,9 +5,10 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use nix::sys::signal::Signal;
 
+use super::jobs::{self, consume};
 use super::rabbitmq::RabbitMq;
 use super::rig::*;
 use super::table::Table;
@@ -18,6 +19,7 @@ use crate::kafka::{self, Kafka};
 
 /// The records of a backlog. Each has 100 bytes, and a batch has 100 of them.
 const BACKLOG: f64 = 5e6;
+const KEYED: usize = 2_000_000;
 const DELAYED: usize = 10_000_000;
 
 /// A title, the consumers, the records of a fetch, and how many records RabbitMQ gets.
@@ -33,6 +35,12 @@ pub struct Queues {
     /// Leave out Kafka and RabbitMQ
     #[arg(long)]
     alone: bool,
+    /// Run only these parts
+    #[arg(long, value_name = "PART,...", value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Give the parts `order` and `reminders` a fiftieth of their records, to try them out
+    #[arg(long)]
+    small: bool,
     /// Rounds of each load
     #[arg(long, default_value = "3")]
     rounds: NonZeroU32,
@@ -44,17 +52,36 @@ pub struct Queues {
     kafka_dir: Option<PathBuf>,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Part {
+    Backlog,
+    Delayed,
+    Order,
+    Workers,
+    Reminders,
+}
+
 impl Queues {
     pub fn run(&self) -> Result<()> {
+        let parts = if self.only.is_empty() { Part::value_variants() } else { &self.only };
+        let (rounds, divisor) = (self.rounds.get(), if self.small { 50 } else { 1 });
+        parts.iter().try_for_each(|part| match part {
+            Part::Backlog => self.backlog(),
+            Part::Delayed => delayed(self.seconds),
+            Part::Order => jobs::order(rounds, self.seconds, KEYED / divisor),
+            Part::Workers => jobs::workers(rounds, self.seconds),
+            Part::Reminders => jobs::reminders(DELAYED / divisor),
+        })
+    }
+
+    fn backlog(&self) -> Result<()> {
         let hutong = Node::fresh("data", &format!("{SERVE} {ONE_SHARD}"))?;
         fill(&hutong, "load", BACKLOG)?;
         if !self.alone {
             self.beside_others(&hutong)?;
         }
         self.growth(&hutong)?;
-        self.latency(&hutong)?;
-        drop(hutong);
-        delayed(self.seconds)
+        self.latency(&hutong)
     }
 
     fn beside_others(&self, hutong: &Node) -> Result<()> {
@@ -120,16 +147,6 @@ fn fill(node: &Node, topic: &str, mut records: f64) -> Result<()> {
         records -= 100.0 * report.get("produced/requests")?;
     }
     Ok(())
-}
-
-/// The records for each second, and for each second of the broker's CPU.
-fn consume(node: &Node, options: &str, seconds: f64) -> Result<(f64, f64)> {
-    let (pid, ms) = (node.process.pid(), seconds * 1e3);
-    let words =
-        format!("queue {options} --duration {ms:.0}ms --broker-pid {pid} {} --json", node.to);
-    let report = Report::of(spawn(&format!("taskset -c 1 ./hutong-load {words}"))?)?;
-    let records = report.get("records")?;
-    Ok((records / report.get("seconds")?, records / report.get("broker_cpu_seconds")?))
 }
 
 /// The p50 and the p99 in microseconds.

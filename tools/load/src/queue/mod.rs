@@ -27,6 +27,9 @@ use worker::{Round, Work};
 /// How long the first record may take. Kafka first creates a topic for the state of share groups.
 const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The setting of a group with order by key.
+pub const ORDERED: (&str, &str) = ("hutong.order", "key");
+
 #[derive(Args, Debug)]
 #[command(about = "Let a new share group work through the records of a topic")]
 pub struct QueueArgs {
@@ -53,6 +56,14 @@ pub struct QueueArgs {
     /// Release one in so many records at its first delivery
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     retry_one_in: Option<usize>,
+
+    /// The groups get the records of a key one after the other, which only Hutong offers
+    #[arg(long)]
+    ordered: bool,
+
+    /// A consumer sleeps this long for each record
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    job_time: Option<Duration>,
 
     /// How long to measure from the first record on, unless the records end before
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
@@ -97,14 +108,17 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
     ensure!(records > 0, "topic {} has no records: run 'hutong-load produce' first", args.topic);
     ensure!(args.groups <= args.consumers, "each group needs a consumer: raise --consumers");
     let groups = (0..args.groups).map(|_| new_group(topic)).collect::<Result<Vec<_>>>()?;
+    for group in groups.iter().filter(|_| args.ordered) {
+        configure(topic, Of::Group(group), &[ORDERED])?;
+    }
     let records = records * args.groups as u64;
 
     let (accepted, stop) = (&AtomicU64::new(0), &AtomicBool::new(false));
     let fails =
         |offset| args.retry_one_in.is_some_and(|n| scattered(offset).is_multiple_of(n as u64));
-    let judge = &|offset, delivery| match delivery == 1 && fails(offset) {
-        true => Verdict::Release,
-        false => Verdict::Accept,
+    let judge = &|offset, delivery| {
+        args.job_time.into_iter().for_each(thread::sleep);
+        if delivery == 1 && fails(offset) { Verdict::Release } else { Verdict::Accept }
     };
     let tell = &|round: Round| {
         let ended =

@@ -23,8 +23,11 @@ const FETCHES_PER_VISIT: usize = 1000;
 #[derive(Debug)]
 pub struct Round {
     pub partition: i32,
-    pub verdicts: Vec<(i64, Verdict)>,
+    /// Each offset with its verdict, and the first byte of its key.
+    pub verdicts: Vec<(i64, Verdict, Option<u8>)>,
     pub asked_at: Instant,
+    /// When the records had come, and their verdicts weren't sent yet.
+    pub held_at: Instant,
     pub is_confirmed: bool,
 }
 
@@ -77,7 +80,7 @@ impl Work<'_> {
         let (id, own) = member.assigned.clone();
         let partition = *own.get(turn % own.len().max(1)).context("no partition is assigned")?;
         let leader = Leaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
-        let mut session = Session::new(cluster.dialer(leader)?.open()?, member);
+        let mut session = Session::new(cluster.dialer(leader)?.open()?, member.group, &member.id);
         let size = (self.fetch_records, FETCH_BYTES);
         // As Java's consumer does, a worker sends its verdicts with the next fetch.
         let (mut held, mut verdicts) = (None, Vec::new());
@@ -93,12 +96,21 @@ impl Work<'_> {
             };
             verdicts.clear();
             for own in &acquired {
-                let round =
-                    Round { partition, verdicts: Vec::new(), asked_at, is_confirmed: false };
+                let round = Round {
+                    partition,
+                    verdicts: Vec::new(),
+                    asked_at,
+                    held_at: Instant::now(),
+                    is_confirmed: false,
+                };
                 let round = held.insert(round);
                 verdicts = own.judge(&mut { u64::MAX }, |record, delivery| {
                     let verdict = (self.judge)(record.offset, delivery);
-                    round.verdicts.push((record.offset, verdict));
+                    round.verdicts.push((
+                        record.offset,
+                        verdict,
+                        record.key.and_then(|it| it.first().copied()),
+                    ));
                     Ok(verdict)
                 })?;
             }

@@ -63,6 +63,10 @@ pub struct VerifyArgs {
     #[arg(long, conflicts_with_all = ["transactions", "check"])]
     pub queue: bool,
 
+    /// The records have keys, and the share group must get those of a key one after the other
+    #[arg(long, requires = "queue", conflicts_with_all = ["transactions", "check"])]
+    pub ordered: bool,
+
     /// all, or 0 to 5: docs/use/topics.md tells of 2 to 5
     #[arg(long, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,

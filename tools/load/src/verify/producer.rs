@@ -11,7 +11,7 @@ use super::Progress;
 use super::args::VerifyArgs;
 use super::evidence::Told;
 use super::outbox::{Ending, Outbox};
-use super::record::{Stamp, batch};
+use super::record::{Stamp, batch, keyed_batch};
 use crate::leaders::Leaders;
 use crate::login::Denied;
 use crate::net::calls::Calls;
@@ -152,7 +152,8 @@ impl Producer {
                 sequence: to_send.first,
             };
             let bytes = self.plan.args.record_bytes;
-            let batch = batch(stamp, to_send.count, bytes, now_ms(), to_send.producer);
+            let build = if self.plan.args.ordered { keyed_batch } else { batch };
+            let batch = build(stamp, to_send.count, bytes, now_ms(), to_send.producer);
             let out = connection.out();
             self.requests.put_head(out, awaited.next_id(), partition as i32, batch.len());
             connection.put(&batch);

@@ -18,7 +18,7 @@ use super::args::VerifyArgs;
 use crate::args::NewTopicArgs;
 use crate::offsets::End;
 use crate::queue::worker::{Round, Work};
-use crate::queue::{configure, scattered};
+use crate::queue::{ORDERED, configure, scattered};
 use crate::topic::{RETRY_PAUSE, Topic, patiently};
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::check;
@@ -49,6 +49,17 @@ struct Fate {
     /// How often a leader has confirmed its end for certain.
     ends: u8,
     letters: u8,
+    /// Whether it was unfinished when a later record of its key had come.
+    is_overtaken: bool,
+}
+
+/// A record in the hands of a worker.
+#[derive(Clone, Copy, Debug)]
+struct Held {
+    offset: i64,
+    at: Instant,
+    /// Whether it was unfinished for certain. A deposed leader may deliver a finished record.
+    is_certain: bool,
 }
 
 /// The fates of each partition's records, from its first offset in this run on.
@@ -57,6 +68,8 @@ struct Fates {
     starts: Vec<i64>,
     partitions: BTreeMap<i32, Vec<Fate>>,
     deliveries: u64,
+    /// With `--ordered`, the highest record so far of each partition and key.
+    highest: Option<BTreeMap<(i32, u8), Held>>,
 }
 
 impl Fates {
@@ -70,12 +83,24 @@ impl Fates {
     fn note(&mut self, round: Round) {
         let is_certain = round.is_confirmed && round.asked_at.elapsed() < ONE_LEADER;
         self.deliveries += round.verdicts.len() as u64;
-        for (offset, verdict) in round.verdicts {
+        for (offset, verdict, key) in round.verdicts {
+            let held = Held { offset, at: round.held_at, is_certain };
+            if let Some(fate) = key.and_then(|key| self.overtaken(round.partition, key, held)) {
+                fate.is_overtaken = true;
+            }
             let Some(fate) = self.of(round.partition, offset) else { continue };
             fate.is_accepted |= verdict == Verdict::Accept;
             fate.ends =
                 fate.ends.saturating_add((is_certain && verdict != Verdict::Release).into());
         }
+    }
+
+    /// Compares a record with the highest of its key. Workers tell of them in any order.
+    fn overtaken(&mut self, partition: i32, key: u8, held: Held) -> Option<&mut Fate> {
+        let high = self.highest.as_mut()?.entry((partition, key)).or_insert(held);
+        let low = if held.offset > high.offset { std::mem::replace(high, held) } else { held };
+        let is_overtaken = low.is_certain && low.offset < high.offset && high.at <= low.at;
+        self.of(partition, low.offset).filter(|_| is_overtaken)
     }
 
     /// Adds the counts to a report, and a failure for each rule that a record breaks.
@@ -106,7 +131,10 @@ fn broken_rule(fate: Fate) -> Option<&'static str> {
         }
         Fate { letters: 2.., .. } => Some("have several letters"),
         Fate { ends: 2.., .. } => Some("came again after their confirmed end"),
-        Fate { is_accepted: true, ends: 1, letters: 1 } => Some("have a letter though accepted"),
+        Fate { is_accepted: true, ends: 1, letters: 1, .. } => {
+            Some("have a letter though accepted")
+        }
+        Fate { is_overtaken: true, .. } => Some("were overtaken by a later record of their key"),
         _ => None,
     }
 }
@@ -130,7 +158,8 @@ pub fn beside(
     let letters = &Topic { name: format!("dlq.{group}"), ..topic.clone() };
     let starts = set_up(args, topic, group, letters)?;
     let partitions = starts.len();
-    let (fates, stop) = (Mutex::new(Fates { starts, ..Fates::default() }), &AtomicBool::new(false));
+    let fates = Fates { starts, highest: args.ordered.then(BTreeMap::new), ..Fates::default() };
+    let (fates, stop) = (Mutex::new(fates), &AtomicBool::new(false));
     let tell = &|round| fates.lock().expect("nothing panics").note(round);
     let work = &Work { topic, group, fetch_records: 50, judge: &verdict, tell, stop };
     let (report, drained) = thread::scope(|scope| {
@@ -162,10 +191,11 @@ fn set_up(args: &VerifyArgs, topic: &Topic, group: &str, letters: &Topic) -> Res
     let partitions = topic.prepare(Some(args.created))?.partitions();
     letters.prepare(Some(NewTopicArgs { partitions: None, ..args.created }))?;
     configure(topic, Of::Topic(&letters.name), &[("errors.deadletterqueue.group.enable", "true")])?;
-    let settings = [
+    let mut settings = vec![
         ("errors.deadletterqueue.topic.name", &*letters.name),
         ("share.record.lock.duration.ms", "15000"),
     ];
+    settings.extend(args.ordered.then_some(ORDERED));
     configure(topic, Of::Group(group), &settings)?;
     patiently(|| {
         let cluster = &mut topic.reach()?;

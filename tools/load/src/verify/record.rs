@@ -74,10 +74,26 @@ impl Stamp {
 
 /// A batch of `count` records. `first` is the first of them.
 pub fn batch(first: Stamp, count: u32, bytes: usize, now_ms: i64, producer: Producer) -> Vec<u8> {
+    build(first, count, bytes, now_ms, producer, false)
+}
+
+/// The same with 256 keys. A record's key is the first byte of its CRC.
+pub fn keyed_batch(first: Stamp, count: u32, bytes: usize, now_ms: i64, by: Producer) -> Vec<u8> {
+    build(first, count, bytes, now_ms, by, true)
+}
+
+fn build(
+    first: Stamp,
+    count: u32,
+    bytes: usize,
+    now_ms: i64,
+    producer: Producer,
+    has_keys: bool,
+) -> Vec<u8> {
     let stamp = |skip| Stamp { sequence: first.sequence + skip, ..first };
     let values: Vec<Vec<u8>> = (0..u64::from(count)).map(|skip| stamp(skip).write(bytes)).collect();
     let records: Vec<(Option<&[u8]>, &[u8])> =
-        values.iter().map(|value| (None, value.as_slice())).collect();
+        values.iter().map(|value| (has_keys.then(|| &value[4..5]), value.as_slice())).collect();
     build_batch(&records, now_ms, producer)
 }
 
