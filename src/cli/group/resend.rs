@@ -30,7 +30,7 @@ use hutong_client::records::retry::Patience;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, of_letter};
+use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, LETTER_SOURCE, of_letter};
 use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
 use hutong_protocol::model::text::printable;
 
@@ -79,6 +79,8 @@ struct Origin {
     /// The partition and the offset of the letter, and its timestamp.
     letter: (i32, i64),
     died: i64,
+    /// The ids of the cluster and the topic, if the letter has them.
+    source: Option<String>,
 }
 
 struct Resender<'a> {
@@ -284,8 +286,16 @@ impl Resender<'_> {
         Ok(Some(entry))
     }
 
-    /// Whether the topic may have been made anew since the letter, which only has its name.
+    /// Whether the topic may have been made anew since the letter.
     fn may_be_another(&mut self, origin: &Origin, timestamp: i64) -> Result<bool> {
+        if let Some((cluster, id)) = origin.source.as_deref().and_then(|it| it.rsplit_once('/')) {
+            let names = std::slice::from_ref(&origin.topic);
+            let now = self.patience.retry(|| self.cluster.metadata(Some(names)))?;
+            // A mirror's copy of the topic has an id of its own. There, only the times can tell.
+            if now.cluster_id.as_deref() == Some(cluster) {
+                return Ok(now.topics.iter().all(|it| it.topic_id.simple().to_string() != id));
+            }
+        }
         if self.queues.is_empty() {
             self.queues = self.patience.retry(|| queues(self.cluster, &self.args.group))?;
         }
@@ -309,7 +319,9 @@ impl Resender<'_> {
 fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
     let (partition, offset) = (of_letter(letter, "partition")?, of_letter(letter, "offset")?);
     let (topic, died) = (of_letter(letter, "topic")?, letter.timestamp);
-    let origin = Origin { topic, partition, offset, letter: (lies_in, letter.offset), died };
+    let source = letter.header(LETTER_SOURCE).flatten().map(str::to_owned);
+    let origin =
+        Origin { topic, partition, offset, letter: (lies_in, letter.offset), died, source };
     (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::live::Live;
 use super::ranges::size;
 use super::record::Cause;
-use hutong_protocol::kafka::queue_headers::LETTER_PREFIX;
+use hutong_protocol::kafka::queue_headers::{LETTER_PREFIX, LETTER_SOURCE};
 use hutong_protocol::kafka::record_batch::{
     BatchHeader, CODEC_NONE, NewHeader, NewRecord, Producer, build_full_batch,
 };
@@ -19,7 +19,7 @@ use hutong_protocol::model::ids::PartitionKey;
 /// How many offsets one batch of letters is about.
 const OFFSETS_AT_ONCE: i64 = 500;
 
-/// More than the six headers of a letter and the header of its batch take.
+/// More than the headers of a letter and the header of its batch take.
 const ENVELOPE_BYTES: usize = 4096;
 
 /// A batch of dead letters, for a partition of the same Raft group.
@@ -35,6 +35,8 @@ pub struct Origin<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub group: &'a str,
+    /// The value of [`LETTER_SOURCE`].
+    pub source: &'a str,
 }
 
 /// A letter that is being made.
@@ -144,13 +146,18 @@ impl Letter {
         let header = |(name, value): (&str, String)| {
             (format!("{LETTER_PREFIX}{name}").into_bytes(), Some(value.into_bytes()))
         };
-        Letter { offset, key: None, value: None, headers: headers.map(header).into() }
+        let mut headers = Vec::from(headers.map(header));
+        headers.push((LETTER_SOURCE.into(), Some(origin.source.into())));
+        Letter { offset, key: None, value: None, headers }
     }
 
     /// The record's own headers come first, so that the letter's win where names are equal.
     fn copy(&mut self, record: &Record<'_>) {
         let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
         (self.key, self.value) = (owned(record.key), owned(record.value));
+        if self.key.is_some() || self.value.is_some() {
+            self.headers.retain(|(name, _)| name != LETTER_SOURCE.as_bytes());
+        }
         self.headers.splice(..0, record.headers.map(|(name, it)| (name.to_vec(), owned(it))));
     }
 }

@@ -196,14 +196,11 @@ fn a_letter_does_not_send_the_record_of_a_topic_that_was_made_anew() {
     let at = &broker.address();
     produce(at, "t", "dead\n");
     make_letters(at, false);
-    for (record, is_read) in [(r#"{"value":"a"}"#, true), (r#"{"value":"a","timestamp":1}"#, false)]
-    {
+    for record in [r#"{"value":"a"}"#, r#"{"value":"a","timestamp":1}"#] {
         run(at, "topic delete t");
         run(at, "topic create t --config retention.ms=-1");
         produce(at, "t --json", record);
-        if is_read {
-            consume(at, "t --queue g");
-        }
+        consume(at, "t --queue g");
         ask(at, "group resend-dead g").expect(1, "may not be the record that died");
         assert_eq!(consume(at, "t"), "a\n");
         run(at, "group delete g.resent");

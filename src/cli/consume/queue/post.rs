@@ -165,9 +165,9 @@ impl<'a> Post<'a> {
                 state if state.is_endpoint_down => DOWN_INTERVAL,
                 state if state.jobs.is_empty() => IDLE_INTERVAL,
                 _ => {
-last = Instant::now();
-continue;
-}
+                    last = Instant::now();
+                    continue;
+                }
             };
             if last.elapsed() >= interval {
                 // A server with one thread accepts nothing while it has a kept connection.

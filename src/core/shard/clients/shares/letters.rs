@@ -125,7 +125,8 @@ impl<P: Page> Sharing<'_, P> {
             let bytes = found.pieces.iter().map(|piece| piece.end - piece.start).sum();
             self.groups.get(raft_group).filter(|group| !group.log.refuses_records(bytes))?;
             let (topic, group) = (&spot.topic.name, spot.group);
-            let origin = Origin { topic, partition: spot.partition, group };
+            let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
+            let origin = Origin { topic, partition: spot.partition, group, source };
             self.state.lines.stir(spot.named(), group);
             spot.with_letters(self.groups, self.now, |live, env| {
                 let covered = found.covered.clone();
