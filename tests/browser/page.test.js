@@ -239,8 +239,8 @@ test("a share group shows what its records wait for", async () => {
   const cells = await page.getByRole("row", { name: "jobs" }).locator("td").allTextContents();
   assert.deepEqual(cells.slice(-7, -2), ["23", "0", "17", "0", "0"]);
   await look("queue");
-  node.run("topic trim jobs --before 5 --execute");
-  await see("5 records were deleted before the group had finished them");
+  node.run("topic trim jobs --before end --execute");
+  await see("40 records were deleted before the group had finished them");
 });
 
 test("a topic is made, written, watched, altered and deleted", async () => {

@@ -9,15 +9,12 @@ use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 
 const REMINDERS: i64 = 10_000_000;
-const PER_BATCH: i64 = 100;
+const PER_BATCH: i64 = 1_000;
 const HOUR_MS: i64 = 3_600_000;
 
-/// Reminders for any time of the next month, behind one job that is due in about a second.
-fn batch(number: i64) -> Vec<u8> {
+/// A record for each of these delays.
+fn batch(delays: impl Iterator<Item = i64>) -> Vec<u8> {
     let now = now_ms();
-    let far = (0..PER_BATCH)
-        .map(|at| HOUR_MS + (number * PER_BATCH + at) * 982_451_653 % (700 * HOUR_MS));
-    let delays = [1000 + number % 500].into_iter().chain(far);
     let headers =
         Vec::from_iter(delays.map(|ms| [(DELIVER_AT.into(), Some((now + ms).to_string().into()))]));
     let record = NewRecord { value: Some(b"job"), ..NewRecord::default() };
@@ -37,9 +34,11 @@ fn memory(delays: bool) -> u64 {
     let jobs = 1 + if delays { batches } else { 0 };
     let mut worker =
         Tool::start(at, &format!("consume t --queue g --from beginning --count {jobs}"));
+    let reminders = batch((0..PER_BATCH).map(|at| HOUR_MS + at * 982_451_653 % (700 * HOUR_MS)));
     let mut cpu = Vec::new();
     for number in 1..=batches {
-        assert_eq!(client.produce("t", 0, batch(number)).0, 0);
+        assert_eq!(client.produce("t", 0, reminders.clone()).0, 0);
+        assert_eq!(client.produce("t", 0, batch(std::iter::once(number % 3000))).0, 0);
         cpu.extend((number % (batches / 10) == 0).then(|| broker.cpu_time()));
     }
     produce(at, "t -H kind=last", "now\n");

@@ -126,7 +126,10 @@ impl Lane {
             let wake = if *start < self.next { 0 } else { it.wake };
             (wake, Subject::Outdated, self.next.max(*start)..it.end)
         });
-        let mut all = Vec::from_iter(stretches.chain(unseen).filter(|(wake, ..)| *wake <= now));
+        let cut = self.cut_stretch.and_then(|start| self.stretches.get_key_value(&start));
+        let cut = cut.map(|(start, it)| (0, Subject::Stretch(it.floor), *start..it.end));
+        let mut all =
+            Vec::from_iter(stretches.chain(unseen).chain(cut).filter(|(wake, ..)| *wake <= now));
         all.sort_by_key(|(wake, ..)| *wake);
         all.into_iter().take(RECOUNTS_MAX).map(|(_, subject, offsets)| (subject, offsets))
     }
@@ -255,6 +258,7 @@ impl Live {
             return (0, None);
         }
         let floor = if let Subject::Stretch(floor) = count.subject { Some(floor) } else { None };
+        let mut met = 0;
         for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
             if count.subject == Subject::Uncounted && tally.bytes as u64 >= TURN_DECOMPRESSED_BYTES
             {
@@ -271,14 +275,19 @@ impl Live {
                     && (count.subject != Subject::Front || tally.ready + tally.waiting == 0)
                     && (highest == 0 || priority_of(record).min(highest) == count.lane)
                     && floor.is_none_or(|floor| due > floor)
-                    && rules.passes(record)
                 {
-                    tally.add(Tally::of(1, due.max(grown)).at(now));
+                    met += 1;
+                    if rules.passes(record) {
+                        tally.add(Tally::of(1, due.max(grown)).at(now));
+                    }
                 }
             });
             tally.bytes += bytes as usize;
         }
         let is_kept = self.lanes[count.lane].keep(env, &count, tally).is_some();
+        if is_kept && floor.is_some() {
+            self.counts.lost += self.lanes[count.lane].recount(count.offsets.clone(), met);
+        }
         let rest = Count { offsets: tally.end..count.offsets.end, ..count };
         let goes_on = is_kept && rest.subject == Subject::Uncounted && !rest.offsets.is_empty();
         (tally.bytes, goes_on.then_some(rest))

@@ -62,6 +62,8 @@ pub(super) struct Lane {
     /// Only an ordered queue has them.
     pub chains: Option<Box<Chains>>,
     pub tallies: Tallies,
+    /// The stretch that the log start has cut. Only a read tells how many records it has lost.
+    pub cut_stretch: Option<i64>,
     /// The time of day at its last use.
     pub now: i64,
     pub edits: Vec<Edit>,
@@ -304,6 +306,16 @@ impl Lane {
         }
     }
 
+    /// Notes how many records wait in the stretch with these offsets. If the log start has cut it,
+    /// returns how many were lost.
+    pub fn recount(&mut self, offsets: Range<i64>, count: u32) -> u64 {
+        let old = self.stretches.get(&offsets.start).copied().filter(|it| it.end == offsets.end);
+        let Some(old) = old.filter(|_| self.cut_stretch == Some(offsets.start)) else { return 0 };
+        self.cut_stretch = None;
+        self.put_stretch(offsets.start, (count > 0).then_some(Stretch { count, ..old }));
+        old.count.saturating_sub(count).into()
+    }
+
     /// Finishes the records before a new log start. Dying ones stay, since a letter can do without
     /// its record. Returns how many of the listed ones are lost.
     pub fn cut(&mut self, start: i64) -> u64 {
@@ -321,6 +333,7 @@ impl Lane {
             if start < old.end {
                 let count = u64::from(old.count).min(size(&(start..old.end))) as u32;
                 self.put_stretch(start, Some(Stretch { count, ..old }));
+                self.cut_stretch = Some(start);
             }
         }
         self.pass(start);

@@ -244,7 +244,10 @@ impl Leader {
     /// Sets a queue's letters aside until `unblock`.
     pub(crate) fn block(&mut self, id: QueueId) {
         self.dying.remove(&id);
-        self.blocked.insert(id);
+        // Without dying records there is nothing to set aside, and the next ones must not wait.
+        if self.live(id).is_none_or(|live| live.next_dying().is_some()) {
+            self.blocked.insert(id);
+        }
     }
 
     /// Tries the letters of all blocked queues again.

@@ -119,6 +119,9 @@ impl Live {
                 looked_at += sieve.batch(batch, &header);
             }
         }
+        if is_wake {
+            self.counts.lost += sieve.lane.recount(sieve.offsets.clone(), sieve.met);
+        }
         sieve.finish(old, stored);
         looked_at
     }

@@ -97,7 +97,7 @@ fn a_member_that_gets_a_snapshot_has_the_same_queues() {
     let stores =
         cluster.shards().map(|(_, it)| &it.groups().iter().next().unwrap().log.stores.queues);
     let stores = Vec::from_iter(stores);
-    assert!(cluster.snapshot(behind).groups[0].start > 0 && stores[0].iter().len() == 1);
+    assert!(cluster.snapshot(behind).groups[0].start > 0 && stores[0].iter().len() == 3);
     assert!(stores.len() == 3 && stores.iter().all(|store| *store == stores[0]));
 }
 

@@ -23,7 +23,9 @@ fn a_letter_says_where_its_record_came_from_and_gets_a_partition_beside_it() {
         assert_eq!((headers.join("|"), &letter.value), (expected.into(), &Some(value_at(0))));
         assert_eq!(cluster.queue(G, FAR).map(|it| (it.lag, it.dead)), Some((0, 1)));
         let partitions = cluster.catalog().topic(DEAD.as_bytes()).unwrap().partitions.len();
-        assert_eq!(partitions, if layout == Layout::OneGroup { 1 } else { 2 });
+        let groups = cluster.catalog().topic(DEAD.as_bytes()).unwrap().partitions.iter();
+        let groups = std::collections::BTreeSet::from_iter(groups.map(|it| it.group));
+        assert_eq!((partitions, partitions == 1), (groups.len(), layout == Layout::OneGroup));
     }
 }
 
@@ -70,6 +72,20 @@ fn dying_records_are_finished_when_their_group_wants_no_letters_any_more() {
     configure(cluster, On::Group(G), &[(TO_DEAD.0, "")]);
     cluster.pass_until(100, |_| false);
     assert_eq!(position(cluster), (1, 0));
+}
+
+#[test]
+fn trap_a_letter_does_not_wait_for_a_sweep_after_a_look_that_found_no_dying_record() {
+    let cluster = &mut lone(&[TO_DEAD]);
+    fill(cluster, 0..2, 1);
+    let mut own = worker(cluster);
+    own.poll(cluster, 2);
+    own.ack(cluster, &[(0, 0, Reject)]);
+    configure(cluster, On::Group(G), &[(TO_DEAD.0, "")]);
+    create_letter_topic(cluster);
+    configure(cluster, On::Group(G), &[TO_DEAD]);
+    own.ack(cluster, &[(1, 1, Reject)]);
+    assert_eq!(dead_offsets(cluster), [1]);
 }
 
 #[test]

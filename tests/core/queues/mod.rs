@@ -85,13 +85,13 @@ fn cramped(settings: Settings<'_>) -> Cluster {
     cluster
 }
 
-/// Kills the leader, waits for the next one, and starts the first again.
+/// Kills the leader, waits for the next one, and lets the first come back and take over.
 fn fail_over(cluster: &mut Cluster) {
     let leader = cluster.leader_of(HERE);
     cluster.kill(leader);
     cluster.leader_of(HERE);
     cluster.restart(leader);
-    cluster.run_ms(500);
+    cluster.run_ms(4000);
 }
 
 fn now(cluster: &Cluster) -> i64 {

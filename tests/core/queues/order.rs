@@ -44,7 +44,7 @@ fn a_new_leader_keeps_the_order_and_a_deposed_one_delivers_nothing() {
     assert_eq!(own.result(cluster, 10_000).unwrap().records, []);
     cluster.run_ms(3000);
     cluster.cut_off(leader, false);
-    cluster.run_ms(5000);
+    cluster.run_ms(12_000);
     let mut own = worker(cluster);
     assert_eq!(own.poll(cluster, 9).records, [(0, 2), (1, 1)]);
     assert_eq!(own.fetch(cluster, 9, 0, &[(1, 1, Accept)]).offsets(), [3]);

@@ -88,6 +88,17 @@ fn retention_tells_of_the_unfinished_records_that_it_takes() {
 }
 
 #[test]
+fn delayed_records_that_are_deleted_from_a_stretch_count_as_lost() {
+    let cluster = &mut with_due_times(&[]);
+    let dues = [now(cluster) + 600_000, 0];
+    fill_with(cluster, 0..20, 20, |at| header(DELIVER_AT, dues[at as usize % 2]));
+    worker(cluster).drain(cluster);
+    cluster.delete_records(0, "t", 6);
+    let state = surveyed(cluster);
+    assert_eq!((state.lost, state.waiting), (3, 7));
+}
+
+#[test]
 fn retention_waits_for_the_slowest_queue_or_follows_it() {
     for (way, ms, deletes) in [("wait", "1000", 1), ("wait", DAY_MS, 0), ("follow", DAY_MS, 1)] {
         let cluster = &mut lone(&[]);

@@ -21,7 +21,7 @@ use hutong_protocol::model::time::Now;
 
 /// The bounds of a third of all starts.
 const TINY_QUEUES: QueueBounds =
-    QueueBounds { unfinished: 60, stretches: 8, stretch_bytes: 2000, places: 100 };
+    QueueBounds { unfinished: 60, stretches: 4, stretch_bytes: 500, places: 100 };
 
 /// A process, from its start to a crash or stop.
 pub struct Node {

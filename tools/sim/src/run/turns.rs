@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::base::{Event, Lie, Place, SECOND, ShardEvent};
+use crate::base::{Event, Place, SECOND, ShardEvent};
 use crate::checkers::{consensus, responses};
 use crate::clients::transactions::Transactor;
 use crate::kafka::{Reply, What};
 use crate::machine::{Host, joined};
 use crate::run::Run;
-use crate::world::Phase;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::replication::RaftGroup;
@@ -58,16 +57,10 @@ impl Run {
         });
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = world.checks.turned(place, &running.shard, world.now)?;
-        if world.plan.share_groups > 0
-            && world.phase != Phase::Faults
-            && world.lie != Lie::HidesBound
-        {
-            world.checks.shares.note_stalls(&running.shard, now.wallclock, world.now);
-        }
         world.check_level()?;
         world.checker().check_retention()?;
         world.checker().check_mirror()?;
-        world.checks.shares.latest_clock = world.checks.shares.latest_clock.max(now.wallclock.0);
+        world.watch_queues(place, now.wallclock);
         world.checker().check_letters()?;
         if world.plan.transactions.is_some() || world.plan.share_groups > 0 {
             world.checker().check_markers()?;

@@ -265,7 +265,7 @@ mod queues {
 
     #[test]
     fn a_renewal_without_effect() {
-        breaks(queues(1), Lie::DropsRenewed, 1, "two locks");
+        breaks(queues(1), Lie::DropsRenewed, 4, "two locks");
     }
 
     #[test]

@@ -4,14 +4,15 @@ use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
-use crate::base::Lie;
+use crate::base::{Lie, Place};
 use crate::checkers::Checker;
 use crate::checkers::shares::TURN;
 use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, VERSION};
 use crate::kafka::{Asked, Reply, response, wire};
-use crate::world::World;
+use crate::world::{Phase, World};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::without_lock_duration;
+use hutong_protocol::model::time::Wallclock;
 
 /// Errors after which a consumer begins anew. A node's catalog may lack the topic or the level.
 const FAULTS: &[ErrorCode] = &[
@@ -27,6 +28,17 @@ const FAULTS: &[ErrorCode] = &[
 const HEADER_BYTES: usize = 5;
 
 impl World {
+    /// Notes a shard's clock after its turn, and the bounds that its queues report.
+    pub fn watch_queues(&mut self, place: Place, clock: Wallclock) {
+        let is_read =
+            self.plan.share_groups > 0 && !self.is_loaded() && self.lie != Lie::HidesBound;
+        let shares = &mut self.checks.shares;
+        shares.latest_clock = shares.latest_clock.max(clock.0);
+        for running in self.hosts[place.node].running().filter(|_| is_read) {
+            shares.note_stalls(&running.shard, clock, self.now);
+        }
+    }
+
     /// Reads and checks the response to a ShareFetch or a ShareAcknowledge.
     pub(super) fn read_share_reply(
         &mut self,
@@ -68,10 +80,13 @@ impl World {
             self.topics.stale = true;
             return Ok(Reply::Shared(None));
         }
+        // An audit writes new records.
+        let is_audited = matches!(self.phase, Phase::Auditing { .. });
         let is_asleep = self.lie == Lie::LosesWakeUp && !self.is_loaded();
         if (is_asleep || self.now > asked.sent_at + TURN)
             && ask.wait >= LONG_POLL
             && ask.records > 0
+            && !is_audited
         {
             let healed_at = self.healed_at;
             self.checker().waited(asked, ask, healed_at)?;
