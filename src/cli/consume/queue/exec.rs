@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
 
 use super::guard::Guard;
-use super::lease::{LOST, Lease, TIMED_OUT, watch};
+use super::lease::{LOST, Lease, TIMED_OUT};
 use super::task::{Outcome, Task};
 use hutong_client::records::retry::TICK;
 use hutong_protocol::kafka::share::Verdict;
@@ -71,20 +72,26 @@ impl Exec<'_> {
         thread::Builder::new()
             .spawn(move || stdin.write_all(&input))
             .context("can't start a thread")?;
+        let (ended, status) = channel();
+        thread::Builder::new()
+            .spawn(move || ended.send(child.wait()))
+            .context("can't start a thread")?;
         let (began, mut is_late) = (Instant::now(), false);
         let may_live = || {
             let _ = self.guard.limit(group, Some(lease.left()));
             !lease.is_lost() && began.elapsed() < self.timeout.saturating_add(GRACE)
         };
-        let meanwhile = || {
+        let status = loop {
+            match status.recv_timeout(TICK) {
+                Err(RecvTimeoutError::Timeout) => {}
+                status => break status?.context("can't wait for the command")?,
+            }
             if !may_live() {
                 let _ = killpg(group, Signal::SIGKILL);
             } else if began.elapsed() >= self.timeout && !std::mem::replace(&mut is_late, true) {
                 let _ = killpg(group, Signal::SIGTERM);
             }
-            None
         };
-        let status = watch(move || child.wait(), meanwhile)?.context("can't wait for sh")?;
         // The shell ends at once, while the programs below it may still clean up.
         while is_late && killpg(group, None).is_ok() && may_live() {
             thread::sleep(TICK);

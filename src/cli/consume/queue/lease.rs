@@ -1,13 +1,7 @@
 //! The time until which a job may run, because its record is locked for this worker.
 
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
-
-use anyhow::{Context, Result};
-
-use hutong_client::records::retry::TICK;
 
 /// The reasons for which the worker ends a job.
 pub const LOST: &str = "it was ended, because its lock couldn't be renewed";
@@ -45,24 +39,5 @@ impl Lease {
 
     pub fn lose(&self) {
         *self.until.lock().expect("nothing panics") = Instant::now();
-    }
-}
-
-/// Runs `work` in a thread, and calls `meanwhile` every few milliseconds. Returns the first result
-/// that either has.
-pub fn watch<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-    mut meanwhile: impl FnMut() -> Option<T>,
-) -> Result<T> {
-    let (ended, end) = channel();
-    thread::Builder::new().spawn(move || ended.send(work())).context("can't start a thread")?;
-    loop {
-        match end.recv_timeout(TICK) {
-            Err(RecvTimeoutError::Timeout) => {}
-            result => return Ok(result?),
-        }
-        if let Some(result) = meanwhile() {
-            return Ok(result);
-        }
     }
 }

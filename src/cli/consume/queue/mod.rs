@@ -96,7 +96,10 @@ pub fn run(
         let start = move |broker| spawn(scope, board, move || link(broker).run());
         spawn(scope, board, move || routes::follow(board, second, name, start));
         (0..args.jobs).for_each(|_| spawn(scope, board, || runner.run()));
-        runner.post.iter().for_each(|post| spawn(scope, board, || post.keep_probing()));
+        if let Some(post) = &runner.post {
+            spawn(scope, board, || post.keep_probing());
+            spawn(scope, board, || post.keep_watching());
+        }
         worker.work().unwrap_or_else(|error| board.lock().fail(error));
         worker.drain();
         board.close();

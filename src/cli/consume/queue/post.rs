@@ -1,18 +1,19 @@
 //! Posts a record to the endpoint of `--post`, and tells a job that fails from an endpoint that is
 //! down. A job waits for its endpoint under its lock, so that costs no delivery.
 
+use std::collections::HashMap;
 use std::io::{ErrorKind, Read};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::ensure;
 use ureq::config::Config;
 use ureq::{Agent, Error, Timeout};
 
 use super::board::Board;
-use super::lease::{LOST, Lease, TIMED_OUT, watch};
+use super::lease::{LOST, Lease, TIMED_OUT};
 use super::request::{self, CONNECT_TIMEOUT, Url};
 use super::task::{Outcome, Task};
 use crate::cli::complain;
@@ -41,6 +42,8 @@ pub struct Post<'a> {
     config: Config,
     /// Each has one connection, so that a request can be ended without the others.
     idle_agents: Mutex<Vec<Agent>>,
+    /// The requests under way, each with the time at which it began.
+    requests: Mutex<HashMap<ThreadId, (Agent, Lease, Instant)>>,
     accepted: AtomicU64,
     logged: Mutex<Option<Instant>>,
 }
@@ -60,24 +63,24 @@ impl<'a> Post<'a> {
     pub fn new(board: &'a Board, url: &'a Url, is_json: bool, timeout: Duration) -> Post<'a> {
         // As on loopback, no proxy counts: one that is meant for downloads must not get the jobs.
         let config = agent_for(&url.whole.to_string(), true, CONNECT_TIMEOUT).config().clone();
-        let (idle_agents, accepted, logged) = Default::default();
-        Post { board, url, is_json, timeout, config, idle_agents, accepted, logged }
+        let (idle_agents, requests, accepted, logged) = Default::default();
+        Post { board, url, is_json, timeout, config, idle_agents, requests, accepted, logged }
     }
 
     /// Posts a task until the endpoint has judged it.
-    pub fn run(&self, task: Task, lease: &Lease) -> Result<Outcome> {
-        let fail = |why: &str| Ok((Verdict::Release, why.to_owned()));
+    pub fn run(&self, task: &Task, lease: &Lease) -> Outcome {
+        let fail = |why: &str| (Verdict::Release, why.to_owned());
         if task.fields.iter().map(|it| it.1.len()).sum::<usize>() > POST_HEADER_BYTES_MAX {
             return fail(
                 "its key and headers are too large for HTTP: --json puts them in the body",
             );
         }
-        let (task, server, mut pause) = (Arc::new(task), &self.url.server, TICK);
+        let (server, mut pause) = (&self.url.server, TICK);
         let (mut has_broken, mut overtaken, mut accepted) = (false, 0, self.accepted.load(Relaxed));
         loop {
             let mut wait = pause;
-            match self.try_once(&task, lease)? {
-                Try::Ended(outcome) => return Ok(outcome),
+            match self.try_once(task, lease) {
+                Try::Ended(outcome) => return outcome,
                 Try::TurnedAway(status, asked) => {
                     let before = std::mem::replace(&mut accepted, self.accepted.load(Relaxed));
                     overtaken += u32::from(status != 429 && accepted > before);
@@ -113,47 +116,49 @@ impl<'a> Post<'a> {
         }
     }
 
-    fn try_once(&self, task: &Arc<Task>, lease: &Lease) -> Result<Try> {
+    fn try_once(&self, task: &Task, lease: &Lease) -> Try {
         let agents = || self.idle_agents.lock().expect("nothing panics");
+        let requests = || self.requests.lock().expect("nothing panics");
         let agent = agents().pop().unwrap_or_else(|| self.config.new_agent());
-        let (own, url, task) = (agent.clone(), self.url.whole.clone(), Arc::clone(task));
-        let (began, is_json) = (Instant::now(), self.is_json);
-        let meanwhile = || match lease.is_lost() {
-            true => Some(Err(LOST)),
-            false => (began.elapsed() >= self.timeout).then_some(Err(TIMED_OUT)),
-        };
-        let send = move || Ok(request::send(&own, url, is_json, &task));
-        let (status, retry_after) = match watch(send, meanwhile)? {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => {
+        let id = thread::current().id();
+        requests().insert(id, (agent.clone(), lease.clone(), Instant::now()));
+        let answer = request::send(&agent, self.url.whole.clone(), self.is_json, task);
+        let was_ended = requests().remove(&id).is_none();
+        let (status, retry_after) = match answer {
+            Ok(answer) => answer,
+            Err(_) if lease.is_lost() => return Try::Ended((Verdict::Release, LOST.into())),
+            Err(error) if is_unsent(&error) => return Try::Unreached(error),
+            Err(_) if was_ended => return Try::Ended((Verdict::Release, TIMED_OUT.into())),
+            Err(error) => {
                 // The server has probably closed the other kept connections, too.
                 agents().clear();
-                return Ok(if is_unsent(&error) {
-                    Try::Unreached(error)
-                } else {
-                    Try::Broken(error)
-                });
-            }
-            Err(why) => {
-                agent.shutdown();
-                // A short timeout can pass while a host that is down is still being dialed.
-                return Ok(match why == TIMED_OUT && !self.probe() {
-                    true => Try::Broken(Error::Timeout(Timeout::Global)),
-                    false => Try::Ended((Verdict::Release, why.into())),
-                });
+                return Try::Broken(error);
             }
         };
-        agents().push(agent);
+        agents().extend((!was_ended).then_some(agent));
         let (verdict, cure) = match status.as_u16() {
             200..300 => (Verdict::Accept, ""),
             300..400 => (Verdict::Release, ": give --post the URL to which it leads"),
             400 | 422 => (Verdict::Reject, ""),
             431 => (Verdict::Release, ": --json puts the key and the headers in the body"),
-            status @ (429 | 502 | 503) => return Ok(Try::TurnedAway(status, retry_after)),
+            status @ (429 | 502 | 503) => return Try::TurnedAway(status, retry_after),
             _ => (Verdict::Release, ""),
         };
         self.accepted.fetch_add((verdict == Verdict::Accept).into(), Relaxed);
-        Ok(Try::Ended((verdict, format!("status {status}{cure}"))))
+        Try::Ended((verdict, format!("status {status}{cure}")))
+    }
+
+    /// Ends the requests that take too long or have lost their locks, until the worker ends.
+    pub fn keep_watching(&self) {
+        while !self.board.lock().is_over {
+            thread::sleep(TICK);
+            let mut requests = self.requests.lock().expect("nothing panics");
+            requests
+                .extract_if(|_, (_, lease, began)| {
+                    lease.is_lost() || began.elapsed() >= self.timeout
+                })
+                .for_each(|(_, (agent, ..))| agent.shutdown());
+        }
     }
 
     /// Keeps trying the port until the worker stops, so that no job is fetched while it is down.
@@ -165,9 +170,9 @@ impl<'a> Post<'a> {
                 state if state.is_endpoint_down => DOWN_INTERVAL,
                 state if state.jobs.is_empty() => IDLE_INTERVAL,
                 _ => {
-last = Instant::now();
-continue;
-}
+                    last = Instant::now();
+                    continue;
+                }
             };
             if last.elapsed() >= interval {
                 // A server with one thread accepts nothing while it has a kept connection.

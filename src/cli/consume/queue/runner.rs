@@ -74,7 +74,7 @@ impl<'a> Runner<'a> {
         drop(printer);
         let ((verdict, why), offset, delivery) = match (found, &self.exec, &self.post) {
             (Some((task, offset, nth)), Some(exec), _) => (exec.run(task, lease)?, offset, nth),
-            (Some((task, offset, nth)), _, Some(post)) => (post.run(task, lease)?, offset, nth),
+            (Some((task, offset, nth)), _, Some(post)) => (post.run(&task, lease), offset, nth),
             _ => {
                 self.board.finish(id, verdicts, count);
                 return Ok(());
