@@ -14,8 +14,9 @@ use crate::system::System;
     name = "hutong-compare",
     about = "Hutong, Kafka and NATS under the same load, on the same CPUs and the same disk",
     after_long_help = "Needs mvn and a JDK 17 or later (for Kafka), go (for NATS), cc and \
-                       librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Limited disks \
-                       need root and xfsprogs. A full run takes about 28 minutes.\n\
+                       librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Rented disks \
+                       need root, xfsprogs, libfuse3-dev and 12 GB of memory. A full run takes \
+                       about 50 minutes.\n\
                        Each row is saved when it is done, and replaces the same row of an earlier \
                        run.\n\
                        If HUTONG_BIN names a broker with hutong-load beside it, nothing is built.\n\
@@ -24,7 +25,7 @@ use crate::system::System;
 )]
 pub struct Args {
     /// Seconds of a round. With fewer than a load's own, it may not reach its steady state
-    /// [default: 1.5 to 8, by load]
+    /// [default: 1.5 to 10, by load]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub seconds: Option<f64>,
 

@@ -54,7 +54,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Returns when topics can be made. A limited disk has room for `bytes`.
+    /// Returns when topics can be made. A rented disk has room for `bytes`.
     ///
     /// # Errors
     /// A sentence with its last words.
@@ -88,7 +88,7 @@ impl Broker {
                 let flushes_all = setup.system == System::KafkaFlush;
                 kafka.prepare(folder, &Node { index, ports: &ports, flushes_all, tls })?
             };
-            let mut command = broker.disk.hold(pinned(&cpus, &command));
+            let mut command = pinned(&cpus, &command);
             let log = place.work.path().join(format!("node-{index}.log"));
             broker.nodes.push(Process::start(setup.system.title(), &mut command, &log)?);
         }

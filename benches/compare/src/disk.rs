@@ -13,24 +13,15 @@ use nix::sys::stat::{major, minor};
 use crate::child::{Scratch, output_of};
 use crate::volume::Volume;
 
-/// Bytes that a limited disk reads in a second, and bytes that it writes.
+/// Bytes that a rented disk reads and writes in a second.
 pub const LIMIT: u64 = 125_000_000;
 /// Without a bound for dirty pages, a large page cache would hide the limit for a whole run.
 const DIRTY_BYTES_MAX: u64 = 256 << 20;
-pub const CGROUPS: &str = "/sys/fs/cgroup";
-
-/// A limit for each second, by its names in version 1 and in version 2 of cgroups.
-pub type Limit = (&'static str, &'static str);
-pub const READ_BYTES: Limit = ("read_bps", "rbps");
-pub const WRITE_BYTES: Limit = ("write_bps", "wbps");
-pub const WRITES: Limit = ("write_iops", "wiops");
 
 /// The kinds of disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Own,
-    LimitedExt4,
-    LimitedXfs,
     /// On a [`Volume`].
     RentedExt4,
     RentedXfs,
@@ -43,15 +34,12 @@ pub struct Disk {
     number: String,
     loop_device: Option<String>,
     is_mounted: bool,
-    /// Version 2 of cgroups has no limits in its root, so brokers must join this group.
-    cgroup: Option<PathBuf>,
     volume: Option<Volume>,
     _folder: Scratch,
 }
 
 impl Disk {
-    /// Makes it below `folder`. A limited disk has room for `bytes`, and no limit yet. A rented one
-    /// runs on `cpu`.
+    /// Makes it below `folder`. A rented disk runs on `cpu`, with room for `bytes` and no limit yet.
     ///
     /// # Errors
     /// A sentence on what is missing.
@@ -62,7 +50,6 @@ impl Disk {
             number: String::new(),
             loop_device: None,
             is_mounted: false,
-            cgroup: None,
             volume: None,
             _folder: Scratch::new(folder)?,
         };
@@ -70,32 +57,21 @@ impl Disk {
         let mkfs: &[&str] = match kind {
             Kind::Own => &[],
             // A lazy initialization would write while the load runs.
-            Kind::LimitedExt4 | Kind::RentedExt4 => {
-                &["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard"]
-            }
-            Kind::LimitedXfs | Kind::RentedXfs => &["mkfs.xfs", "-qK"],
+            Kind::RentedExt4 => &["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard"],
+            Kind::RentedXfs => &["mkfs.xfs", "-qK"],
         };
-        if matches!(kind, Kind::RentedExt4 | Kind::RentedXfs) {
-            disk.volume = Some(Volume::start(&image, bytes, cpu)?);
-        }
         if kind != Kind::Own {
-            disk.mount(&image, bytes, mkfs)
-                .context("a limited disk needs root and a loop device")?;
+            disk.volume = Some(Volume::start(&image, bytes, cpu)?);
+            disk.mount(&image, mkfs).context("a rented disk needs root and a loop device")?;
         }
         disk.number = device_of(&disk.path)?;
         if kind != Kind::Own {
-            disk.prepare_limit().context(
-                "a limited disk needs Linux 6.2, and a cgroup controller that root may write to: \
-                 blkio of version 1, or io and memory of version 2",
-            )?;
+            disk.bound_caches().context("a rented disk needs Linux 6.2")?;
         }
         Ok(disk)
     }
 
-    fn mount(&mut self, image: &Path, bytes: u64, mkfs: &[&str]) -> anyhow::Result<()> {
-        if self.volume.is_none() {
-            output_of(Command::new("fallocate").args(["-l", &bytes.to_string()]).arg(image))?;
-        }
+    fn mount(&mut self, image: &Path, mkfs: &[&str]) -> anyhow::Result<()> {
         let mut attach = Command::new("losetup");
         let device = output_of(attach.args(["--find", "--show", "--direct-io=on"]).arg(image))?;
         let device = self.loop_device.insert(device);
@@ -105,19 +81,9 @@ impl Disk {
         Ok(())
     }
 
-    fn prepare_limit(&mut self) -> anyhow::Result<()> {
-        let root = Path::new(CGROUPS);
-        if self.volume.is_some() {
-            // A cloud's volume has no cache to flush.
-            put(&self.write_cache(), "write through")?;
-        } else if !root.join("blkio").is_dir() {
-            // Writeback is only charged to a group that has the controller of memory as well.
-            put(&root.join("cgroup.subtree_control"), "+io +memory")?;
-            let group = root.join(format!("hutong-compare-{}", std::process::id()));
-            fs::create_dir(&group).with_context(|| format!("can't make {}", group.display()))?;
-            self.cgroup = Some(group);
-        }
-        self.limit(false)?;
+    fn bound_caches(&self) -> anyhow::Result<()> {
+        // A cloud's volume has no cache to flush.
+        put(&self.write_cache(), "write through")?;
         put(&self.bdi("max_bytes"), &DIRTY_BYTES_MAX.to_string())?;
         put(&self.bdi("strict_limit"), "1")
     }
@@ -125,19 +91,9 @@ impl Disk {
     /// Sets or lifts the limit. The machine's own disk has none.
     ///
     /// # Errors
-    /// The kernel refuses.
+    /// The rented disk has ended.
     pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
-        if let Some(volume) = &self.volume {
-            return volume.limit(is_on);
-        }
-        if self.loop_device.is_none() {
-            return Ok(());
-        }
-        let group = self.cgroup.clone().unwrap_or_else(|| Path::new(CGROUPS).join("blkio"));
-        let rate = if is_on { LIMIT } else { 0 };
-        [READ_BYTES, WRITE_BYTES]
-            .iter()
-            .try_for_each(|it| throttle(&group, &self.number, *it, rate))
+        self.volume.as_ref().map_or(Ok(()), |volume| volume.limit(is_on))
     }
 
     fn write_cache(&self) -> PathBuf {
@@ -150,15 +106,6 @@ impl Disk {
 
     pub fn path(&self) -> &Path {
         &self.path
-    }
-
-    /// The same command under this disk's limit.
-    pub fn hold(&self, command: Command) -> Command {
-        let Some(group) = &self.cgroup else { return command };
-        let mut held = Command::new("sh");
-        held.args(["-c", r#"echo $$ >"$0" && exec "$@""#]).arg(group.join("cgroup.procs"));
-        held.arg(command.get_program()).args(command.get_args());
-        held
     }
 
     /// The bytes that the device has read and written. `None` if the folder isn't on one device.
@@ -204,9 +151,8 @@ impl Drop for Disk {
         let _ = put(&self.write_cache(), "write back");
         self.is_mounted = self.is_mounted && !unmount(&self.path);
         let is_detached = works(Command::new("losetup").args(["--detach", device]));
-        let cgroup_is_gone = self.cgroup.iter().all(|group| fs::remove_dir(group).is_ok());
-        if self.is_mounted || !is_detached || !cgroup_is_gone {
-            eprintln!("hutong-compare: can't remove {device} with its mount and its cgroup");
+        if self.is_mounted || !is_detached {
+            eprintln!("hutong-compare: can't remove {device} with its mount");
         }
     }
 }
@@ -215,18 +161,6 @@ impl Drop for Disk {
 pub fn device_of(path: &Path) -> anyhow::Result<String> {
     let device = fs::metadata(path).context("can't look at the disk")?.dev();
     Ok(format!("{}:{}", major(device), minor(device)))
-}
-
-/// Limits the processes of a cgroup on a device. A rate of 0 lifts the limit.
-pub fn throttle(group: &Path, device: &str, (old, new): Limit, rate: u64) -> anyhow::Result<()> {
-    if !group.join("io.max").exists() {
-        return put(
-            &group.join(format!("blkio.throttle.{old}_device")),
-            &format!("{device} {rate}"),
-        );
-    }
-    let rate = if rate > 0 { rate.to_string() } else { "max".into() };
-    put(&group.join("io.max"), &format!("{device} {new}={rate}"))
 }
 
 /// Returns whether it worked. The I/O of a killed process may take a moment to end.

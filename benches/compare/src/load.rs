@@ -71,6 +71,7 @@ pub struct Load {
     pub by_default: bool,
 }
 
+const ALONE: &[System] = &[System::Hutong];
 const TWO: &[System] = &[System::Hutong, System::Kafka];
 const THREE: &[System] = &[System::Hutong, System::Kafka, System::KafkaFlush];
 
@@ -98,9 +99,9 @@ const JAVA: Load = Load {
 
 const FULL: Load = Load {
     name: "full",
-    title: "as fast as it goes, limited ext4",
+    title: "as fast as it goes, rented ext4",
     options: "batch.size=131072 linger.ms=5",
-    disk: Kind::LimitedExt4,
+    disk: Kind::RentedExt4,
     lead: 16.0,
     round: 8.0,
     begins_empty: true,
@@ -109,7 +110,7 @@ const FULL: Load = Load {
 
 const STEADY: Load = Load {
     name: "steady",
-    title: "70,000 records/s, limited ext4",
+    title: "70,000 records/s, rented ext4",
     rate: 70_000,
     lead: 24.0,
     round: 6.0,
@@ -128,7 +129,7 @@ const DEFAULTS: Load = Load {
     ..JAVA
 };
 
-/// Each load on the rented disk lasts until Hutong settles its records.
+/// Each load of this table lasts until Hutong settles its records.
 const RENTED: Load = Load {
     name: "rented",
     title: "30,000 records/s, from second 70",
@@ -142,7 +143,6 @@ const RENTED: Load = Load {
     round: 10.0,
     begins_empty: true,
     systems: TWO,
-    by_default: false,
     ..JAVA
 };
 
@@ -159,6 +159,7 @@ const DEADLINE: Load = Load {
     title: "70,000 records/s, a thousandth with a deadline of a week, from second 70",
     serve: "--journal-bytes 128MiB",
     deadline: Some(7 * 24 * 3_600_000),
+    systems: ALONE,
     rate: 70_000,
     ..RENTED
 };
@@ -260,11 +261,11 @@ pub const ALL: &[Load] = &[
     STEADY,
     Load {
         name: "backlog",
-        title: "30,000 records/s while a backlog is read, limited ext4",
+        title: "30,000 records/s while a backlog is read, rented ext4",
         table: Table::Sustained,
         options: "enable.idempotence=true",
         reader: Reader::Backlog,
-        disk: Kind::LimitedExt4,
+        disk: Kind::RentedExt4,
         rate: 30_000,
         lead: 3.0,
         round: 3.0,
@@ -277,7 +278,7 @@ pub const ALL: &[Load] = &[
         lead: 40.0,
         round: 8.0 / 3.0,
         begins_empty: true,
-        systems: &[System::Hutong],
+        systems: ALONE,
         ..SINGLE
     },
     Load { name: "rate-1000", title: "1,000 records/s", rate: 1000, ..LIBRDKAFKA },
@@ -334,8 +335,8 @@ pub const ALL: &[Load] = &[
     },
     Load {
         name: "full-xfs",
-        title: "as fast as it goes, limited XFS",
-        disk: Kind::LimitedXfs,
+        title: "as fast as it goes, rented XFS",
+        disk: Kind::RentedXfs,
         systems: TWO,
         lead: 15.0,
         round: 5.0,
@@ -343,8 +344,8 @@ pub const ALL: &[Load] = &[
     },
     Load {
         name: "steady-xfs",
-        title: "70,000 records/s, limited XFS",
-        disk: Kind::LimitedXfs,
+        title: "70,000 records/s, rented XFS",
+        disk: Kind::RentedXfs,
         systems: TWO,
         lead: 25.0,
         round: 5.0,
@@ -355,9 +356,21 @@ pub const ALL: &[Load] = &[
     DEADLINE,
     Load { name: "deadline-30s", title: "the same with 30 s", deadline: Some(30_000), ..DEADLINE },
     JOURNALS,
-    Load { name: "replay-ext4", title: "as `replay`", disk: Kind::RentedExt4, ..REPLAY },
+    Load {
+        name: "replay-ext4",
+        title: "as `replay`",
+        disk: Kind::RentedExt4,
+        systems: ALONE,
+        ..REPLAY
+    },
     Load { name: "deadline-ext4", title: "as `deadline`", disk: Kind::RentedExt4, ..DEADLINE },
-    Load { name: "journals-ext4", title: "as `journals`", disk: Kind::RentedExt4, ..JOURNALS },
+    Load {
+        name: "journals-ext4",
+        title: "as `journals`",
+        disk: Kind::RentedExt4,
+        systems: ALONE,
+        ..JOURNALS
+    },
     THREE_NODES,
     TXN_ONE,
     Load {

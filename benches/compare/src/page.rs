@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use hutong_hlog::units::{count, duration};
 
 use crate::claims::{self, AIMS, Bound};
-use crate::load::Table;
+use crate::load::{self, Client, Table};
 use crate::results::{Figure, Results, Row};
 use crate::system::System;
 
@@ -143,7 +143,7 @@ fn comparison(results: &Results, row: &Row) -> String {
         (_, Some(ratio)) => format!("{} times the {}", number(ratio), name(figure)),
         (Some(ours), _) if ours.missed_rate => "no claim".into(),
         (Some(ours), _) if !ours.figures.is_empty() && !row.figures.is_empty() => {
-            "no claim: the rounds differ by more".into()
+            "within noise".into()
         }
         _ => String::new(),
     }
@@ -165,22 +165,30 @@ fn remarks(rows: &[&Row]) -> String {
     if list.is_empty() { list } else { format!("\n{list}") }
 }
 
-/// The four figures of the README.
+/// The figures of the README.
 fn headlines(results: &Results) -> String {
-    let mut figures = vec![
-        ("MB/s from Java's producer, on a disk of 125 MB/s".into(), "full", Figure::Megabytes),
-        ("CPU seconds a GB, at 70,000 records/s on that disk".into(), "steady", Figure::Cpu),
-        ("requests/s with one small record each".into(), "single", Figure::Rate),
+    let fixed = [
+        ("MB/s on a rented disk of 125 MB/s", "full", Figure::Megabytes),
+        ("CPU seconds a GB, at 70 MB/s on that disk", "steady", Figure::Cpu),
+        ("p99 to the consumer at that rate, during a replay", "replay", Figure::ConsumerP99),
+        ("requests/s with one small record each, 4,096 in flight", "single", Figure::Rate),
     ];
+    let mut figures = fixed.map(|(what, load, figure)| (what.to_owned(), load, figure)).to_vec();
     figures.extend(claims::worst(results).map(|(row, figure, _)| {
-        let what = format!("the worst beside Kafka: the {} with {}", name(figure), row.title);
+        let what = format!("Kafka wins most: the {} with {}", name(figure), row.title);
         (what, &row.load[..], figure)
     }));
-    let mut text = head(&["", "Hutong, on disk", "Kafka, in memory"]);
+    figures.push(("bytes written for one, at 1 MB/s".into(), "rate-1000", Figure::Written));
+    let mut text = head(&["", "client", "Hutong, on disk", "Kafka, in memory"]);
     for (what, load, figure) in figures {
         let of = |system| Some(shown(figure, results.row(load, system)?.figures.get(&figure)?.all));
         let [ours, theirs] = [System::Hutong, System::Kafka].map(|it| of(it).unwrap_or_default());
-        text += &line(&[what, ours, theirs]);
+        let client = match load::ALL.iter().find(|it| it.name == load).map(|it| it.client) {
+            Some(Client::Java) => "Java",
+            Some(Client::Librdkafka) => "librdkafka",
+            _ => "`hutong-load`",
+        };
+        text += &line(&[what, client.into(), ours, theirs]);
     }
     text
 }

@@ -9,13 +9,12 @@ use clap::Args;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::disks::Disks;
+use super::disks::{Disks, WRITES};
 use super::rig::*;
 use super::table::Table;
 use crate::args::seconds;
 use crate::broker::free_ports;
 use crate::child::{go_on, output_of};
-use crate::disk::WRITES;
 use hutong_hlog::log::LogReader;
 
 const FOLDERS: [&str; 3] = ["1", "2", "3"];

@@ -11,9 +11,15 @@ use nix::sys::mman::{MmapAdvise, madvise};
 
 use super::rig::{command, now, run};
 use crate::child::output_of;
-use crate::disk::{
-    CGROUPS, Limit, READ_BYTES, WRITE_BYTES, device_of, files, put, throttle, unmount,
-};
+use crate::disk::{device_of, files, put, unmount};
+
+const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// A limit for each second, by its names in version 1 and in version 2 of cgroups.
+pub type Limit = (&'static str, &'static str);
+const READ_BYTES: Limit = ("read_bps", "rbps");
+pub const WRITE_BYTES: Limit = ("write_bps", "wbps");
+pub const WRITES: Limit = ("write_iops", "wiops");
 
 /// A cgroup for this process and all that it starts. Make it first, so that it is dropped last.
 pub struct Disks {
@@ -81,6 +87,18 @@ impl Drop for Disks {
             eprintln!("hutong-bench: can't remove {} or its disks", self.cgroup.display());
         }
     }
+}
+
+/// Limits the processes of a cgroup on a device. A rate of 0 lifts the limit.
+fn throttle(group: &Path, device: &str, (old, new): Limit, rate: u64) -> Result<()> {
+    if !group.join("io.max").exists() {
+        return put(
+            &group.join(format!("blkio.throttle.{old}_device")),
+            &format!("{device} {rate}"),
+        );
+    }
+    let rate = if rate > 0 { rate.to_string() } else { "max".into() };
+    put(&group.join("io.max"), &format!("{device} {new}={rate}"))
 }
 
 /// The files below a folder whose names begin and end so.

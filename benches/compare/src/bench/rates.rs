@@ -7,12 +7,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 
-use super::disks::Disks;
+use super::disks::{Disks, WRITE_BYTES, WRITES};
 use super::rig::*;
 use super::table::{Table, say};
 use crate::args::seconds;
 use crate::broker::free_ports;
-use crate::disk::{WRITE_BYTES, WRITES};
 
 /// Each line has a title, and the arguments of `hutong-load`.
 const CEILING: &str = "\

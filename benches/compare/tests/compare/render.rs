@@ -87,8 +87,7 @@ fn rows_claim_only_what_their_rounds_allow_and_tell_what_failed() {
         "| load | system | requests/s | p99 | Hutong has |\n|---|---|---|---|---|",
         "| `sparse` few | Hutong | 2,000 | 2.00 ms (1.90 ms to 2.00 ms) | |",
         "| | Kafka | 2,000 | 8.00 ms (7.00 ms to 8.00 ms) | 0.25 times the p99 |",
-        "| | Kafka, flushing | 2,000 | 9.00 ms (1.00 ms to 9.00 ms) | no claim: the rounds differ \
-         by more |",
+        "| | Kafka, flushing | 2,000 | 9.00 ms (1.00 ms to 9.00 ms) | within noise |",
         "| | NATS | 2,000 | 8.00 ms (7.00 ms to 8.00 ms) | no claim: the rate wasn't held |",
         "| | NATS, syncing | failed | | |\n",
         "- `sparse` of NATS, syncing: failed: (b) 'x'.\n",
