@@ -77,6 +77,14 @@ pub struct Index {
     evicted_max_timestamp: Option<i64>,
 }
 
+/// Frees the memory of a partition that is no longer busy. A small list keeps its room, or many
+/// quiet partitions would allocate for each run.
+fn free_unused<T>(list: &mut VecDeque<T>) {
+    if list.capacity() > 4 * list.len() + 64 {
+        list.shrink_to(2 * list.len());
+    }
+}
+
 impl Index {
     /// Adds the newest run.
     pub fn append(&mut self, run: RunPlace) {
@@ -99,6 +107,7 @@ impl Index {
                 self.landmarks.push_back(landmark);
             }
         }
+        free_unused(&mut self.recent);
     }
 
     /// Forgets the runs in entries from `cut` on, which have `bytes` bytes of this partition. Their
@@ -123,6 +132,7 @@ impl Index {
         if all_recent {
             self.landmarks.clear();
         }
+        free_unused(&mut self.landmarks);
     }
 
     /// The first offset that the index can find.
@@ -360,4 +370,29 @@ impl Retention {
 fn is_far(last: &Landmark, next: &Landmark) -> bool {
     next.bytes_before - last.bytes_before >= LANDMARK_BYTES
         || next.entry.0 - last.entry.0 >= LANDMARK_JOURNAL_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_was_busy_frees_its_memory() {
+        let mut index = Index::default();
+        for number in 0..10_000 {
+            let (base_offset, last_offset) = (Offset(number), Offset(number));
+            let (entry, bytes) = (Position(number as u64 * LANDMARK_BYTES), LANDMARK_BYTES as u32);
+            index.append(RunPlace {
+                base_offset,
+                last_offset,
+                entry,
+                at: 0,
+                bytes,
+                max_timestamp: 0,
+            });
+        }
+        index.evict_before(Position(u64::MAX));
+        index.trim(Offset(10_000));
+        assert!(index.recent.capacity() + index.landmarks.capacity() < 10);
+    }
 }

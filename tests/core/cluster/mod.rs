@@ -1,6 +1,7 @@
 //! Tests of three nodes with one shard each, through their inputs and outputs: who leads, when
 //! records are acknowledged, and what is left when a node dies.
 
+mod ageing;
 mod answers;
 mod assignments;
 mod balance;

@@ -197,6 +197,7 @@ impl<P> Peers<P> {
             NodeAddress { node: hello.node, host: at.host.clone(), port: at.port, directory }
         });
         self.plan(hello.node, now);
+        self.events.extend(self.absent.take(&hello.node).map(PeerEvent::Back));
         self.events.push(PeerEvent::Up {
             node: hello.node,
             shards: hello.shards,

@@ -94,6 +94,8 @@ pub enum PeerEvent {
     Lost { reason: String },
     /// A connection was closed because it lacks the right for this action.
     Denied { connection: ConnectionId, action: String, why: String },
+    /// A node that was logged as gone has passed the handshake.
+    Back(NodeId),
     /// A line for the log.
     Note(String),
 }

@@ -109,6 +109,8 @@ pub struct Peers<P> {
     unsent_bytes_max: usize,
     /// The connection to each shard that has passed the handshake.
     up: BTreeMap<Place, ConnectionId>,
+    /// The nodes of which the log has said that they can't be reached.
+    absent: BTreeSet<NodeId>,
     dials: Dials,
     missed: Missed,
     dialed: u64,
@@ -166,6 +168,7 @@ impl<P> Peers<P> {
             epoch: 0,
             links: BTreeMap::new(),
             up: BTreeMap::new(),
+            absent: BTreeSet::new(),
             dials: Dials::default(),
             missed: Missed::default(),
             dialed: 0,
@@ -201,6 +204,7 @@ impl<P> Peers<P> {
         self.epoch = layout.epoch;
         self.members = layout.nodes.keys().copied().collect();
         let nodes: Vec<NodeId> = self.members.iter().copied().collect();
+        self.absent.retain(|node| nodes.contains(node));
         self.say_farewell(now);
         self.dials.forget_all_but(&nodes);
         for node in nodes {
@@ -266,11 +270,7 @@ impl<P> Peers<P> {
         if let Some(place) = self.dials.failed(connection, now) {
             // It may come back with another release.
             self.of_oldest.remove(&place);
-            let first = self.dials.failures(place) == 1;
-            if first {
-                let (node, shard) = (place.node, place.shard);
-                self.note(format!("can't reach node {node}, shard {shard}: {reason}"));
-            }
+            self.note_absence(place, reason);
             // The node may have fewer shards than before, but its shard 0 always exists.
             self.plan(place.node, now);
         }
@@ -450,7 +450,10 @@ impl<P> Peers<P> {
             Some((*connection, why))
         });
         for (connection, why) in given_up.collect::<Vec<_>>() {
-            self.note(format!("{} {why}", self.who(connection)));
+            match self.place_of_link(connection).filter(|it| self.members.contains(&it.node)) {
+                Some(place) => self.note_absence(place, &format!("it {why}")),
+                None => self.note(format!("{} {why}", self.who(connection))),
+            }
             self.close(connection, now);
         }
         self.greet_missed(now);
@@ -528,10 +531,20 @@ impl<P> Peers<P> {
         self.forget(connection, now);
     }
 
+    fn place_of_link(&self, connection: ConnectionId) -> Option<Place> {
+        let link = self.links.get(&connection)?;
+        link.peer.map(|peer| peer.place).or(link.dialed)
+    }
+
+    /// Logs that a node is gone, once until its next handshake.
+    fn note_absence(&mut self, Place { node, shard }: Place, reason: &str) {
+        if self.absent.insert(node) {
+            self.note(format!("can't reach node {node}, shard {shard}: {reason}"));
+        }
+    }
+
     fn who(&self, connection: ConnectionId) -> String {
-        let link = self.links.get(&connection);
-        let place = link.and_then(|link| link.peer.map(|peer| peer.place).or(link.dialed));
-        match place {
+        match self.place_of_link(connection) {
             Some(Place { node, shard }) => format!("node {node}, shard {shard}"),
             None => "somebody who hasn't said who it is".into(),
         }

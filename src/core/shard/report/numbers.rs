@@ -13,7 +13,7 @@ use crate::shard::replication::snapshot_transfer::transfers::SnapshotMetrics;
 use crate::shard::{Shard, State};
 pub use crate::transactions::Numbers as TransactionNumbers;
 use hutong_protocol::model::ack_level::AckLevel;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Wallclock;
 
@@ -44,6 +44,8 @@ pub struct ShardNumbers {
     /// read.
     pub scrub_rounds: u64,
     pub scrub_bytes: u64,
+    /// The other nodes of the cluster, and whether each is connected. Only shard 0 lists them.
+    pub others: Vec<(NodeId, bool)>,
     /// How many shards of other nodes this shard is connected to.
     pub peers: usize,
     /// How many requests to these shards are waiting for a response.
@@ -126,7 +128,10 @@ impl<P: Page> Shard<P> {
         let traffic = &self.connections.traffic;
         let layout = self.control.layout().filter(|_| self.config.shard.0 == 0);
         let racks = layout.into_iter().flat_map(|layout| layout.stopped_by_rack());
+        let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
+        let others = nodes.filter(|node| *node != self.config.node);
         ShardNumbers {
+            others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,
             connections: self.connections.count(),

@@ -195,13 +195,18 @@ impl<P: Page> Settle<'_, P> {
 
     /// Takes a checkpoint if only the last one keeps a segment or a tombstone.
     fn save_releases(&mut self, needed: Position) {
-        let is_awaited = self.tombstones_await_checkpoint();
+        let (is_awaited, size) = (self.tombstones_await_checkpoint(), self.journal_size());
         let log = &mut self.group.log;
         let segment = |position| log.journal.locate(position).0;
         let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
         let doomed = self.plan.passes.must_go();
         let ends_doomed = log.checkpoint.position < doomed && doomed <= needed;
-        if (frees || is_awaited || ends_doomed) && !log.checkpoint.is_writing() {
+        // A journal of offsets, or of records that expire in it, has nothing to settle.
+        let saved = log.checkpoint.position;
+        let is_long = segment(saved) < segment(needed)
+            && log.applied().end.0.saturating_sub(saved.0) > size
+            && !log.checkpoint.has_failed();
+        if (frees || is_long || is_awaited || ends_doomed) && !log.checkpoint.is_writing() {
             log.checkpoint.hurry(log.applied().end);
         }
     }

@@ -218,6 +218,10 @@ impl<P: Page> Shard<P> {
                 self.settle(group, now, |settle| settle.on_answer(from, number, answer));
             }
             PeerEvent::Lost { reason } => self.outputs.push_back(Output::Fatal { reason }),
+            PeerEvent::Back(node) => {
+                let line = format!("node {node} can be reached now");
+                self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+            }
             PeerEvent::Note(line) => {
                 self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
             }
