@@ -59,10 +59,10 @@ pub fn size(text: &str) -> Result<u64, String> {
     let at = text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len());
     let shift = match text[at..].trim().to_ascii_lowercase().as_str() {
         "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        "t" | "tb" | "tib" => 40,
+        "k" | "kb" | "ki" | "kib" => 10,
+        "m" | "mb" | "mi" | "mib" => 20,
+        "g" | "gb" | "gi" | "gib" => 30,
+        "t" | "tb" | "ti" | "tib" => 40,
         _ => return Err(wrong()),
     };
     let (whole, fraction) = text[..at].split_once('.').unwrap_or((&text[..at], ""));
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn sizes_are_read_as_people_write_them() {
-        for text in ["1572864", "1536k", "1.5MiB", "1.50 MB", " 1536 KiB"] {
+        for text in ["1572864", "1536k", "1.5MiB", "1.5Mi", "1.50 MB", " 1536 KiB"] {
             assert_eq!(size(text), Ok(3 << 19), "{text}");
         }
         for text in ["", ".", "1.5", "1.000MB", "1,5MB", "1.2.3M", "-1", "12 parsecs", "99999999T"]
