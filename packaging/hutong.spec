@@ -55,6 +55,7 @@ fi
 /usr/lib/sysusers.d/hutong.conf
 /usr/share/bash-completion/completions/hutong
 /usr/share/fish/vendor_completions.d/hutong.fish
+/usr/share/hutong
 /usr/share/zsh/site-functions/_hutong
 %doc /usr/share/man/man1/hutong*
 %license /usr/share/licenses/hutong

@@ -118,9 +118,9 @@ wait_for_nodes() {
     starting=()
 }
 
-# start_member DATA_DIR LOG N: start_node for node N of three, which listens on $port + N.
+# start_member DATA_DIR LOG N [OPTION]...: start_node for node N of three, which listens on $port + N.
 start_member() {
-    start_node "$1" "$2" --node-id "$3" --cluster-id test --shards 1 --segment-bytes 32MiB \
+    start_node "$1" "$2" --node-id "$3" --cluster-id test --shards 1 --segment-bytes 32MiB "${@:4}" \
         --peers "1@127.0.0.1:$((port + 1)),2@127.0.0.1:$((port + 2)),3@127.0.0.1:$((port + 3))"
 }
 

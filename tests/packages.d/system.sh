@@ -100,6 +100,7 @@ test_deb() {
     boot
     on 'apt-get install -y /packages/1/*.deb' >/dev/null
     first_steps
+    says HutongNoLeader on 'cat /usr/share/hutong/alerts.yml'
     says hutong on 'source /usr/share/bash-completion/completions/hutong; complete -p hutong'
     step "deb: confined, on loopback, with io_uring and pinned; a reload"
     check_confinement

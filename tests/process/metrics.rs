@@ -306,8 +306,8 @@ fn the_documents_name_what_there_is() {
             .filter(|l| !l.is_empty())
             .map(|l| l.trim_matches('`').into())
             .collect();
-        // Only a cluster has samples of that one, and the tests of zones read them.
-        if name != "hutong_rack_groups_at_risk" {
+        // Only a cluster has samples of these, and the tests of zones and alerts read them.
+        if !["hutong_rack_groups_at_risk", "hutong_peer_up"].contains(&name) {
             assert_eq!(told.labels(name), labels, "{name}");
         }
     }

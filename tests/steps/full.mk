@@ -94,3 +94,4 @@ $(call step,quiet-restarts,$(both),$(process) --include-ignored restart_time:: s
 $(call script,quiet-zones,tests/interop/zones)
 $(call script,quiet-pauses,tests/interop/pauses)
 $(call script,quiet-mirror-costs,tests/interop/mirror --only mirror-costs)
+$(call script,quiet-alerts,tests/alerts)

@@ -133,6 +133,9 @@ pub fn page(
         for (rack, groups) in &report.core.racks {
             page.number(families::RACK_RISK, [rack], *groups);
         }
+        for (node, is_up) in &report.core.others {
+            page.number(families::PEER_UP, [&node.to_string()], *is_up);
+        }
         security::of_shard(&mut page, &shard, report);
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
@@ -151,9 +154,10 @@ fn consumer_groups(page: &mut Page, consumers: &ConsumerGroups) {
         page.number(families::CONSUMER_MEMBERS, [&group.id], group.members);
         page.number(families::CONSUMER_PARTITIONS, [&group.id], group.partitions);
         page.number(families::CONSUMER_TOTAL_LAG, [&group.id], group.lag);
-        for (topic, partition, lag) in &group.each {
+        for (topic, partition, lag, offset) in &group.each {
             let partition = partition.to_string();
             page.number(families::CONSUMER_LAG, [&group.id, topic, &partition], *lag);
+            page.number(families::CONSUMER_OFFSET, [&group.id, topic, &partition], *offset);
         }
     }
     page.number(families::CONSUMER_OMITTED, [], consumers.omitted);

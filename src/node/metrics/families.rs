@@ -190,6 +190,8 @@ families! {
     JOURNAL_READS "hutong_journal_reads_total" Counter ["shard"]
         "Reads of journals on disk, for consumers who are behind."
 
+    PEER_UP "hutong_peer_up" Gauge ["peer"]
+        "Whether this node has a connection to that other node of its cluster."
     PEERS "hutong_peers_connected" Gauge ["shard"]
         "Shards of other nodes that this one has a connection to."
     PEER_REQUESTS "hutong_peer_requests_unanswered" Gauge ["shard"]
@@ -329,6 +331,9 @@ families! {
     CONSUMER_LAG "hutong_consumer_group_lag_records" Gauge
         ["consumer_group", "topic", "partition"]
         "Records behind a consumer group's committed offset of a partition."
+    CONSUMER_OFFSET "hutong_consumer_group_committed_offset" Gauge
+        ["consumer_group", "topic", "partition"]
+        "That offset. It stands still while the consumer is stuck."
     CONSUMER_OMITTED "hutong_consumer_lag_omitted_partitions" Gauge []
         "Partitions of consumer groups that aren't told one by one, as there are too many."
     CONSUMER_UNKNOWN "hutong_consumer_lag_unknown_partitions" Gauge []

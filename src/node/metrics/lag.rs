@@ -43,8 +43,8 @@ pub struct ConsumerGroupLag {
     pub partitions: usize,
     /// How many records it lags behind, in all partitions together.
     pub lag: u64,
-    /// Topic, partition and lag of each partition, unless these are omitted.
-    pub each: Vec<(String, i32, u64)>,
+    /// Topic, partition, lag and committed offset of each partition, unless these are omitted.
+    pub each: Vec<(String, i32, u64, u64)>,
 }
 
 /// The mailbox of a shard, if the shard answers.
@@ -196,7 +196,12 @@ impl ConsumerGroups {
         for (topics, part) in parts().filter(|(_, part)| !omitted.contains(&part.id)) {
             let each = part.offsets.iter().filter_map(|offset| {
                 let lag = lag(&offset.key, offset.offset)?;
-                Some((topics[offset.topic].clone(), offset.partition, lag))
+                Some((
+                    topics[offset.topic].clone(),
+                    offset.partition,
+                    lag,
+                    offset.offset.max(0) as u64,
+                ))
             });
             groups.entry(&part.id).or_default().each.extend(each);
         }
@@ -279,7 +284,7 @@ mod tests {
         let group = &told.groups[0];
         assert_eq!((told.unknown, group.partitions, group.lag), (1, 3, 3));
         // This offset was committed after the end was read, so it isn't behind.
-        assert_eq!(group.each, [("t".to_owned(), 0, 3), ("t".to_owned(), 2, 0)]);
+        assert_eq!(group.each, [("t".to_owned(), 0, 3, 7), ("t".to_owned(), 2, 0, 7)]);
     }
 
     #[test]
@@ -289,7 +294,7 @@ mod tests {
         let ends = [(0, ends(9, 10)), (1, ends(5, 10)), (2, ends(10, 10))];
         let ends: Ends = ends.map(|(key, ends)| (PartitionKey(key), ends)).into();
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
-        let each: Vec<u64> = told.groups[0].each.iter().map(|(_, _, lag)| *lag).collect();
+        let each: Vec<u64> = told.groups[0].each.iter().map(|(_, _, lag, _)| *lag).collect();
         assert_eq!((each, told.groups[0].lag), (vec![1, 3, 0], 4));
     }
 }

@@ -1,0 +1,105 @@
+# Alerts for Prometheus. Give each cluster a job of its own, with "hutong" in its name.
+# tests/alerts shortens the times that are written as 5m or as 5 * 60.
+groups:
+  - name: hutong
+    rules:
+      - alert: HutongUnreachable
+        expr: up{job=~".*hutong.*"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus can't reach {{ $labels.instance }}."
+          runbook: docs/operate/alerts.md#hutongunreachable
+
+      - alert: HutongNodeDown
+        expr: count by (job, namespace, peer) (hutong_peer_up == 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.peer }} is missed by {{ $value }} of the other nodes."
+          runbook: docs/operate/alerts.md#hutongnodedown
+
+      - alert: HutongNoLeader
+        expr: count by (job, namespace) (max by (job, namespace, group) (hutong_group_leader) == 0)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} Raft groups have no leader."
+          runbook: docs/operate/alerts.md#hutongnoleader
+
+      - alert: HutongReplicaLags
+        expr: |
+          count by (job, namespace, node) (
+            hutong_group_replica_lag_entries
+            > ignoring (node) group_left increase(hutong_group_entries_total[3m])
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on node {{ $labels.node }} are minutes behind."
+          runbook: docs/operate/alerts.md#hutongreplicalags
+
+      - alert: HutongDiskFillingUp
+        expr: |
+          predict_linear(hutong_data_dir_free_bytes[60m], 360 * 60) < 0
+          and hutong_data_dir_free_bytes < 0.4 * hutong_data_dir_size_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within six hours."
+          runbook: docs/operate/alerts.md#hutongdiskfillingup
+
+      - alert: HutongDiskFull
+        expr: max without (shard, group) (hutong_group_disk_full) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses records, since a disk is full."
+          runbook: docs/operate/alerts.md#hutongdiskfull
+
+      - alert: HutongConsumerStuck
+        expr: |
+          count by (job, namespace, consumer_group, topic) (
+            hutong_consumer_group_lag_records > 0
+            and changes(hutong_consumer_group_committed_offset[5m]) == 0
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.consumer_group }} stands still in {{ $value }} partitions of {{ $labels.topic }}."
+          runbook: docs/operate/alerts.md#hutongconsumerstuck
+
+      - alert: HutongJobsLate
+        expr: max by (job, namespace, share_group, topic) (hutong_queue_due_wait_time_seconds) > 10 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Due jobs of {{ $labels.share_group }} in {{ $labels.topic }} have waited for {{ $value | humanizeDuration }}."
+          runbook: docs/operate/alerts.md#hutongjobslate
+
+      - alert: HutongMirrorStale
+        expr: |
+          max without (topic) (hutong_mirror_lag_seconds) > 60
+          or hutong_mirror_groups_lag_seconds > 60
+          or max without (topic) (hutong_mirror_stopped_partitions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The mirror {{ $labels.instance }} is behind, or has stopped a partition."
+          runbook: docs/operate/alerts.md#hutongmirrorstale
+
+      - alert: HutongBackupStale
+        expr: time() - node_textfile_mtime_seconds{file=~".*hutong-backup.*"} > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup on {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
+          runbook: docs/operate/alerts.md#hutongbackupstale
+
+      - alert: HutongCertificateExpires
+        expr: hutong_tls_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires within two weeks."
+          runbook: docs/operate/alerts.md#hutongcertificateexpires
