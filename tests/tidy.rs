@@ -572,7 +572,7 @@ fn source(path: String) -> Source {
 }
 
 fn markdown() -> Vec<String> {
-    let mut found = vec!["README.md".to_string(), "CONTRIBUTING.md".to_string()];
+    let mut found = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(String::from).to_vec();
     found.extend(files("docs", ".md"));
     found.extend(files("kernel-notes", ".md"));
     found

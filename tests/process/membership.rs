@@ -78,7 +78,7 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     wait_for_records(&running, 500);
 
     let told = changed(&all, &["remove", "2"]);
-    assert!(told.contains("node 2 is of the cluster no more"), "{told}");
+    assert!(told.contains("node 2 removed"), "{told}");
     wait_until("it lets go of its groups", LONG_PATIENCE, || {
         (0..3).all(|group| nodes.all[1].data_dir().join(format!("group-{group}/gone")).exists())
     });
@@ -215,7 +215,7 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
     assert!(told.ends_with("done: it leads nothing that another could lead\n"), "{told}");
     changed(&all, &["drain", "1", "--undo"]);
     let told = changed(&all, &["transfer", "1", "3"]);
-    assert!(told.ends_with("done: it leads it\n"), "{told}");
+    assert!(told.contains("done: node ") && told.contains(" leads group "), "{told}");
     assert!(refused(&all, &["transfer", "1", "9"]).contains("node 9 doesn't hold group 1"));
 
     nodes.all[1].with_topic("t", 1, &[]);

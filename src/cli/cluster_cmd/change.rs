@@ -115,7 +115,7 @@ pub struct TransferArgs {
     /// The group's number
     #[arg(value_name = "GROUP")]
     group: u32,
-    /// The node that shall lead it
+    /// Its new leader
     #[arg(value_name = "NODE")]
     node: u32,
     #[command(flatten)]
@@ -156,7 +156,7 @@ impl Cluster<'_> {
         self.check_place(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
         self.change(Change::Add { node, host, port })?;
-        print(&format!("node {node} is of the cluster now; it gets its groups\n"))?;
+        print(&format!("node {node} added; it gets its groups\n"))?;
         let mut looks = 0;
         self.wait(&args.wait, "it has its groups", |found| {
             let replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
@@ -246,7 +246,7 @@ impl Cluster<'_> {
             Err(error) if error.to_string().contains(BEING_REMOVED) => {}
             removed => removed?,
         }
-        print(&format!("node {node} holds no group from now on; others take what it has\n"))?;
+        print(&format!("decommissioning node {node}: other nodes take its groups\n"))?;
         let is_out = |found: &Found| {
             let without = |led: &Led| led.replicas.iter().all(|it| it.node != node.0 as i32);
             let mut led = found.groups.iter().filter(|group| !lost.contains(&group.group));
@@ -260,7 +260,7 @@ impl Cluster<'_> {
         }
         cluster.wait(&args.wait, "others have all it had", is_out)?;
         cluster.change(Change::Forget { node })?;
-        print(&format!("node {node} is of the cluster no more: stop it, if it runs\n"))
+        print(&format!("node {node} removed: stop it, if it runs\n"))
     }
 
     /// `hutong cluster drain`.
@@ -271,7 +271,7 @@ impl Cluster<'_> {
         if args.undo {
             return print(&format!("node {node} may lead groups again\n"));
         }
-        print(&format!("node {node} shall lead nothing\n"))?;
+        print(&format!("draining node {node}\n"))?;
         // A group without other replicas stays on the node.
         let may_stay = |led: &Led| led.replicas.iter().filter(|replica| replica.votes).count() == 1;
         self.wait(&args.wait, "it leads nothing that another could lead", |found| {
@@ -284,8 +284,8 @@ impl Cluster<'_> {
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
         let (group, to) = (RaftGroupId(args.group), NodeId(args.node));
         self.change(Change::Transfer { group, to })?;
-        print(&format!("node {to} shall lead group {group}\n"))?;
-        self.wait(&args.wait, "it leads it", |found| {
+        print(&format!("moving the leader of group {group} to node {to}\n"))?;
+        self.wait(&args.wait, &format!("node {to} leads group {group}"), |found| {
             found.led_by(to.0 as i32).any(|led| led == group.0 as i32)
         })
     }
@@ -360,8 +360,8 @@ impl Cluster<'_> {
         match problem {
             Some(error) => Err(error),
             None => bail!(
-                "after {} s it isn't so yet that {what}: it goes on by itself, and 'hutong cluster \
-                 status' shows how far it is",
+                "timed out after {} s of waiting until {what}. The change continues, and 'hutong \
+                 cluster status' shows how far it is",
                 args.wait
             ),
         }

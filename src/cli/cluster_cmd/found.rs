@@ -248,7 +248,7 @@ impl Found {
                 let by = if *lag == 1 { "1 entry".to_string() } else { format!("{lag} entries") };
                 format!("{count} {verb}, the furthest by {by} (node {node} in group {group})")
             }
-            None if unknown > 0 => format!("{count} {verb}, nobody knows how far"),
+            None if unknown > 0 => format!("{count} {verb} by an unknown amount"),
             None => "no replica lags".to_string(),
         }
     }
@@ -319,7 +319,7 @@ mod tests {
         let silent = [(Some(10), true), (Some(10), true), (None, false)];
         assert_eq!(
             found(vec![group(0, silent)], None).verdict().unwrap(),
-            "the group has a leader and a majority; 1 replica lags, nobody knows how far"
+            "the group has a leader and a majority; 1 replica lags by an unknown amount"
         );
     }
 

@@ -100,7 +100,7 @@ class Move:
         self.stage, self.kafka, self.brokers = stage, Kafka(stage), Brokers(stage)
         self.old, self.new = self.kafka.topics, self.brokers.topics
         self.billed: list[tuple] = []
-        steps = PAGE.read_text().split("\n## Move in\n")[1].split("\n### A way back\n")[0]
+        steps = PAGE.read_text().split("\n## Migrate from Kafka\n")[1].split("\n### A way back\n")[0]
         steps = steps.replace("kafka:9092", self.old.bootstrap)
         steps = steps.replace("hutong:9092", self.new.bootstrap)
         self.exports, *self.manual = "".join(re.findall(r"```sh\n(.*?)```", steps, re.S)).splitlines()
