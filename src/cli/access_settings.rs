@@ -14,7 +14,8 @@ use hutong_client::settings::{Of, alter, validate};
 pub const AUTHORIZER: &str = "hutong.authorizer";
 /// Whether a resource without any ACL is open to everybody.
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-const SUPER_USERS: &str = "super.users";
+/// Principals with semicolons between them.
+pub const SUPER_USERS: &str = "super.users";
 /// A node's own `--super-users`.
 const NODE_SUPER_USERS: &str = "hutong.node.super.users";
 

@@ -18,6 +18,7 @@
 //! - `settings`: the settings of topics, groups and the cluster, as users type and see them
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
+//! - `apply/`: `hutong apply` brings all of these to what a file says, and `export` writes one
 //! - `cert/`: `hutong cert` makes and shows certificates
 //! - `cluster_cmd/`: `hutong cluster` shows and changes the nodes and groups of a cluster
 //! - `top/`: `hutong top` shows what a broker's metrics endpoint reports
@@ -34,6 +35,7 @@
 
 mod access_settings;
 mod acl;
+mod apply;
 mod backup;
 mod cert;
 mod cluster_cmd;
@@ -119,6 +121,8 @@ enum Command {
     User(user::UserArgs),
     Acl(acl::AclArgs),
     Quota(quota::QuotaArgs),
+    Apply(apply::ApplyArgs),
+    Export(apply::ExportArgs),
     Cert(cert::CertArgs),
     Backup(backup::BackupArgs),
     Mirror(mirror::MirrorArgs),
@@ -184,6 +188,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),
         Command::Quota(args) => quota::run(&args),
+        Command::Apply(args) => apply::run(&args),
+        Command::Export(args) => apply::export(&args),
         Command::Cert(args) => cert::run(&args),
         Command::Backup(args) => backup::run(&args),
         Command::Top(args) => top::run(&args),

@@ -211,11 +211,13 @@ impl Whom {
     }
 }
 
-fn bytes(text: &str) -> Result<f64, String> {
+/// Reads a rate of bytes.
+pub fn bytes(text: &str) -> Result<f64, String> {
     positive(text.trim_end_matches("/s").parse::<ByteSize>()?.0 as f64)
 }
 
-fn count(text: &str) -> Result<f64, String> {
+/// Reads any other rate.
+pub fn count(text: &str) -> Result<f64, String> {
     positive(text.parse().map_err(|_| "write a number, such as 100 or 0.5")?)
 }
 

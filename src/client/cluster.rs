@@ -19,6 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
 pub use hutong_protocol::kafka::text;
 use hutong_protocol::model::units::seconds;
+use hutong_protocol::security::secret::Secret;
 
 /// How often the controller is looked for. It may just be moving.
 const CONTROLLER_TRIES: u32 = 6;
@@ -109,6 +110,15 @@ impl Cluster {
     pub fn another(&self) -> anyhow::Result<Cluster> {
         let known = Vec::from_iter(self.bootstrap.iter().chain(self.brokers.values()).cloned());
         Cluster::connect_as(&known, self.timeout, &self.login)
+    }
+
+    /// Whether a user can log in with a password. `None` unless this client has logged in with one.
+    pub fn takes_password(&self, user: &str, password: &Secret) -> anyhow::Result<Option<bool>> {
+        let Some(login) = self.login.for_user(user, password.clone()) else { return Ok(None) };
+        match Connection::open_first_as(&self.bootstrap, self.timeout, &login) {
+            Err(error) if !error.is_refusal() => Err(error.into()),
+            opened => Ok(Some(opened.is_ok())),
+        }
     }
 
     /// Lets `ask` wait at most this long for each broker that is asked for metadata.

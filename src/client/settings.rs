@@ -8,7 +8,9 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
@@ -20,6 +22,7 @@ const OPERATION_DELETE: i8 = 1;
 
 /// Kafka's numbers for where a value comes from.
 pub(crate) const SOURCE_TOPIC: i8 = 1;
+const SOURCE_CLUSTER: i8 = 3;
 const SOURCE_DEFAULT: i8 = 5;
 pub(crate) const SOURCE_GROUP: i8 = 8;
 
@@ -74,7 +77,8 @@ pub fn validate<'a>(
     ask_to_alter(cluster, of, changes, true)
 }
 
-fn ask_to_alter<'a>(
+/// [`validate`] or [`alter`].
+pub fn ask_to_alter<'a>(
     cluster: &mut Cluster,
     of: Of<'_>,
     changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
@@ -107,7 +111,39 @@ pub fn describe(
     ask(cluster, all, None, true)
 }
 
-/// The same for the settings with these names, or for all. It costs far less, but keeps those
+/// The values that were set for each of these, and aren't inherited. All are of one kind.
+pub fn own(
+    cluster: &mut Cluster,
+    all: &[Of<'_>],
+) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
+    let source = match all.first() {
+        Some(Of::Topic(_)) => SOURCE_TOPIC,
+        Some(Of::Group(_)) => SOURCE_GROUP,
+        _ => SOURCE_CLUSTER,
+    };
+    let found = values(cluster, all, None)?.into_iter().map(|(name, told)| {
+        let set = told?.into_iter().filter(|it| it.config_source == source);
+        Ok((
+            name,
+            set.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect(),
+        ))
+    });
+    found.collect::<Result<_>>().context("can't read the settings (DESCRIBE_CONFIGS)")
+}
+
+/// The groups that may have settings of their own. Kafka before 4.1 doesn't list them.
+pub fn groups(cluster: &mut Cluster) -> Result<Vec<String>> {
+    if cluster.any().version::<ListConfigResourcesRequest>().unwrap_or(0) == 0 {
+        return Ok(Vec::new());
+    }
+    let kinds = vec![Of::Group("").resource().0];
+    let answer =
+        cluster.any().send(&ListConfigResourcesRequest::default().with_resource_types(kinds))?;
+    check(answer.error_code, None).context("can't list the groups (DESCRIBE_CONFIGS)")?;
+    Ok(answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
+}
+
+/// [`describe`] for the settings with these names, or for all. It costs far less, but keeps those
 /// without effect.
 pub(crate) fn values(
     cluster: &mut Cluster,
@@ -225,7 +261,7 @@ pub fn source(setting: &Described) -> &'static str {
     match setting.config_source {
         SOURCE_TOPIC => "topic",
         2 => "broker, at run time",
-        3 => "all brokers, at run time",
+        SOURCE_CLUSTER => "all brokers, at run time",
         4 => "broker, at start",
         SOURCE_DEFAULT => "default",
         SOURCE_GROUP => "group",

@@ -21,6 +21,7 @@ mod waiting;
 mod web_server;
 
 mod amplifiers;
+mod apply;
 mod backup;
 mod bad_batches;
 mod bad_bytes;

@@ -1,15 +1,15 @@
 //! The commands `hutong acl allow`, `deny`, `produce` and `consume`.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 
 use super::list::report;
-use super::words::{Resources, check_operation, operation, principal};
+use super::words::{Resources, check_operation, operation, pattern, principal};
 use hutong_client::access::add_acls;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_protocol::security::acl::Operation::{Create, Describe, Read, Write};
-use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+use hutong_protocol::security::acl::{Acl, Operation, Permission, ResourceKind, WILDCARD};
 
 // The options that all ACLs of a command share.
 #[derive(Debug, Args)]
@@ -118,7 +118,7 @@ impl Common {
     ) -> Result<Vec<Acl>> {
         let mut acls = Vec::new();
         for (kind, name, operations) in rights {
-            let pattern = self.pattern(kind, name)?;
+            let pattern = pattern(kind, name, self.prefixed)?;
             for &operation in operations {
                 check_operation(operation, kind)?;
                 acls.extend(self.from.iter().map(|host| {
@@ -132,20 +132,6 @@ impl Common {
         acls.sort();
         acls.dedup();
         Ok(acls)
-    }
-
-    /// Refuses names that would silently match nothing.
-    fn pattern(&self, kind: ResourceKind, name: &str) -> Result<Pattern> {
-        if name == WILDCARD || kind == ResourceKind::Cluster {
-            return Ok(Pattern::Literal);
-        }
-        if name.ends_with('*') || (kind == ResourceKind::Topic && name.contains(['*', ','])) {
-            bail!(UsageError(format!(
-                "{name:?} would be taken as one name, letter for letter: repeat the option for \
-                 each name, or give the beginning of the names with --prefixed"
-            )));
-        }
-        Ok(if self.prefixed { Pattern::Prefixed } else { Pattern::Literal })
     }
 }
 

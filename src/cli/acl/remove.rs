@@ -88,15 +88,21 @@ pub fn run(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
 }
 
 fn remove(cluster: &mut Cluster, acls: &[&Acl]) -> Result<()> {
+    let results = remove_acls(cluster, acls)?;
+    report(acls.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(acl, _)| *acl), "removed")?;
+    let mut results = acls.iter().zip(results);
+    results.try_for_each(|(acl, it)| it.with_context(|| format!("can't remove the ACL '{acl}'")))
+}
+
+/// Removes exactly these ACLs. Returns the outcome for each.
+pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()>>> {
     let request =
         DeleteAclsRequest::default().with_filters(acls.iter().copied().map(filter).collect());
     let answer = cluster.ask_controller(&request, |answer| {
         answer.filter_results.iter().map(|result| result.error_code).collect()
     })?;
     ensure!(answer.filter_results.len() == acls.len(), "the answer doesn't name each ACL");
-    let mut results = acls.iter().zip(answer.filter_results.iter().map(outcome));
-    report(results.clone().filter(|(_, it)| it.is_ok()).map(|(acl, _)| *acl), "removed")?;
-    results.try_for_each(|(acl, it)| it.with_context(|| format!("can't remove the ACL '{acl}'")))
+    Ok(answer.filter_results.iter().map(outcome).collect())
 }
 
 fn outcome(result: &DeleteAclsFilterResult) -> Result<()> {

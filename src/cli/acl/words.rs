@@ -4,7 +4,9 @@ use clap::Args;
 
 use crate::cli::user::bare;
 use hutong_client::command_line::UsageError;
-use hutong_protocol::security::acl::{CLUSTER_NAME, Operation, ResourceKind, is_principal};
+use hutong_protocol::security::acl::{
+    CLUSTER_NAME, Operation, Pattern, ResourceKind, WILDCARD, is_principal,
+};
 use hutong_protocol::security::names::principal_of;
 
 // The resources that a command is about. clap makes a group of these options, which has the name of
@@ -68,6 +70,20 @@ pub fn operation(text: &str) -> Result<Operation, String> {
     let letters = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_lowercase();
     let found = Operation::VALUES.iter().find(|it| letters(it.name()) == letters(text));
     found.copied().ok_or_else(|| format!("the operations are {}", names(Operation::VALUES)))
+}
+
+/// How a resource's name is matched. Refuses names that would silently match nothing.
+pub fn pattern(kind: ResourceKind, name: &str, prefixed: bool) -> Result<Pattern, UsageError> {
+    if name == WILDCARD || kind == ResourceKind::Cluster {
+        return Ok(Pattern::Literal);
+    }
+    if name.ends_with('*') || (kind == ResourceKind::Topic && name.contains(['*', ','])) {
+        return Err(UsageError(format!(
+            "{name:?} would be taken as one name, letter for letter: give each name by itself, or \
+             the beginning of the names with --prefixed"
+        )));
+    }
+    Ok(if prefixed { Pattern::Prefixed } else { Pattern::Literal })
 }
 
 /// The operations that ALL stands for on a kind of resource.

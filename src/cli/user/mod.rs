@@ -1,7 +1,7 @@
 //! The `hutong user` command: manages the SCRAM credentials of users over the Kafka protocol.
 
 mod change;
-mod credentials;
+pub mod credentials;
 mod show;
 
 use clap::{Args, Subcommand};

@@ -79,6 +79,15 @@ impl Login {
         Login { credentials: Some(credentials), ..Login::default() }
     }
 
+    /// The same login for another user, if it is one by password.
+    pub(crate) fn for_user(&self, user: &str, password: Secret) -> Option<Login> {
+        let mechanism = self.mechanism().filter(|it| *it != Mechanism::OauthBearer)?;
+        Some(Login {
+            credentials: Login::of(mechanism, user, password).credentials,
+            ..self.clone()
+        })
+    }
+
     /// The TLS client, if connections use TLS.
     pub fn tls(&self) -> Option<&ClientTls> {
         self.tls.as_ref()

@@ -81,12 +81,23 @@ pub fn alter(
 
 /// Lets a topic have so many partitions.
 pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<()> {
+    ask_for_partitions(cluster, name, count, false)
+}
+
+/// The same, or it only fails if the cluster would refuse.
+pub fn ask_for_partitions(
+    cluster: &mut Cluster,
+    name: &str,
+    count: i32,
+    validate_only: bool,
+) -> Result<()> {
     // Without assignments, the cluster places the new partitions itself.
     let wanted = CreatePartitionsTopic::default()
         .with_name(topic(name))
         .with_count(count)
         .with_assignments(None);
     let request = CreatePartitionsRequest::default()
+        .with_validate_only(validate_only)
         .with_topics(vec![wanted])
         .with_timeout_ms(cluster.timeout_ms());
     let answer = cluster.ask_controller(&request, |answer| {

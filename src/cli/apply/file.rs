@@ -1,0 +1,146 @@
+//! The form of the file. docs/operate/apply.md has an example.
+
+use std::collections::BTreeMap;
+use std::num::{NonZeroU8, NonZeroU32};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use toml::{Table, Value};
+
+use super::rules::{Acls, Quota};
+use crate::cli::user;
+use hutong_client::access::shown;
+use hutong_node::config::text_file;
+use hutong_protocol::model::text::line_at;
+use hutong_protocol::model::units;
+use hutong_protocol::security::secret::Secret;
+use hutong_tls::secret_file::read_password;
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct File {
+    pub cluster: Settings,
+    pub topics: BTreeMap<String, Topic>,
+    pub groups: BTreeMap<String, Settings>,
+    pub users: BTreeMap<String, User>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub acls: Vec<Acls>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<Quota>,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Topic {
+    pub partitions: Option<NonZeroU32>,
+    pub replication_factor: Option<NonZeroU8>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub settings: Settings,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct User {
+    password_file: Option<PathBuf>,
+    #[serde(skip)]
+    pub password: Option<Secret>,
+}
+
+/// Values as a broker takes them, by their whole names.
+#[derive(Clone, Default, PartialEq, Deserialize, Serialize)]
+#[serde(try_from = "Table", into = "Table")]
+pub struct Settings(pub BTreeMap<String, String>);
+
+impl File {
+    /// Reads the file and its passwords. An error names the file.
+    pub fn read(path: &Path) -> Result<File, String> {
+        let text = text_file::read(path)?;
+        let mut file: File = toml::from_str(&text).map_err(|error| {
+            let line = line_at(&text, error.span().map_or(0, |span| span.start));
+            format!("{}, line {line}: {}", path.display(), error.message())
+        })?;
+        file.check().map_err(|why| format!("{}: {why}", path.display()))?;
+        for user in file.users.values_mut() {
+            let beside = user.password_file.as_ref().map(|it| path.with_file_name(it));
+            user.password = beside.as_deref().map(read_password).transpose()?;
+        }
+        Ok(file)
+    }
+
+    /// Finds the mistakes that a cluster would only find after some changes.
+    fn check(&self) -> Result<(), String> {
+        let mut topics = BTreeMap::new();
+        for name in self.topics.keys() {
+            if let Some(other) = topics.insert(name.replace('.', "_"), name) {
+                return Err(format!("the topics {other} and {name} differ only in '.' and '_'"));
+            }
+        }
+        for name in self.users.keys() {
+            let bare = user::name(name).map_err(|why| format!("user {name}: {why}"))?;
+            if bare != *name {
+                return Err(format!("user {name}: write only {bare}"));
+            }
+        }
+        let mut entities = Vec::from_iter(self.quotas.iter().map(|quota| &quota.entity));
+        entities.sort();
+        match entities.windows(2).find(|pair| pair[0] == pair[1]) {
+            Some(pair) => Err(format!("{} has two tables of quotas: join them", shown(pair[0]))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Settings {
+    /// TOML makes nested tables of a name with dots.
+    fn add(&mut self, prefix: &str, table: Table) -> Result<(), String> {
+        for (key, value) in table {
+            let name = format!("{prefix}{key}");
+            if let Value::Table(inner) = value {
+                self.add(&format!("{name}."), inner)?;
+                continue;
+            }
+            let value = text_of(&value).and_then(|text| units::setting(&name, &text));
+            if self.0.insert(name.clone(), value.map_err(|why| format!("{name}: {why}"))?).is_some()
+            {
+                return Err(format!("{name} is given twice"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TryFrom<Table> for Settings {
+    type Error = String;
+
+    fn try_from(table: Table) -> Result<Settings, String> {
+        let mut settings = Settings::default();
+        settings.add("", table).map(|()| settings)
+    }
+}
+
+impl From<Settings> for Table {
+    fn from(settings: Settings) -> Table {
+        let all = settings.0.iter();
+        all.map(|(name, value)| (name.clone(), with_unit(name, value).into())).collect()
+    }
+}
+
+/// A setting's value as people read it.
+pub fn with_unit(name: &str, value: &str) -> String {
+    units::setting_with_unit(name, value).unwrap_or_else(|| value.to_owned())
+}
+
+/// A single value as text. Templates write 604800000 as `6.048e+08`, which is whole again here.
+pub fn text_of(value: &Value) -> Result<String, String> {
+    match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Float(number) => Ok(number.to_string()),
+        Value::Integer(_) | Value::Boolean(_) => Ok(value.to_string()),
+        _ => Err("write a number, true, false, or a text such as \"compact,delete\"".into()),
+    }
+}
+
+/// Such a value is left out of a file.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,118 @@
+//! `hutong apply` and `hutong export`: the topics, settings, users, ACLs and quotas of a cluster as
+//! a file. Both are ordinary Kafka clients.
+//!
+//! - `file`: the form of the file
+//! - `rules`: its ACLs and quotas
+//! - `current`: reads topics and settings from a cluster
+//! - `plan`: the steps from a cluster to a file
+
+mod current;
+mod file;
+mod plan;
+mod rules;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
+
+use super::output::{plural, print};
+use file::{File, User};
+use hutong_client::access::{self, AclsOff};
+use hutong_client::cluster::ConnectArgs;
+use hutong_client::command_line::UsageError;
+use hutong_client::settings;
+use hutong_protocol::model::text::printable;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Bring topics, settings, users, ACLs and quotas to what a file says",
+    long_about = "Bring topics, settings, users, ACLs and quotas to what a file says. All is \
+                  checked before the first change. 'hutong export' writes such a file.\n\n\
+                  Examples:\n\n  \
+                  hutong apply shop.toml --dry-run\n  \
+                  hutong apply shop.toml --delete acls,quotas"
+)]
+pub struct ApplyArgs {
+    /// A file in TOML
+    file: PathBuf,
+    /// Only check and print the changes
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete all of these kinds that the file doesn't have
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    delete: Vec<Kind>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    Topics,
+    Settings,
+    Users,
+    Acls,
+    Quotas,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Print topics, settings, users, ACLs and quotas as a file for 'hutong apply'",
+    long_about = "Print topics, settings, users, ACLs and quotas as a file for 'hutong apply'. It \
+                  has no passwords.\n\n\
+                  Example:\n\n  hutong export >shop.toml"
+)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Checks all steps, and then takes them.
+pub fn run(args: &ApplyArgs) -> Result<()> {
+    const UNCHANGED: &str = "nothing was changed";
+    let wanted = File::read(&args.file).map_err(UsageError)?;
+    let cluster = &mut args.connect.connect()?;
+    let steps = plan::steps(cluster, &wanted, &args.delete).context(UNCHANGED)?;
+    for step in &steps {
+        (step.take)(cluster, true).with_context(|| format!("{UNCHANGED}: can't {}", step.title))?;
+    }
+    let count = plural(steps.len(), "change");
+    for (made, step) in steps.iter().enumerate() {
+        if !args.dry_run {
+            (step.take)(cluster, false).with_context(|| {
+                format!("stopped after {made} of {count}: can't {}", step.title)
+            })?;
+        }
+        // A reader that has gone, as `head` does, must not leave the work half done.
+        let _ = print(&format!("{}\n", printable(&step.title)));
+    }
+    print(&match args.dry_run {
+        _ if steps.is_empty() => "nothing to change\n".into(),
+        true => format!("{count} would be made\n"),
+        false => format!("{count} made\n"),
+    })
+}
+
+/// Prints all that the user may see of a cluster.
+pub fn export(args: &ExportArgs) -> Result<()> {
+    let cluster = &mut args.connect.connect()?;
+    let acls = match access::acls(cluster, None, None) {
+        Err(error) if error.is::<AclsOff>() => BTreeSet::new(),
+        acls => acls?,
+    };
+    let groups = settings::groups(cluster)?;
+    let mut file = File {
+        cluster: current::cluster(cluster)?,
+        topics: current::topics(cluster, |name| !current::is_internal(name))?,
+        groups: current::groups(cluster, groups.iter())?,
+        users: access::users(cluster, None)?.into_keys().map(|it| (it, User::default())).collect(),
+        acls: rules::of_acls(acls),
+        quotas: access::quotas(cluster)?.into_iter().map(rules::Quota::from).collect(),
+    };
+    let of_topics = file.topics.values_mut().map(|topic| &mut topic.settings);
+    for settings in of_topics.chain([&mut file.cluster]) {
+        settings.0.retain(|name, _| !current::is_state(name));
+    }
+    print(&toml::to_string(&file)?)
+}

@@ -1,0 +1,111 @@
+//! Tests `hutong apply` and `hutong export` against a node with logins.
+
+use std::fs;
+
+use crate::broker::{Broker, Scratch};
+use crate::program::{Ran, first_block, shell};
+
+const DELETE: &str = "--delete topics,settings,users,acls,quotas";
+
+/// A node to which the manual's file was applied.
+struct Shop {
+    broker: Broker,
+    dir: Scratch,
+}
+
+impl Shop {
+    fn new() -> Shop {
+        let dir = Scratch::new();
+        fs::write(dir.path.join("pw"), "pw").unwrap();
+        let flags = format!(
+            "--listeners SASL_PLAINTEXT://127.0.0.1:{{port}} --bootstrap-user admin \
+             --bootstrap-password-file {}/pw",
+            dir.path.display()
+        );
+        let shop = Shop { broker: Broker::small(1, &Vec::from_iter(flags.split(' '))), dir };
+        let ran = shop.run(&first_block("docs/operate/apply.md"));
+        ran.expect(0, "8 changes would be made");
+        ran.expect(0, "8 changes made");
+        shop
+    }
+
+    fn run(&self, script: &str) -> Ran {
+        let address = self.broker.address();
+        let login = [("HUTONG_USER", "admin"), ("HUTONG_PASSWORD", "pw")];
+        Ran::of(shell(script, &self.dir).envs(login).env("HUTONG_BOOTSTRAP", address))
+    }
+
+    fn apply(&self, text: &str, options: &str) -> Ran {
+        fs::write(self.dir.path.join("next.toml"), text).unwrap();
+        self.run(&format!("hutong apply next.toml {options}"))
+    }
+
+    fn assert_as_at_first(&self) {
+        self.run("hutong export | diff - all.toml").ok();
+    }
+}
+
+#[test]
+fn a_file_takes_effect_once_and_deletes_only_when_asked() {
+    let shop = Shop::new();
+    let as_alice =
+        "echo a | hutong produce shop.orders --user alice --password-file alice.password";
+    shop.run(as_alice).ok();
+    shop.run("hutong topic describe shop.orders").expect(0, "4194304");
+    for file in ["shop.toml", "all.toml"] {
+        shop.run(&format!("hutong apply {file} {DELETE}")).expect_line(0, "nothing to change");
+    }
+    let more = "cluster = { message.max.bytes = 2e+06, allow.everyone.if.no.acl.found = false }\n\
+                topics.more.settings.cleanup.policy = 'delete, compact'\n\
+                topics.'shop.orders'.settings.min.cleanable.dirty.ratio = '0.50'\n\
+                groups.more.hutong.paused = 'TRUE'\n\
+                users.bob.password-file = 'pw'\n\
+                acls = [{ principal = 'bob', deny = ['all'], cluster = true }]\n\
+                quotas = [{ default-ip = true, connection-creation-rate = 1000 }]";
+    shop.apply(more, "").expect(0, "7 changes made");
+    shop.apply(more, "").expect_line(0, "nothing to change");
+    shop.run("hutong apply shop.toml").expect_line(0, "nothing to change");
+    shop.run(&format!("hutong apply shop.toml {DELETE}")).expect(0, "7 changes made");
+    shop.assert_as_at_first();
+    shop.run("echo new >alice.password; hutong apply shop.toml").expect(0, "1 change made");
+    shop.run(as_alice).ok();
+}
+
+#[test]
+fn a_file_with_a_mistake_changes_nothing() {
+    let shop = Shop::new();
+    for (mistake, code, words) in [
+        ("topics.z.partition = 3", 2, "line 3: unknown field `partition`"),
+        ("topics.z.settings.retention.ms = 'soon'", 2, "retention.ms"),
+        ("topics.z.settings.retension.ms = 5", 1, "can't create topic z"),
+        ("topics.'a.b' = {}", 2, "differ only"),
+        ("topics.'shop.orders'.partitions = 2", 1, "can't have fewer"),
+        ("topics.'shop.orders'.replication-factor = 3", 1, "can't change"),
+        ("groups.z.hutong.order = 'random'", 1, "can't alter group z"),
+        ("users.z = {}", 1, "needs a password-file"),
+        ("users.z.password-file = 'missing'", 2, "missing"),
+        ("acls = [{ principal = 'z', allow = ['write'], group = 'g' }]", 2, "no operation"),
+        ("acls = [{ principal = 'z', deny = ['write'] }]", 2, "an ACL needs"),
+        ("quotas = [{ user = 'z', connection-creation-rate = 5 }]", 1, "can't set quota"),
+    ] {
+        let text = format!("cluster.log.retention.ms = '1h'\ntopics.a_b = {{}}\n{mistake}");
+        shop.apply(&text, DELETE).expect_line(code, words);
+    }
+    shop.apply("", DELETE).expect_line(1, "all would be deleted");
+    shop.assert_as_at_first();
+}
+
+#[test]
+fn a_topic_is_never_left_with_a_default_that_the_file_does_not_mean() {
+    let shop = Shop::new();
+    let text = "cluster.log.retention.ms = '1h'\n\
+                topics.'shop.orders'.settings.retention.ms = '3d'\n\
+                groups.billing.hutong.order = 'key'";
+    assert_eq!(
+        shop.apply(text, "--delete settings").ok(),
+        "alter topic shop.orders: retention.ms from the default to 3d\n\
+         alter the cluster: log.retention.ms from 3d to 1h\n\
+         alter topic shop.orders: max.message.bytes from 4MiB to the default\n\
+         3 changes made\n"
+    );
+}
