@@ -82,6 +82,8 @@ fn a_file_with_a_mistake_changes_nothing() {
         ("topics.'shop.orders'.partitions = 2", 1, "can't have fewer"),
         ("topics.'shop.orders'.replication-factor = 3", 1, "can't change"),
         ("groups.z.hutong.order = 'random'", 1, "can't alter group z"),
+        ("[topics.y.z]", 2, "needs quotes"),
+        ("cluster.super.users = 'User:admin,User:alice'", 1, "semicolons"),
         ("users.z = {}", 1, "needs a password-file"),
         ("users.z.password-file = 'missing'", 2, "missing"),
         ("acls = [{ principal = 'z', allow = ['write'], group = 'g' }]", 2, "no operation"),
@@ -91,7 +93,9 @@ fn a_file_with_a_mistake_changes_nothing() {
         let text = format!("cluster.log.retention.ms = '1h'\ntopics.a_b = {{}}\n{mistake}");
         shop.apply(&text, DELETE).expect_line(code, words);
     }
-    shop.apply("", DELETE).expect_line(1, "all would be deleted");
+    shop.apply("", "--delete users").expect_line(1, "all would be deleted");
+    shop.apply("users.alice = {}", DELETE).expect_line(1, "all would be deleted");
+    shop.apply("cluster.super.users = ''", "").expect(0, "that the file lacks stay");
     shop.assert_as_at_first();
 }
 

@@ -11,12 +11,8 @@ use hutong_client::settings::{Of, own};
 use hutong_client::topic::metadata;
 use hutong_protocol::model::MIRROR_SOURCE;
 
-/// Whether a topic belongs to a broker or its tools. It is neither exported nor deleted.
-pub fn is_internal(topic: &str) -> bool {
-    topic.starts_with("__")
-}
-
-/// The same for a setting that a mirror, a restore or a first start has made.
+/// Whether a mirror, a restore or a first start makes a setting. It is neither exported nor
+/// deleted.
 pub fn is_state(setting: &str) -> bool {
     [MIRROR_SOURCE, "hutong.retention.hold", "hutong.journals.per.node"].contains(&setting)
 }

@@ -57,7 +57,12 @@ impl File {
         let text = text_file::read(path)?;
         let mut file: File = toml::from_str(&text).map_err(|error| {
             let line = line_at(&text, error.span().map_or(0, |span| span.start));
-            format!("{}, line {line}: {}", path.display(), error.message())
+            let typed = text.lines().nth(line - 1).unwrap_or_default();
+            let is_dotted = typed.starts_with('[')
+                && error.message().starts_with("unknown field")
+                && typed.matches('.').count() > 1;
+            let cure = if is_dotted { "; a name with dots needs quotes" } else { "" };
+            format!("{}, line {line}: {}{cure}", path.display(), error.message())
         })?;
         file.check().map_err(|why| format!("{}: {why}", path.display()))?;
         for user in file.users.values_mut() {
@@ -65,6 +70,12 @@ impl File {
             user.password = beside.as_deref().map(read_password).transpose()?;
         }
         Ok(file)
+    }
+
+    /// Whether it names nothing.
+    pub fn is_empty(&self) -> bool {
+        let File { cluster, topics, groups, users, acls, quotas } = self;
+        cluster.0.len() + topics.len() + groups.len() + users.len() + acls.len() + quotas.len() == 0
     }
 
     /// Finds the mistakes that a cluster would only find after some changes.

@@ -14,9 +14,10 @@ mod rules;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
+use super::complain;
 use super::output::{plural, print};
 use file::{File, User};
 use hutong_client::access::{self, AclsOff};
@@ -72,6 +73,11 @@ pub struct ExportArgs {
 pub fn run(args: &ApplyArgs) -> Result<()> {
     const UNCHANGED: &str = "nothing was changed";
     let wanted = File::read(&args.file).map_err(UsageError)?;
+    // A template or an export that has failed leaves an empty file.
+    ensure!(
+        args.delete.is_empty() || !wanted.is_empty(),
+        "the file is empty, so all would be deleted"
+    );
     let cluster = &mut args.connect.connect()?;
     let steps = plan::steps(cluster, &wanted, &args.delete).context(UNCHANGED)?;
     for step in &steps {
@@ -98,13 +104,16 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
 pub fn export(args: &ExportArgs) -> Result<()> {
     let cluster = &mut args.connect.connect()?;
     let acls = match access::acls(cluster, None, None) {
-        Err(error) if error.is::<AclsOff>() => BTreeSet::new(),
+        Err(error) if error.is::<AclsOff>() => {
+            complain("ACLs are off, so none is exported");
+            BTreeSet::new()
+        }
         acls => acls?,
     };
     let groups = settings::groups(cluster)?;
     let mut file = File {
         cluster: current::cluster(cluster)?,
-        topics: current::topics(cluster, |name| !current::is_internal(name))?,
+        topics: current::topics(cluster, |name| !name.starts_with("__"))?,
         groups: current::groups(cluster, groups.iter())?,
         users: access::users(cluster, None)?.into_keys().map(|it| (it, User::default())).collect(),
         acls: rules::of_acls(acls),

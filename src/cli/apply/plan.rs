@@ -78,9 +78,9 @@ pub(super) fn steps<'a>(
     plan.quotas(cluster)?;
     of_cluster(&mut plan, |name| name == AUTHORIZER || name == ALLOW_EVERYONE);
     plan.acls(cluster)?;
-    // These may take the command's own login or rights away.
+    plan.super_users(&old.0[SUPER_USERS])?;
+    // This may change the command's own password.
     plan.users(cluster)?;
-    of_cluster(&mut plan, |name| name == SUPER_USERS);
     Ok(plan.steps)
 }
 
@@ -169,9 +169,9 @@ impl<'a> Plan<'a> {
         if !self.deletes(Kind::Topics) {
             return Ok(());
         }
-        // A template that has failed leaves an empty file.
         ensure!(!self.file.topics.is_empty(), "the file has no topic, so all would be deleted");
-        let goes = |name: &str| !self.file.topics.contains_key(name) && !current::is_internal(name);
+        // Such names belong to brokers and tools, as `_schemas` does.
+        let goes = |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
         for name in current::topics(cluster, goes)?.into_keys() {
             self.add_unchecked(
                 format!("delete topic {name} with all its records"),
@@ -186,26 +186,21 @@ impl<'a> Plan<'a> {
     }
 
     fn create(&mut self, name: &'a str, new: &'a Topic) {
-        let size =
-            new.partitions.map(|it| format!(" with {}", plural(it.get() as usize, "partition")));
-        self.add(
-            format!("create topic {name}{}", size.unwrap_or_default()),
-            move |cluster, validate_only| {
-                let topic = NewTopic {
-                    name,
-                    partitions: new.partitions.map(|it| it.get().try_into()).transpose()?,
-                    replication_factor: new.replication_factor.map(|it| it.get().into()),
-                    settings: new
-                        .settings
-                        .0
-                        .iter()
-                        .map(|(key, value)| (&**key, &**value))
-                        .collect(),
-                    validate_only,
-                };
-                change::create(cluster, &topic).map(drop)
-            },
-        );
+        let mut words = vec![format!("create topic {name}")];
+        words.extend(new.partitions.map(|it| plural(it.get() as usize, "partition")));
+        words.extend(new.replication_factor.map(|it| plural(it.get().into(), "replica")));
+        words
+            .extend(new.settings.0.iter().map(|(key, it)| format!("{key}={}", with_unit(key, it))));
+        self.add(words.join(", "), move |cluster, validate_only| {
+            let topic = NewTopic {
+                name,
+                partitions: new.partitions.map(|it| it.get().try_into()).transpose()?,
+                replication_factor: new.replication_factor.map(|it| it.get().into()),
+                settings: new.settings.0.iter().map(|(key, value)| (&**key, &**value)).collect(),
+                validate_only,
+            };
+            change::create(cluster, &topic).map(drop)
+        });
     }
 
     fn groups(&mut self, cluster: &mut Cluster) -> Result<()> {
@@ -284,6 +279,26 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    /// Only adds super users, so that no slip locks the administrators out.
+    fn super_users(&mut self, old: &str) -> Result<()> {
+        let Some(new) = self.file.cluster.0.get(SUPER_USERS) else { return Ok(()) };
+        ensure!(
+            !new.replace(' ', "").contains(",User:"),
+            "{SUPER_USERS} needs semicolons between its principals"
+        );
+        let of = |list: &str| {
+            let all =
+                BTreeSet::from_iter(list.split(';').map(str::trim).filter(|it| !it.is_empty()));
+            Settings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
+        };
+        let both = of(&format!("{old};{new}"));
+        if both != of(new) {
+            complain("super users that the file lacks stay, until 'hutong user super NAME --undo'");
+        }
+        self.settings(|_| Of::Cluster, "", &of(old), &both);
+        Ok(())
+    }
+
     fn users(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.file.users.is_empty() && !self.deletes(Kind::Users) {
             return Ok(());
@@ -295,7 +310,7 @@ impl<'a> Plan<'a> {
                 (Some(_), None) => continue,
                 (None, Some(password)) => ("create", Mechanisms::new(), password),
                 (Some(before), Some(password)) => match cluster.takes_password(name, password)? {
-                    Some(false) => ("change the password of", before, password),
+                    Some(false) => ("set the password of", before, password),
                     Some(true) => continue,
                     None => {
                         complain(&format!(
@@ -305,8 +320,8 @@ impl<'a> Plan<'a> {
                     }
                 },
             };
-            let mut after = Mechanisms::from(Hash::ALL.map(|hash| (hash, ITERATIONS_DEFAULT)));
-            after.extend(before.clone());
+            let iterations = before.values().copied().max().unwrap_or(ITERATIONS_DEFAULT);
+            let after = Mechanisms::from(Hash::ALL.map(|hash| (hash, iterations)));
             self.add_unchecked(format!("{verb} user {name}"), move |cluster| {
                 credentials::replace(cluster, name, &before, &after, password)
             });
@@ -338,12 +353,7 @@ fn is_same(a: &str, b: &str) -> bool {
         (_, Ok(number)) => number.to_string(),
         _ => item.to_lowercase().parse::<bool>().map_or(item.to_owned(), |it| it.to_string()),
     };
-    // The principals of certificates have commas, and so have the values of a filter.
-    let separator = if a.contains(':') { ';' } else { ',' };
-    let items = |text: &str| {
-        BTreeSet::from_iter(
-            text.split(separator).map(str::trim).filter(|it| !it.is_empty()).map(plain),
-        )
-    };
-    if a.contains('=') && separator == ',' { a == b } else { items(a) == items(b) }
+    let items = |text: &str| BTreeSet::from_iter(text.split(',').map(str::trim).map(plain));
+    // A filter and a certificate's name count letter for letter.
+    if a.contains('=') { a == b } else { items(a) == items(b) }
 }
