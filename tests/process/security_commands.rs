@@ -309,3 +309,21 @@ fn a_worker_keeps_its_lock_when_it_must_log_in_again() {
     tool.ok("produce t job");
     assert_eq!(tool.ok("consume t --queue g --exec sh --count 1"), "delivery 1\n");
 }
+
+#[test]
+fn a_worker_that_may_not_read_its_groups_settings_skips_no_job() {
+    let site = Site::start("SASL_SSL", "");
+    for line in [
+        "acl enable",
+        "user create ann",
+        "acl consume ann --topic jobs --group workers",
+        "group alter workers --config share.auto.offset.reset=earliest",
+        "produce jobs",
+    ] {
+        site.tool(ADMIN).ok(line);
+    }
+    assert_eq!(
+        site.tool(ANN).run("consume jobs --queue workers --from end --until-end").ok(),
+        PIPED
+    );
+}

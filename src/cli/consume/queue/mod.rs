@@ -133,9 +133,17 @@ fn begin(
     if queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]) {
         return Ok(true);
     }
-    let own = settings(cluster, group)?.unwrap_or_default();
-    if own.iter().any(|setting| setting.name.as_str() == "share.auto.offset.reset") {
-        return Ok(true);
+    match settings(cluster, group)? {
+        Some(own) if own.iter().any(|it| it.name.as_str() == "share.auto.offset.reset") => {
+            return Ok(true);
+        }
+        Some(_) => {}
+        // Without that setting, a group begins at the end anyway.
+        None if args.from == Position::END => return Ok(true),
+        None => complain(
+            "without DESCRIBE_CONFIGS on the group, --from counts, and not its \
+             share.auto.offset.reset; --from end leaves the start to that setting",
+        ),
     }
     let partitions = Vec::from_iter(0..leaders.count());
     let starts = args.from.find(cluster, &args.topics[0], &partitions, false)?;
