@@ -39,7 +39,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes it below `folder`. A rented disk runs on `cpu`, with room for `bytes` and no limit yet.
+    /// Makes it below `folder`. A rented disk runs on `cpu`, with `bytes` and no limit yet.
     ///
     /// # Errors
     /// A sentence on what is missing.

@@ -67,18 +67,9 @@ impl Live {
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { lane.next };
-        // A small stretch is cheap to read again. So one that wakes soon only grows beside many.
-        let has_many = lane.stretches.len() > env.bounds.stretches / 16;
-        // The stretch that is replaced: the one that wakes, or the last one if it may grow.
-        let old = match is_wake {
-            true => lane.stretches.get_key_value(&start),
-            false => lane.stretches.last_key_value().filter(|(_, it)| {
-                it.end == start
-                    && (it.wake > soon || has_many)
-                    && env.rules.has_due_times
-                    && !env.rules.is_ordered
-            }),
-        };
+        // The stretch that is replaced.
+        let old =
+            if is_wake { lane.stretches.get_key_value(&start) } else { lane.growing(env, soon) };
         let old = old.map(|(first, stretch)| (*first, *stretch));
         let woken = old.map(|(_, stretch)| stretch).filter(|_| is_wake);
         // Another fetch may have been faster.
@@ -213,6 +204,15 @@ impl Sieve<'_> {
 }
 
 impl Lane {
+    /// The last stretch, if it may take the records from `next` on.
+    fn growing(&self, env: &Env<'_>, soon: i64) -> Option<(&i64, &Stretch)> {
+        // A small stretch is cheap to read again. So one that wakes soon only grows beside many.
+        let has_many = self.stretches.len() > env.bounds.stretches / 16;
+        let makes_any = env.rules.has_due_times && !env.rules.is_ordered;
+        let last = self.stretches.last_key_value();
+        last.filter(|(_, it)| makes_any && it.end == self.next && (it.wake > soon || has_many))
+    }
+
     /// Puts listed records into their chains. Returns how many bytes it has looked at.
     fn read_keys<'a>(
         &mut self,

@@ -1,7 +1,7 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! It runs one job of each lane at a time, and the lanes take turns by steps. Each step draws on the
-//! disk's `budget`, and jobs that aren't urgent only get its spare time.
+//! It runs one job of each lane at a time, and the lanes take turns by steps. Each step draws on
+//! the disk's `budget`, and jobs that aren't urgent only get its spare time.
 //!
 //! Nobody waits for the thread. It ends with the process, and only then is the data directory
 //! unlocked. A file that it leaves incomplete is deleted by the next start.

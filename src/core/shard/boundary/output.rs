@@ -49,7 +49,7 @@ pub enum Output<P> {
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
     WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
-    /// bytes lie within the file. The read may wait for seconds, for its `user`'s share of the disk.
+    /// bytes lie within the file. The read may wait seconds for its `user`'s share of the disk.
     ReadJournal {
         group: RaftGroupId,
         read: ReadId,
