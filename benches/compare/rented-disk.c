@@ -102,8 +102,9 @@ int main(int count, char **words) {
     // After Ctrl-C, the file system on this disk must still be unmounted.
     signal(SIGINT, SIG_IGN);
     // Page faults during a load would count as the disk's time.
-    content = mmap(NULL, (size_t)length, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
-    if (content == MAP_FAILED) {
+    content = mmap(NULL, (size_t)length, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    madvise(content, (size_t)length, MADV_HUGEPAGE);
+    if (content == MAP_FAILED || madvise(content, (size_t)length, MADV_POPULATE_WRITE)) {
         perror("no memory for the disk");
         return 1;
     }

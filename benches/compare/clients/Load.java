@@ -134,19 +134,30 @@ public final class Load {
         consumer.assign(all);
         all.forEach(consumer::position);
         return new Thread(() -> {
-            waitUntil(start + interval * intervalNanos);
-            while (!ended) {
-                var records = consumer.poll(Duration.ofMillis(500));
-                long now = System.nanoTime();
-                for (var record : records) {
-                    long due = isTail ? record.value().getLong() : now;
-                    count(isTail ? received : replayed, intervalNanos, due, now);
-                    if (isTail) count(bySecond, SECOND, due, now);
-                }
-                if (isTail) receivedInAll.addAndGet(records.count());
+            if (interval > 0) {
+                // A rehearsal. Otherwise the JVM compiles for seconds when the replay begins, on the producer's CPU.
+                waitUntil(start + interval * intervalNanos / 7);
+                read(consumer, new long[1][BUCKETS], start + interval * intervalNanos / 4);
+                consumer.seekToBeginning(all);
             }
+            waitUntil(start + interval * intervalNanos);
+            read(consumer, isTail ? received : replayed, Long.MAX_VALUE);
             consumer.close();
         });
+    }
+
+    private void read(KafkaConsumer<ByteBuffer, ByteBuffer> consumer, long[][] counts, long until) {
+        boolean isTail = counts == received;
+        for (long now = start; !ended && now < until; ) {
+            var records = consumer.poll(Duration.ofMillis(500));
+            now = System.nanoTime();
+            for (var record : records) {
+                long due = isTail ? record.value().getLong() : now;
+                count(counts, intervalNanos, due, now);
+                if (isTail) count(bySecond, SECOND, due, now);
+            }
+            if (isTail) receivedInAll.addAndGet(records.count());
+        }
     }
 
     private void count(long[][] counts, long rowNanos, long due, long now) {
