@@ -8,7 +8,7 @@ use crate::broker::{Broker, Setup};
 use crate::certificate::Certificate;
 use crate::child::{Scratch, go_on, output_of, stop_on_signal};
 use crate::kafka::{self, Kafka};
-use crate::load::{Client, Load, Table, Times};
+use crate::load::{Client, Load, Times};
 use crate::measure::measure;
 use crate::nats::{self, Nats};
 use crate::results::{Results, Row, Run};
@@ -114,18 +114,22 @@ impl<'a> Place<'a> {
 
     /// Starts a broker, and warms it up if it is Kafka.
     fn start(&self, load: &Load, setup: Setup) -> anyhow::Result<Broker> {
-        let most = 1.5 * disk::LIMIT as f64;
+        let most = 1.1 * disk::LIMIT as f64;
         let written = |load: &Load| {
             let times = load.times(self.args.seconds, self.args.rounds as usize);
             let offered = f64::from(load.rate * load.record_bytes);
             // A rented disk takes memory, so it gets little to spare.
-            let rate = if load.table == Table::Rented { 1.1 * offered } else { most };
+            let rate = if load.rate > 0 { 1.1 * offered } else { most };
             times.interval() * times.intervals() as f64 * rate
         };
         let here = || self.args.loads().filter(|it| it.disk == setup.disk);
-        let warm_up = if setup.system.is_kafka() { self.args.warmup / 2.0 * most } else { 0.0 };
+        // Kafka serves all loads of this disk.
+        let bytes = match setup.system.is_kafka() {
+            true => here().map(written).fold(self.args.warmup / 2.0 * most, f64::max),
+            false => written(load),
+        };
         // A backlog comes on top, and so do Hutong's spare segments.
-        let bytes = here().map(written).fold(warm_up, f64::max) as u64 + 4_000_000_000;
+        let bytes = bytes as u64 + 4_000_000_000;
         let mut broker = Broker::start(self, setup, bytes)?;
         if setup.system.is_kafka() {
             let with_librdkafka = here().any(|it| it.client == Client::Librdkafka);
