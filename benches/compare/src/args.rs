@@ -16,7 +16,7 @@ use crate::system::System;
     after_long_help = "Needs mvn and a JDK 17 or later (for Kafka), go (for NATS), cc and \
                        librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Rented disks \
                        need root, xfsprogs, libfuse3-dev and 12 GB of memory. A full run takes \
-                       about 50 minutes.\n\
+                       about an hour.\n\
                        Each row is saved when it is done, and replaces the same row of an earlier \
                        run.\n\
                        If HUTONG_BIN names a broker with hutong-load beside it, nothing is built.\n\

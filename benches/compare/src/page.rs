@@ -168,7 +168,7 @@ fn remarks(rows: &[&Row]) -> String {
 /// The figures of the README.
 fn headlines(results: &Results) -> String {
     let fixed = [
-        ("MB/s on a rented disk of 125 MB/s", "full", Figure::Megabytes),
+        ("MB/s on a disk of 125 MB/s", "full", Figure::Megabytes),
         ("CPU seconds a GB, at 70 MB/s on that disk", "steady", Figure::Cpu),
         ("p99 to the consumer at that rate, during a replay", "replay", Figure::ConsumerP99),
         ("requests/s with one small record each, 4,096 in flight", "single", Figure::Rate),
@@ -179,6 +179,7 @@ fn headlines(results: &Results) -> String {
         (what, &row.load[..], figure)
     }));
     figures.push(("bytes written for one, at 1 MB/s".into(), "rate-1000", Figure::Written));
+    figures.retain(|(_, load, _)| results.row(load, System::Hutong).is_some());
     let mut text = head(&["", "client", "Hutong, on disk", "Kafka, in memory"]);
     for (what, load, figure) in figures {
         let of = |system| Some(shown(figure, results.row(load, system)?.figures.get(&figure)?.all));

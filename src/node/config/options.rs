@@ -159,8 +159,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "SIZE")]
     pub scrub_per_second: Option<ByteSize>,
 
-    /// Bytes a second that the disk allows, such as 125MiB. Reads and background work then stay
-    /// below that, and needn't try it out [default: found by the time of journal writes]
+    /// Bytes a second that the disk allows, such as 125MiB. Beside producers, other work then slows
+    /// down before that is reached [default: found by the time of journal writes]
     #[arg(long, value_name = "SIZE")]
     pub disk_throughput: Option<ByteSize>,
 

@@ -90,6 +90,8 @@ pub(crate) struct Control {
     is_at_floor: bool,
     looks_since_cut: u32,
     looks_since_write: u32,
+    /// The time since the disk last counted as at its limit.
+    uncounted: Duration,
 }
 
 impl Control {
@@ -105,6 +107,7 @@ impl Control {
             is_at_floor: false,
             looks_since_cut: LOOKS_MAX,
             looks_since_write: LOOKS_QUIET,
+            uncounted: Duration::ZERO,
         }
     }
 
@@ -134,8 +137,11 @@ impl Control {
         self.window = self.window.min(WINDOW_MAX as f64);
         self.budget.window.store(self.window as usize, Relaxed);
         let is_held_up = was_short && self.looks_since_cut < LOOKS_LIMITED;
+        self.uncounted += elapsed;
         if is_over || is_held_up || journals.is_saturated() || others.is_saturated() {
-            let micros = elapsed.as_micros() as u64;
+            // A write of seconds only shows when it ends, but the disk was busy all the time.
+            let took = Duration::from_secs_f64(journals.latency()).max(elapsed);
+            let micros = std::mem::take(&mut self.uncounted).min(took).as_micros() as u64;
             self.budget.limited_micros[nearest_limit].fetch_add(micros, Relaxed);
         }
     }

@@ -122,6 +122,15 @@ fn nobody_starves_while_the_limit_is_a_tenth_and_all_is_well_afterwards() {
 }
 
 #[test]
+fn a_disk_whose_writes_take_seconds_is_at_its_limit_all_the_time() {
+    let mut disk = Disk::new(DiskLimits::default());
+    disk.mb = 0.5;
+    disk.run(70.0, &[], 0);
+    let [(_, bytes), _] = disk.budget.limited();
+    assert!((55..=62).contains(&bytes.as_secs()), "{bytes:?}");
+}
+
+#[test]
 fn work_that_is_awaited_comes_before_other_work_and_after_the_producers() {
     let mut disk = Disk::new(DiskLimits::default());
     let all = disk.run(70.0, &[Replicas, Readers, Backups, Scrub], 1 << 20);
