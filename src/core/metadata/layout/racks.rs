@@ -97,6 +97,8 @@ impl Layout {
         apart.separate(&|_, _, _| true);
         let cure = if apart.stopped_by_rack()[rack].len() < groups.len() {
             "'hutong cluster balance' moves their replicas apart"
+        } else if apart.groups != self.groups {
+            "'hutong cluster balance' can't prevent that, but puts more replicas into other racks"
         } else if stopped.len() < 3 {
             "add nodes in other racks, until there are three racks"
         } else if groups.contains(&CATALOG_GROUP) {
@@ -154,6 +156,15 @@ mod tests {
         let two = remove(&remove(&cluster(&["a", "a", "b", "b", "c", "c"]), 5), 6);
         assert!(two.rack_warning().unwrap().ends_with("until there are three racks"));
         assert_eq!(join(&join(&two, 7, "c"), 8, "c").rack_warning(), None);
+    }
+
+    #[test]
+    fn a_group_within_one_of_two_racks_is_told_to_be_balanced() {
+        let added = cluster(&["a", "a", "a", "b"]).with_groups(1, 3, |node| node.0 < 4).unwrap();
+        assert!(added.rack_warning().unwrap().contains("'hutong cluster balance'"));
+        let balanced = added.balanced(|_| true).unwrap();
+        assert!(balanced.groups.iter().all(|place| place.nodes.contains(&NodeId(4))));
+        assert!(balanced.rack_warning().unwrap().ends_with("until there are three racks"));
     }
 
     #[test]
