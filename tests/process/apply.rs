@@ -96,6 +96,8 @@ fn a_file_with_a_mistake_changes_nothing() {
     shop.apply("", "--delete users").expect_line(1, "all would be deleted");
     shop.apply("users.alice = {}", DELETE).expect_line(1, "all would be deleted");
     shop.apply("cluster.super.users = ''", "").expect(0, "that the file lacks stay");
+    let promotes = "cluster.super.users = 'User:admin;User:alice'";
+    assert!(!shop.apply(promotes, "--delete users --dry-run").ok().contains("delete user"));
     shop.assert_as_at_first();
 }
 

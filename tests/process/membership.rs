@@ -215,7 +215,7 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
     assert!(told.ends_with("done: it leads nothing that another could lead\n"), "{told}");
     changed(&all, &["drain", "1", "--undo"]);
     let told = changed(&all, &["transfer", "1", "3"]);
-    assert!(told.contains("done: node ") && told.contains(" leads group "), "{told}");
+    assert!(told.ends_with("done: node 3 leads group 1\n"), "{told}");
     assert!(refused(&all, &["transfer", "1", "9"]).contains("node 9 doesn't hold group 1"));
 
     nodes.all[1].with_topic("t", 1, &[]);

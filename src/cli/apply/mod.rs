@@ -29,8 +29,9 @@ use hutong_protocol::model::text::printable;
 #[derive(Debug, Args)]
 #[command(
     about = "Bring topics, settings, users, ACLs and quotas to what a file says",
-    long_about = "Bring topics, settings, users, ACLs and quotas to what a file says. All is \
-                  checked before the first change. 'hutong export' writes such a file.\n\n\
+    long_about = "Bring topics, settings, users, ACLs and quotas to what a file says. The \
+                  cluster checks topics, settings and quotas before the first change. 'hutong \
+                  export' writes such a file.\n\n\
                   Examples:\n\n  \
                   hutong apply shop.toml --dry-run\n  \
                   hutong apply shop.toml --delete acls,quotas"

@@ -135,7 +135,8 @@ impl<'a> Plan<'a> {
         }
         if let (Some(has), Some(wanted)) = (old.partitions, new.partitions) {
             ensure!(
-                has <= wanted || old.settings.0.contains_key(TAKES_LETTERS),
+                has <= wanted
+                    || old.settings.0.get(TAKES_LETTERS).is_some_and(|it| is_same(it, "true")),
                 "topic {name} has {has} partitions, and can't have fewer"
             );
             if has < wanted {
@@ -199,7 +200,13 @@ impl<'a> Plan<'a> {
                 settings: new.settings.0.iter().map(|(key, value)| (&**key, &**value)).collect(),
                 validate_only,
             };
-            change::create(cluster, &topic).map(drop)
+            change::create(cluster, &topic)?;
+            if !validate_only {
+                let set =
+                    new.settings.0.clone().into_iter().map(|(key, value)| Setting { key, value });
+                warn_of_idle(cluster, Of::Topic(name), &Vec::from_iter(set), |_| None);
+            }
+            Ok(())
         });
     }
 
@@ -328,9 +335,11 @@ impl<'a> Plan<'a> {
         }
         if self.deletes(Kind::Users) {
             let access = AccessSettings::read(cluster)?;
-            for (name, before) in
-                old.into_iter().filter(|it| !access.is_super(&principal_of(&it.0)))
-            {
+            let promoted = self.file.cluster.0.get(SUPER_USERS).cloned();
+            let promoted = AccessSettings([(SUPER_USERS.into(), promoted)].into());
+            let stays =
+                |principal: &str| access.is_super(principal) || promoted.is_super(principal);
+            for (name, before) in old.into_iter().filter(|it| !stays(&principal_of(&it.0))) {
                 self.add_unchecked(format!("delete user {name}"), move |cluster| {
                     credentials::replace(
                         cluster,
