@@ -1,10 +1,16 @@
 //! The `hutong serve` command: runs a node until a signal stops it.
 
+use std::path::Path;
+use std::time::{Duration, Instant};
+
 use crate::page;
 use hutong_node::config::{Config, ServeArgs};
 use hutong_node::data_dir::ephemeral;
 use hutong_node::os::logging;
 use hutong_node::start::node;
+
+/// How long `--wait-for-config` waits.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a node.
 ///
@@ -12,6 +18,7 @@ use hutong_node::start::node;
 /// The error contains a [`crate::config::ConfigError`] if the settings are wrong (exit code 2). Any
 /// other error is what went wrong while the node started or ran.
 pub fn run(args: ServeArgs) -> anyhow::Result<()> {
+    args.config.as_deref().filter(|_| args.wait_for_config).map_or(Ok(()), wait_for)?;
     let config = Config::from_args(&args)?;
     logging::start(config.log_format, config.log_level);
     if config.io_memory_given {
@@ -20,4 +27,17 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
         );
     }
     ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)))
+}
+
+fn wait_for(file: &Path) -> anyhow::Result<()> {
+    let (began, name) = (Instant::now(), file.display());
+    super::complain(&format!("waits for {name}"));
+    while !std::fs::metadata(file).is_ok_and(|it| it.len() > 0) {
+        anyhow::ensure!(
+            began.elapsed() < CONFIG_TIMEOUT,
+            "{name} is still missing or empty after a minute: write it after the start"
+        );
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
 }

@@ -116,3 +116,47 @@ fn a_mistake_in_the_first_options_needs_no_new_directory() {
     nodes[1].set_flag("--groups", "2");
     nodes[1].restart();
 }
+
+#[test]
+fn nodes_that_wait_for_the_first_one_found_nothing_and_a_list_adds_them_by_address() {
+    let (mut lone, new) = lone_and_two();
+    let mut new = new.map(|node| node.with_flags(&["--wait-for-first-peer"]));
+    lone.kill();
+    new.iter_mut().for_each(Broker::spawn);
+    new.iter().for_each(|node| node.wait_for_line("waits for node 1@", PATIENCE));
+    let at = lone.address();
+    let two = format!("cluster grow 1@{at},2@{}", new[0].address());
+    let three = format!("{two},3@{}", new[1].address());
+    ask(&at, &format!("{two} --check")).expect(0, "nothing was checked");
+    lone.restart();
+    assert!(ask(&at, &two).ok().contains("node 2 added"));
+    // Node 2 is replaced, and its successor gets the number that the third one is started with.
+    new[1].kill();
+    changed(&at, &["remove", "2"]);
+    new[0].kill();
+    new[0].lose_disk(Scratch::new());
+    new[0].spawn();
+    assert!(ask(&at, &two).ok().contains("node 3 added"));
+    assert!(ask(&at, &format!("{three} --wait 0")).ok().contains("node 4 added"));
+    new[1].spawn();
+    new[1].wait_for_line("hutong ready: node 4", PATIENCE);
+    assert!(!ask(&at, &three).ok().contains("added"));
+    for shrinks in [format!("{two} --check"), two] {
+        ask(&at, &shrinks).expect(1, "first run 'hutong cluster remove 4'");
+    }
+}
+
+#[test]
+fn a_node_is_told_its_address_after_its_start() {
+    let dir = Scratch::new();
+    let file = dir.path.join("late.toml");
+    let flags = ["--wait-for-config", "--config", file.to_str().unwrap()];
+    let mut node = Broker::member(0, &[free_ports(1)]).with_flags(&flags);
+    std::fs::write(&file, "").unwrap();
+    node.spawn();
+    node.wait_for_line("waits for", PATIENCE);
+    std::fs::write(&file, "advertise = 'localhost'").unwrap();
+    node.wait_for_line("hutong ready", PATIENCE);
+    let status = ask(&node.address(), "cluster status").ok();
+    assert!(status.contains(&format!("localhost:{}", node.port())), "{status}");
+}

@@ -95,12 +95,7 @@ pub fn ca(args: &CaArgs) -> Result<()> {
     if let Some(path) = files.existing() {
         bail!("{} exists: make a new CA in another directory", path.display());
     }
-    // Clients find a CA by its name, so two CAs in one file must not have the same.
-    let name = format!("Hutong CA {:08x}", u32::from_be_bytes(random().map_err(Error::msg)?));
-    let mut params = params(&name, &[], args.days)?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyCertSign, CrlSign];
-    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let (params, key) = new_ca(args.days)?;
     std::fs::create_dir_all(&args.dir)
         .with_context(|| format!("can't make the directory {}", args.dir.display()))?;
     files.write(&params.self_signed(&key)?.pem(), &key.serialize_pem())?;
@@ -129,14 +124,36 @@ impl Signing {
         }
         let (issuer, end) = issuer(&self.dir)?;
         params.not_after = params.not_after.min(end);
-        // Strict clients, such as Python's, insist on these extensions.
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.key_usages = vec![DigitalSignature];
-        params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = new_leaf(&mut params)?;
         files.write(&params.signed_by(&key, &issuer)?.pem(), &key.serialize_pem())?;
         report(&files, &params)
     }
+}
+
+/// A node's certificate and key, and the certificate of a new CA whose key is thrown away.
+pub fn with_own_ca(hosts: &[String], days: u16) -> Result<[String; 3]> {
+    let ((ca, ca_key), mut node) = (new_ca(days)?, params("node", hosts, days)?);
+    (node.extended_key_usages, node.not_after) = (vec![ServerAuth, ClientAuth], ca.not_after);
+    let (key, root) = (new_leaf(&mut node)?, ca.self_signed(&ca_key)?.pem());
+    Ok([node.signed_by(&key, &Issuer::new(ca, ca_key))?.pem(), key.serialize_pem(), root])
+}
+
+fn new_ca(days: u16) -> Result<(CertificateParams, KeyPair)> {
+    // Clients find a CA by its name, so two CAs in one file must not have the same.
+    let name = format!("Hutong CA {:08x}", u32::from_be_bytes(random().map_err(Error::msg)?));
+    let mut params = params(&name, &[], days)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyCertSign, CrlSign];
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    Ok((params, key))
+}
+
+fn new_leaf(params: &mut CertificateParams) -> Result<KeyPair> {
+    // Strict clients, such as Python's, insist on these extensions.
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![DigitalSignature];
+    params.use_authority_key_identifier_extension = true;
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }
 
 fn params(name: &str, hosts: &[String], days: u16) -> Result<CertificateParams> {
@@ -181,7 +198,7 @@ fn name(text: &str) -> Result<String, String> {
     Ok(name)
 }
 
-fn host(text: &str) -> Result<String, &'static str> {
+pub fn host(text: &str) -> Result<String, &'static str> {
     let host = text.trim().trim_matches(['[', ']']).trim_end_matches('.');
     let is_label = |label: &str| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');

@@ -1,8 +1,9 @@
 //! The `hutong cert` command: makes a CA and the certificates of nodes and clients, and shows
-//! certificates. It works on files only.
+//! certificates. It talks to no broker.
 
 mod create;
 mod files;
+mod secrets;
 mod show;
 
 use clap::{Args, Subcommand};
@@ -28,6 +29,7 @@ enum CertCommand {
     CreateCa(create::CaArgs),
     CreateNode(create::NodeArgs),
     CreateClient(create::ClientArgs),
+    CreateSecrets(secrets::SecretsArgs),
     Show(show::ShowArgs),
 }
 
@@ -37,6 +39,7 @@ pub fn run(args: &CertArgs) -> anyhow::Result<()> {
         CertCommand::CreateCa(args) => create::ca(args),
         CertCommand::CreateNode(args) => create::node(args),
         CertCommand::CreateClient(args) => create::client(args),
+        CertCommand::CreateSecrets(args) => secrets::run(args),
         CertCommand::Show(args) => show::run(args),
     }
 }

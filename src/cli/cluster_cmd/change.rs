@@ -30,7 +30,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(500);
 const REPEATS_MAX: usize = 10;
 
 /// How long to wait for the effects of a change.
-#[derive(Debug, Args)]
+#[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
     /// How long to wait until it is done; 0 to return when it is decided, and to look later with
     /// 'hutong cluster status'
@@ -58,9 +58,9 @@ pub struct WaitArgs {
 pub struct AddArgs {
     /// The node's number, and where its shard 0 is reached by all others
     #[arg(value_name = "NODE@HOST:PORT")]
-    node: Peer,
+    pub(super) node: Peer,
     #[command(flatten)]
-    wait: WaitArgs,
+    pub(super) wait: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -389,7 +389,7 @@ pub(super) fn repeated<T>(
 }
 
 /// Whether TLS or the login has failed.
-fn is_refusal(error: &anyhow::Error) -> bool {
+pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ClientError::is_refusal)
 }
 

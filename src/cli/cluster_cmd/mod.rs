@@ -9,6 +9,7 @@ mod balance;
 mod change;
 mod config;
 mod found;
+mod grow;
 pub(super) mod look;
 mod recover;
 mod upgrade;
@@ -61,6 +62,7 @@ enum ClusterCommand {
     Status(StatusArgs),
     Config(config::ConfigArgs),
     Add(AddArgs),
+    Grow(grow::GrowArgs),
     Remove(RemoveArgs),
     Drain(DrainArgs),
     Transfer(TransferArgs),
@@ -112,6 +114,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
             config::run(&mut Client::connect_as(&args.bootstrap, timeout, &login)?, own)
         }
         ClusterCommand::Add(args) => cluster.add(args),
+        ClusterCommand::Grow(args) => cluster.grow(args),
         ClusterCommand::Remove(args) => cluster.remove(args),
         ClusterCommand::Drain(args) => cluster.drain(args),
         ClusterCommand::Transfer(args) => cluster.transfer(args),

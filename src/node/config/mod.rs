@@ -86,6 +86,8 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Whether an empty data directory joins an existing cluster.
     pub join: bool,
+    /// Whether it founds no cluster before the lowest of `peers` has answered.
+    pub waits_for_first_peer: bool,
     /// The `--node-id` of a node that has taken another id, because it has replaced that node.
     pub started_as: Option<NodeId>,
     /// Empty if the node has none.
@@ -185,6 +187,7 @@ impl Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
+            waits_for_first_peer: raw.wait_for_first_peer == Some(true),
             started_as: None,
             rack: rack(raw.rack)?,
             security,

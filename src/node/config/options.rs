@@ -20,6 +20,11 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
+    /// Wait up to a minute until that file is there and not empty; for a container that is told its
+    /// address after its start
+    #[arg(long, requires = "config")]
+    pub wait_for_config: bool,
+
     /// A setting of the cluster, such as transaction.max.timeout.ms=1h; may be given again for
     /// others. It counts if the cluster has no value for it yet
     #[arg(long, value_name = "KEY=VALUE")]
@@ -66,6 +71,12 @@ pub struct RawConfig {
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub join: Option<bool>,
+
+    /// Found no cluster before the lowest node of --peers has answered. Then the same options are
+    /// safe for the nodes of a new cluster, and for those that it gets later
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub wait_for_first_peer: Option<bool>,
 
     /// The zone or rack of this node, such as eu-west-1a. The replicas of a partition are kept in
     /// different racks, and consumers with this client.rack read here [default: none]
@@ -341,6 +352,7 @@ impl RawConfig {
             cluster_id: self.cluster_id.or(below.cluster_id),
             peers: self.peers.or(below.peers),
             join: self.join.or(below.join),
+            wait_for_first_peer: self.wait_for_first_peer.or(below.wait_for_first_peer),
             rack: self.rack.or(below.rack),
             data_dir: self.data_dir.or(below.data_dir),
             listen: if listens { self.listen } else { below.listen },

@@ -38,8 +38,7 @@ impl Existing {
 
     /// Whether this node is one of its founders, and merely late.
     fn awaits(&self, config: &Config) -> bool {
-        self.directory(config) == Some(0)
-            && self.hello.formed.iter().eq(config.peers.iter().map(|peer| &peer.node))
+        self.directory(config) == Some(0) && was_formed_by_peers(&self.hello, config)
     }
 }
 
@@ -50,14 +49,14 @@ impl Existing {
 pub(super) fn decide(
     mut config: Config,
     dialer: &Dialer,
-    keep_waiting: impl FnMut() -> bool,
+    mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Config> {
     let path = &config.data_dir.clone();
     let unused = Unused::lock(path);
     if unused.is_none() && !matches!(read_facts(path), Ok(None)) {
         return Ok(config);
     }
-    let existing = ask_others(&config, dialer);
+    let existing = find(&config, dialer, &mut keep_waiting)?;
     let may_found = existing.as_ref().is_none_or(|it| it.awaits(&config));
     if let Some(Existing { hello, .. }) = existing.as_ref().filter(|_| may_found) {
         // The defaults of a late founder may differ by its CPUs and its release.
@@ -86,6 +85,43 @@ pub(super) fn decide(
     unused::set_must_join(path, &config.peers)
         .with_context(|| format!("can't write {}/nodes.json", path.display()))?;
     wait_for_id(config, dialer, existing, keep_waiting)
+}
+
+/// The cluster, if there is one. With `--wait-for-first-peer`, only that node can say there isn't.
+fn find(
+    config: &Config,
+    dialer: &Dialer,
+    mut keep_waiting: impl FnMut() -> bool,
+) -> Result<Option<Existing>> {
+    let first = config.peers.first().filter(|first| first.node != config.node_id);
+    let mut said = String::new();
+    loop {
+        let existing = ask_others(config, dialer);
+        let Some(first) = first.filter(|_| config.waits_for_first_peer && existing.is_none())
+        else {
+            return Ok(existing);
+        };
+        let why = match open(config, dialer, first) {
+            Ok(node) if was_formed_by_peers(&node.hello, config) => return Ok(None),
+            Ok(_) => "it was started with other --peers, and doesn't serve yet".to_owned(),
+            Err(why) => format!("{why:#}"),
+        };
+        if why != said {
+            tracing::info!("waits for node {first}: {why}");
+            said = why;
+        }
+        ensure!(keep_waiting(), "stopped before it has joined the cluster");
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn was_formed_by_peers(hello: &Hello, config: &Config) -> bool {
+    hello.formed.iter().eq(config.peers.iter().map(|peer| &peer.node))
+}
+
+fn open(config: &Config, dialer: &Dialer, peer: &Peer) -> Result<NodeConnection> {
+    let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
+    NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT)
 }
 
 fn wait_for_id(
@@ -129,10 +165,8 @@ fn wait_for_id(
 
 /// Asks all other nodes at the same time. Those of a new cluster have no layout yet.
 fn ask_others(config: &Config, dialer: &Dialer) -> Option<Existing> {
-    let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
     let ask = |peer: &Peer| {
-        let mut node =
-            NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT).ok()?;
+        let mut node = open(config, dialer, peer).ok()?;
         let layout = wire::layout(&node.ask(&Request::Layout).ok()?).ok()??;
         Some(Existing { hello: node.hello, layout })
     };

@@ -28,7 +28,8 @@ pub(super) fn identity(config: &Config, layout: &Layout) -> Result<Identity> {
     let known = match layout.nodes.get_key_value(&id) {
         Some((_, node)) if node.directory == 0 || config.join => return Ok(Identity::Own),
         None if !layout.forgotten.contains(&id) => return Ok(Identity::Own),
-        known => known.or(here),
+        // A successor at another address may have this id.
+        known => here.or(known),
     };
     let next = layout.nodes.keys().chain(&layout.forgotten).max().map_or(0, |it| it.0 + 1);
     let add = format!("hutong cluster add {next}@{}", own.address());

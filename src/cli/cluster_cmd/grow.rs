@@ -1,0 +1,91 @@
+//! `hutong cluster grow`: adds the nodes of a list that a cluster lacks. It is made for templates,
+//! which know addresses but not which nodes were replaced.
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+
+use super::change::{AddArgs, Cluster, WaitArgs, is_refusal};
+use super::found::Found;
+use crate::cli::complain;
+use crate::cli::output::{plural, print};
+use hutong_core::metadata::layout::Layout;
+use hutong_node::config::peers::{Peer, PeerList};
+use hutong_protocol::model::ids::NodeId;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Add the nodes of a list that the cluster doesn't have yet",
+    long_about = "Add the nodes of a list that the cluster doesn't have yet, one after the \
+                  other.\n\n\
+                  It first waits until the cluster serves, and can be repeated. Nodes are compared \
+                  by address. One whose number was used before gets a new one. Nothing is removed: \
+                  the command fails if the list lacks a node of the cluster.\n\n\
+                  Example:\n\n  hutong cluster grow 0@a:9092,1@b:9092,2@c:9092"
+)]
+pub struct GrowArgs {
+    /// All nodes, as in --peers
+    #[arg(value_name = "LIST")]
+    peers: PeerList,
+    /// Only fail if the list lacks a node. If no node answers, only warn
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+impl Cluster<'_> {
+    /// `hutong cluster grow`.
+    pub fn grow(&self, args: &GrowArgs) -> Result<()> {
+        let peers = &args.peers.0;
+        if args.check {
+            return match self.look() {
+                Ok(found) if found.layout.is_some() => layout_within(found, peers).map(drop),
+                Err(error) if is_refusal(&error) => Err(error),
+                // The change that is checked may be the repair.
+                found => {
+                    let why = found.map_or_else(|it| format!("{it:#}"), |_| NO_LAYOUT.into());
+                    complain(&format!("nothing was checked: {why}"));
+                    Ok(())
+                }
+            };
+        }
+        self.wait(&args.wait, "the cluster serves", |found| !found.leaderless().contains(&0))?;
+        let layout = layout_within(self.look()?, peers)?;
+        let used = || layout.nodes.keys().chain(&layout.forgotten);
+        let mut highest = used().chain(peers.iter().map(|it| &it.node)).max().map_or(0, |it| it.0);
+        for peer in peers {
+            if !layout.nodes.iter().any(|(id, it)| is_at(*id, it.address.as_ref(), peer)) {
+                let mut node = peer.clone();
+                if used().any(|id| *id == peer.node) {
+                    highest += 1;
+                    node.node = NodeId(highest);
+                }
+                self.add(&AddArgs { node, wait: args.wait })?;
+            }
+        }
+        print(&format!("the cluster has {}\n", plural(peers.len(), "node")))
+    }
+}
+
+const NO_LAYOUT: &str = "no node tells this user the cluster's layout";
+
+/// A node that was always alone has no address in the layout.
+fn is_at(id: NodeId, address: Option<&(String, u16)>, peer: &Peer) -> bool {
+    address.map_or(id == peer.node, |(host, port)| *host == peer.host && *port == peer.port)
+}
+
+/// The cluster's layout, if `peers` has all of its nodes.
+fn layout_within(found: Found, peers: &[Peer]) -> Result<Layout> {
+    let layout = found.layout.context(NO_LAYOUT)?;
+    for (id, node) in &layout.nodes {
+        if !peers.iter().any(|peer| is_at(*id, node.address.as_ref(), peer)) {
+            let at = node.address.as_ref().map(|(host, port)| format!(" at {host}:{port}"));
+            bail!(
+                "the list lacks node {id}{}: to shrink the cluster, first run 'hutong cluster \
+                 remove {id}'",
+                at.unwrap_or_default()
+            );
+        }
+    }
+    Ok(layout)
+}
