@@ -6,6 +6,7 @@ export HUTONG_BIN := $(ROOT)/target/debug/hutong
 
 $(call step,format,,cargo fmt --all --check && .ci/features)
 $(call step,lint,,.ci/lint)
+$(call step,chart,,tests/kubernetes/render)
 # These three take Cargo's lock on the same folder, one after the other.
 $(call step,clippy,format,cargo clippy --workspace --all-targets --test kernel_notes --features hutong-fuzz/libfuzzer \
     -- -D warnings)

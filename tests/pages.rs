@@ -325,17 +325,6 @@ fn the_limits_are_those_of_the_code() {
 }
 
 /// No node is ready before a majority runs. So pods must start and find each other while unready.
-#[test]
-fn the_readiness_probe_of_the_example_lets_a_cluster_start() {
-    let example = read("examples/kubernetes.yaml");
-    let object = |line: &str| example.split("---").find(|it| it.contains(line)).unwrap();
-    let pods = object("kind: StatefulSet");
-    assert!(pods.contains("path: /ready") && pods.contains("podManagementPolicy: Parallel"));
-    assert!(pods.contains("serviceName: nodes") && pods.contains("@hutong-0.nodes."));
-    for service in ["name: nodes\n", "name: bootstrap\n"] {
-        assert!(object(service).contains("publishNotReadyAddresses: true"), "{service}");
-    }
-}
 
 #[test]
 fn each_request_between_nodes_is_on_its_page() {

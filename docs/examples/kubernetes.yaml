@@ -1,90 +1,192 @@
-# Three nodes with two shards each, for Kubernetes 1.28 or later. Clients log in with SCRAM over TLS,
-# and nodes know each other by certificates. ../start/containers.md makes the namespace and the secrets.
-apiVersion: v1
-kind: Service
-metadata:
-  name: nodes
-  namespace: hutong
-spec:
-  clusterIP: None
-  # The nodes must find each other before they can get ready.
-  publishNotReadyAddresses: true
-  selector: {app: hutong}
-  ports:
-    - {name: shard-0, port: 9092}
-    - {name: shard-1, port: 9093}
+# Three nodes with TLS, logins and ACLs. Create the namespace hutong, and write your image for localhost/hutong.
+# tests/kubernetes/render --write makes this file of packaging/chart.
 ---
-apiVersion: v1
-kind: Service
+# Source: hutong/templates/network.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
 metadata:
-  name: bootstrap
-  namespace: hutong
+  name: hutong
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
 spec:
-  # Full disks make all pods unready, and clients must still read and delete.
-  publishNotReadyAddresses: true
-  selector: {app: hutong}
-  ports:
-    - {name: shard-0, port: 9092}
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: hutong
+      app.kubernetes.io/instance: "hutong"
+      app.kubernetes.io/component: node
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: hutong
+              app.kubernetes.io/instance: "hutong"
+    - from: []
+      ports: [{port: 9092}, {port: 9093}, {port: 9443}]
+    - from: [{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"monitoring"}}}]
+      ports: [{port: 9644}]
+
 ---
+# Source: hutong/templates/nodes.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: hutong
-  namespace: hutong
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: hutong}
+    matchLabels:
+      app.kubernetes.io/name: hutong
+      app.kubernetes.io/instance: "hutong"
+      app.kubernetes.io/component: node
 ---
+# Source: hutong/templates/secrets.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: hutong-secrets
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+---
+# Source: hutong/templates/nodes.yaml
+# Pods read the list when they start, so growing restarts none of them.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: hutong
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+data:
+  peers: 0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092
+---
+# Source: hutong/templates/secrets.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: hutong-secrets
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+---
+# Source: hutong/templates/secrets.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: hutong-secrets
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: hutong-secrets}
+subjects:
+  - {kind: ServiceAccount, name: hutong-secrets, namespace: "hutong"}
+---
+# Source: hutong/templates/nodes.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: hutong
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+spec:
+  clusterIP: None
+  # Nodes must find each other before they can get ready. And with full disks, clients must still read and delete.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+    app.kubernetes.io/component: node
+  ports:
+    - {name: shard-0, port: 9092}
+    - {name: shard-1, port: 9093}
+---
+# Source: hutong/templates/nodes.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: hutong
-  namespace: hutong
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
 spec:
-  serviceName: nodes
+  serviceName: hutong
   replicas: 3
   # The first node has no majority by itself, so the others must not wait for it.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app: hutong}
+    matchLabels:
+      app.kubernetes.io/name: hutong
+      app.kubernetes.io/instance: "hutong"
+      app.kubernetes.io/component: node
   template:
     metadata:
-      labels: {app: hutong}
+      labels:
+        app.kubernetes.io/component: node
+        app.kubernetes.io/instance: hutong
+        app.kubernetes.io/name: hutong
+      annotations: {}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      securityContext:
+        fsGroup: 9092
+        fsGroupChangePolicy: OnRootMismatch
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          # Copies on one machine would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {app: hutong}
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 9092
-        fsGroupChangePolicy: OnRootMismatch
-        # This profile forbids io_uring, so nodes use epoll. ../start/containers.md has one that allows it.
-        seccompProfile: {type: RuntimeDefault}
+                matchLabels:
+                  app.kubernetes.io/name: hutong
+                  app.kubernetes.io/instance: "hutong"
+                  app.kubernetes.io/component: node
       containers:
         - name: hutong
-          # Write here the name under which you have pushed the image.
-          image: localhost/hutong
+          image: "localhost/hutong"
           imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           env:
             - name: NODE
               valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            - name: PEERS
+              valueFrom:
+                configMapKeyRef: {name: hutong, key: peers}
+            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
+            - {name: HUTONG_USER, value: admin}
+            - name: HUTONG_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: hutong-admin, key: password}
           args:
             - serve
             - --node-id=$(NODE)
-            - --cluster-id=hutong
-            - --peers=0@hutong-0.nodes.hutong.svc:9092,1@hutong-1.nodes.hutong.svc:9092,2@hutong-2.nodes.hutong.svc:9092
+            - --cluster-id=hutong.hutong
+            - --peers=$(PEERS)
+            - --wait-for-first-peer
             - --shards=2
+            - --metrics=0.0.0.0:9644
             - --listeners=INSIDE://0.0.0.0:9092
-            - --advertised-listeners=INSIDE://hutong-$(NODE).nodes.hutong.svc:9092
+            - --advertised-listeners=INSIDE://hutong-$(NODE).hutong.hutong.svc:9092
             - --listener-security-protocol-map=INSIDE:SASL_SSL
             - --ssl-certificate=/etc/hutong/tls/tls.crt
             - --ssl-key=/etc/hutong/tls/tls.key
@@ -93,41 +195,143 @@ spec:
             - --peer-ca=/etc/hutong/peer/ca.crt
             - --bootstrap-user=admin
             - --bootstrap-password-file=/etc/hutong/admin/password
-            - --metrics=0.0.0.0:9644
           ports:
-            - {name: shard-0, containerPort: 9092}
-            - {name: shard-1, containerPort: 9093}
             - {name: metrics, containerPort: 9644}
-          # A pod is ready once its replicas count. Until then, no update or drain stops another pod.
+          # A pod is ready once its replicas count. No probe may kill a node that recovers.
           readinessProbe:
             httpGet: {path: /ready, port: metrics}
-            periodSeconds: 5
+            periodSeconds: 3
             timeoutSeconds: 3
           resources:
-            requests: {cpu: "2", memory: 2Gi}
-            # The node sizes its caches and queues by this.
-            limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 2
+              memory: 2Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/hutong}
-            - {name: tls, mountPath: /etc/hutong/tls, readOnly: true}
-            - {name: peer, mountPath: /etc/hutong/peer, readOnly: true}
-            - {name: admin, mountPath: /etc/hutong/admin, readOnly: true}
+            # Without subPath, so that a node sees a new certificate.
+            - {name: tls, mountPath: /etc/hutong/tls}
+            - {name: peer, mountPath: /etc/hutong/peer}
+            - {name: admin, mountPath: /etc/hutong/admin}
       volumes:
         - name: tls
-          secret: {secretName: tls, defaultMode: 0440}
+          secret: {secretName: hutong-tls, defaultMode: 0440}
         - name: peer
-          secret: {secretName: peer, defaultMode: 0440}
+          secret: {secretName: hutong-peer, defaultMode: 0440}
         - name: admin
-          secret: {secretName: admin, defaultMode: 0440}
+          secret: {secretName: hutong-admin, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 100Gi}
+          requests: {storage: "100Gi"}
+
+---
+# Source: hutong/templates/secrets.yaml
+# Its secrets belong to no release, so they stay with the volumes.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: hutong-secrets-d4f1d125
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+spec:
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/instance: hutong
+        app.kubernetes.io/name: hutong
+      annotations: {}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 9092
+        fsGroupChangePolicy: OnRootMismatch
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: hutong-secrets
+      containers:
+        - name: secrets
+          args: ["cert","create-secrets","--host=hutong,hutong.hutong,hutong.hutong.svc,hutong.hutong.svc.cluster.local,*.hutong.hutong.svc","--random-password=hutong-admin","--certificate=hutong-peer","--certificate=hutong-tls"]
+          image: "localhost/hutong"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+
+---
+# Source: hutong/templates/setup.yaml
+# No hook, since new pods only get ready after it. A job can't change, so each revision has another name.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: hutong-setup-c8e70919
+  namespace: "hutong"
+  labels:
+    app.kubernetes.io/name: hutong
+    app.kubernetes.io/instance: "hutong"
+spec:
+  backoffLimit: 4
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/instance: hutong
+        app.kubernetes.io/name: hutong
+      annotations: {}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 9092
+        fsGroupChangePolicy: OnRootMismatch
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      automountServiceAccountToken: false
+      containers:
+        - name: acl
+          args: ["acl","enable"]
+          image: "localhost/hutong"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          env:
+            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
+            - {name: HUTONG_USER, value: admin}
+            - name: HUTONG_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: hutong-admin, key: password}
+          volumeMounts:
+            - {name: work, mountPath: /work}
+            - {name: tls, mountPath: /etc/hutong/tls}
+      initContainers:
+        - name: cluster
+          args: ["cluster","grow","0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092","--wait=86400"]
+          image: "localhost/hutong"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          env:
+            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
+            - {name: HUTONG_USER, value: admin}
+            - name: HUTONG_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: hutong-admin, key: password}
+          volumeMounts:
+            - {name: work, mountPath: /work}
+            - {name: tls, mountPath: /etc/hutong/tls}
+      volumes:
+        - {"emptyDir":{},"name":"work"}
+        - name: tls
+          secret: {secretName: hutong-tls, items: [{key: ca.crt, path: ca.crt}]}

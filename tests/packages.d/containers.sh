@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For tests/packages: the image, and the examples for Compose and Kubernetes.
+# For tests/packages: the image, and the examples for Compose and Testcontainers.
 
 image=localhost/hutong
 
@@ -72,59 +72,21 @@ test_compose() {
     kill "$service"
 }
 
-start_pod() {
-    local aliases=alias=hutong-$1.nodes.hutong.svc,alias=bootstrap.hutong.svc
-    install -d -o 9092 "$work/pods/data-$1"
-    yq --yaml-output --arg node "$1" --arg folder "$work/pods" "$(<tests/packages.d/pod.jq)" \
-        docs/examples/kubernetes.yaml | podman kube play --network "pods:$aliases" - >/dev/null
-    podman pod inspect --format '{{.ID}}' "hutong-$1" >>"$work/pod-ids"
-}
-
-is_ready() {
-    local address format='{{.NetworkSettings.Networks.pods.IPAddress}}'
-    address=$(podman inspect --format "$format" "hutong-$1-hutong")
-    "${get[@]}" "http://$address:9644/ready"
-}
-
-as_admin() {
-    podman exec --interactive hutong-0-hutong hutong "$@" --bootstrap bootstrap.hutong.svc:9092 \
-        --user admin --password-file /etc/hutong/admin/password --ssl-ca /etc/hutong/tls/ca.crt
-}
-
-test_kubernetes() {
-    local name node hutong=(podman run --rm --volume "$work/pods:/var/lib/hutong" "$image")
-    step "kubernetes: three pods of the StatefulSet"
+test_testcontainers() {
+    local service
+    step "testcontainers: the fixture of the manual"
     load_image
-    install -d -o 9092 "$work"/pods{,/admin}
-    for name in tls peer; do
-        "${hutong[@]}" cert create-ca $name
-        "${hutong[@]}" cert create-node $name --host '*.nodes.hutong.svc' \
-            --host bootstrap.hutong.svc
-        mv "$work/pods/$name"/{node,tls}.crt
-        mv "$work/pods/$name"/{node,tls}.key
-    done >/dev/null
-    head -c 18 /dev/urandom | base64 >"$work/pods/admin/password"
-    podman network create pods >/dev/null
-    for node in 0 1 2; do start_pod $node; done
-    for node in 0 1 2; do eventually is_ready $node; done
-    eventually as_admin acl enable
-    says '3 replicas' as_admin topic create orders
-    step "kubernetes: each pod is replaced in turn"
-    for node in 0 1 2; do
-        echo $node | as_admin produce orders
-        podman stop "hutong-$node-hutong" >/dev/null
-        podman pod rm --force "hutong-$node" >/dev/null
-        start_pod $node
-        eventually is_ready $node
-    done
-    step "kubernetes: a pod comes back without its volume"
-    podman pod rm --force --time 0 hutong-2 >/dev/null
-    rm -r "$work/pods/data-2"
-    eventually as_admin cluster remove 2
-    start_pod 2
-    eventually as_admin cluster add 3@hutong-2.nodes.hutong.svc:9092
-    eventually is_ready 2
-    podman pod rm --force --time 0 hutong-1 >/dev/null
-    eventually prints $'0\n1\n2' as_admin consume orders --from beginning --until-end
-    podman pod rm --all --force --time 0 >/dev/null
+    podman system service --time 0 unix:///run/tests.sock &
+    service=$!
+    eventually test -S /run/tests.sock
+    cat - <(awk '/^```/ { inside = /python/; next } inside' docs/start/for-tests.md) >"$work/test_fixture.py" <<END
+from subprocess import check_output
+def test_round_trip(brokers):
+    kcat = ["kcat", "-m", "240", "-b", brokers, "-t", "orders"]
+    check_output([*kcat, "-P"], input=b"one", timeout=240)
+    assert check_output([*kcat, "-Ceq"], timeout=240).split() == [b"one"]
+END
+    DOCKER_HOST=unix:///run/tests.sock TESTCONTAINERS_RYUK_DISABLED=true TESTCONTAINERS_CONNECTION_MODE=docker_host \
+        "$cache/testcontainers/bin/pytest" --quiet -p no:cacheprovider "$work/test_fixture.py"
+    kill "$service"
 }

@@ -90,16 +90,14 @@ end_containers() {
             [[ $name != machine ]] || podman exec machine journalctl --lines 40 --unit hutong
         done
     fi
-    podman pod rm --all --force --time 0 >/dev/null
     podman rm --all --force --time 0 >/dev/null
 }
 
 remove_work() {
-    local group groups=()
-    [[ ! -f $work/pod-ids ]] || mapfile -t groups <"$work/pod-ids"
+    local group
     rm -rf "$work"
     # Podman leaves these control groups behind. The kernel keeps any that is in use.
-    for group in "${groups[@]}" conmon ""; do
+    for group in conmon ""; do
         rmdir /sys/fs/cgroup/{,*/}libpod_parent/"$group" 2>/dev/null || true
     done
 }

@@ -1,0 +1,76 @@
+{{/* What the nodes and the jobs have in common. */}}
+
+{{- define "hutong.pod" -}}
+enableServiceLinks: false
+securityContext:
+  {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "hutong.container" -}}
+image: {{ .Values.image | quote }}
+imagePullPolicy: {{ .Values.imagePullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- end }}
+
+{{/* With these variables, commands work as the admin. */}}
+{{- define "hutong.login" -}}
+- {name: HUTONG_BOOTSTRAP, value: "{{ include "hutong.domain" . }}:9092"}
+{{- if not .Values.open }}
+- {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
+- {name: HUTONG_USER, value: admin}
+- name: HUTONG_PASSWORD
+  valueFrom:
+    secretKeyRef: {name: {{ include "hutong.secret" (list . "admin") }}, key: password}
+{{- end }}
+{{- end }}
+
+{{- define "hutong.jobPod" -}}
+metadata:
+  labels:
+    {{- mergeOverwrite dict .Values.podLabels (include "hutong.labels" . | fromYaml) | toYaml | nindent 4 }}
+  annotations: {{ toJson .Values.podAnnotations }}
+spec:
+  restartPolicy: Never
+  {{- include "hutong.pod" . | nindent 2 }}
+{{- end }}
+
+{{- define "hutong.jobContainer" -}}
+{{ include "hutong.container" . }}
+resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+{{- end }}
+
+{{/* A pod that runs `commands` one after the other. It may have a `volume` at /work. */}}
+{{- define "hutong.commands" -}}
+{{- $root := .root -}}
+{{ include "hutong.jobPod" $root }}
+  automountServiceAccountToken: false
+  {{- range $kind, $commands := dict "initContainers" (initial .commands) "containers" (list (last .commands)) }}
+  {{- if $commands }}
+  {{ $kind }}:
+    {{- range $commands }}
+    - name: {{ first . }}
+      args: {{ toJson . }}
+      {{- include "hutong.jobContainer" $root | nindent 6 }}
+      env:
+        {{- include "hutong.login" $root | nindent 8 }}
+      volumeMounts:
+        - {name: work, mountPath: /work}
+        {{- if not $root.Values.open }}
+        - {name: tls, mountPath: /etc/hutong/tls}
+        {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- end }}
+  volumes:
+    - {{ merge (dict "name" "work") (.volume | default (dict "emptyDir" dict)) | toJson }}
+    {{- if not $root.Values.open }}
+    - name: tls
+      secret: {secretName: {{ include "hutong.secret" (list $root "tls") }}, items: [{key: ca.crt, path: ca.crt}]}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,15 @@
+{{- with .Values.backup.claim -}}
+apiVersion: batch/v1
+kind: CronJob
+{{ include "hutong.metadata" (list $ "-backup") }}
+spec:
+  schedule: {{ quote $.Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        {{- $backup := list "cluster" "backup" (print "/work/" (include "hutong.name" $)) (print "--keep=" $.Values.backup.keep) }}
+        {{- $volume := dict "persistentVolumeClaim" (dict "claimName" .) }}
+        {{- include "hutong.commands" (dict "root" $ "commands" (list $backup) "volume" $volume) | nindent 8 }}
+{{- end }}

@@ -1,0 +1,151 @@
+{{- $name := include "hutong.name" . }}
+{{- $host := print $name "-$(NODE)." }}
+{{- $outside := .Values.outside.domain }}
+{{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
+{{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
+# Pods read the list when they start, so growing restarts none of them.
+apiVersion: v1
+kind: ConfigMap
+{{ include "hutong.metadata" (list . "") }}
+data:
+  peers: {{ include "hutong.peers" . }}
+---
+apiVersion: v1
+kind: Service
+{{ include "hutong.metadata" (list . "") }}
+spec:
+  clusterIP: None
+  # Nodes must find each other before they can get ready. And with full disks, clients must still read and delete.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "hutong.nodeLabels" . | nindent 4 }}
+  ports:
+    {{- range until (int .Values.shards) }}
+    - {name: shard-{{ . }}, port: {{ add 9092 . }}}
+    {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "hutong.metadata" (list . "") }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "hutong.nodeLabels" . | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "hutong.metadata" (list . "") }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ include "hutong.replicas" . }}
+  # The first node has no majority by itself, so the others must not wait for it.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "hutong.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- mergeOverwrite dict .Values.podLabels (include "hutong.nodeLabels" . | fromYaml) | toYaml | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      automountServiceAccountToken: false
+      {{- include "hutong.pod" . | nindent 6 }}
+      {{- if .Values.onePodPerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "hutong.nodeLabels" . | nindent 18 }}
+      {{- end }}
+      {{- with .Values.zoneLabel }}
+      topologySpreadConstraints:
+        - topologyKey: {{ quote . }}
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels:
+              {{- include "hutong.nodeLabels" $ | nindent 14 }}
+      {{- end }}
+      containers:
+        - name: hutong
+          {{- include "hutong.container" . | nindent 10 }}
+          env:
+            - name: NODE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            - name: PEERS
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}, key: peers}
+            {{- with .Values.zoneLabel }}
+            - name: ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}
+            {{- end }}
+            {{- include "hutong.login" . | nindent 12 }}
+          args:
+            - serve
+            - --node-id=$(NODE)
+            - --cluster-id={{ print $name "." .Release.Namespace | trunc 64 }}
+            - --peers=$(PEERS)
+            - --wait-for-first-peer
+            - --shards={{ .Values.shards }}
+            - --metrics=0.0.0.0:9644
+            - --listeners=INSIDE://0.0.0.0:9092{{ if $outside }},OUTSIDE://0.0.0.0:9443{{ end }}
+            - --advertised-listeners=INSIDE://{{ $host }}{{ include "hutong.domain" . }}:9092
+              {{- if $outside }},OUTSIDE://s{shard}.{{ $host }}{{ $outside }}:{{ .Values.outside.port }}{{ end }}
+            {{- if .Values.open }}
+            - --listener-security-protocol-map=INSIDE:PLAINTEXT
+            - --insecure
+            {{- else }}
+            - --listener-security-protocol-map=INSIDE:SASL_SSL{{ if $outside }},OUTSIDE:SASL_SSL{{ end }}
+            - --ssl-certificate=/etc/hutong/tls/tls.crt
+            - --ssl-key=/etc/hutong/tls/tls.key
+            - --peer-certificate=/etc/hutong/peer/tls.crt
+            - --peer-key=/etc/hutong/peer/tls.key
+            - --peer-ca=/etc/hutong/peer/ca.crt
+            - --bootstrap-user=admin
+            - --bootstrap-password-file=/etc/hutong/admin/password
+            {{- end }}
+            {{- if .Values.zoneLabel }}
+            - --rack=$(ZONE)
+            {{- end }}
+            {{- range $option, $value := .Values.serve }}
+            {{- /* Only JSON writes a large number without an exponent. */}}
+            - {{ print "--" $option "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+          ports:
+            - {name: metrics, containerPort: 9644}
+          # A pod is ready once its replicas count. No probe may kill a node that recovers.
+          readinessProbe:
+            httpGet: {path: /ready, port: metrics}
+            periodSeconds: 3
+            timeoutSeconds: 3
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/hutong}
+            # Without subPath, so that a node sees a new certificate.
+            {{- range $secrets }}
+            - {name: {{ . }}, mountPath: /etc/hutong/{{ . }}}
+            {{- end }}
+      {{- with $secrets }}
+      volumes:
+        {{- range . }}
+        - name: {{ . }}
+          secret: {secretName: {{ include "hutong.secret" (list $ .) }}, defaultMode: 0440}
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}

@@ -1,0 +1,83 @@
+# docs/start/kubernetes.md is the manual of this chart.
+
+# The name and tag under which you have pushed the image.
+image: localhost/hutong
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# One node without TLS and logins, whatever `replicas` says. It can't be changed later.
+open: false
+replicas: 3
+# Each shard takes a CPU and a port, from 9092 on.
+shards: 2
+# A node sizes its caches by the limit of memory. A limit of CPU would pause shards for tens of milliseconds.
+resources:
+  requests: {cpu: 2, memory: 2Gi}
+  limits: {memory: 2Gi}
+storage:
+  size: 100Gi
+  className: ""
+
+# More options of `hutong serve`, such as `journal-bytes: 4Gi`. Settings of the cluster belong into `apply`.
+serve: {}
+
+apply:
+  # The text of a file for `hutong apply`, which runs after each change: --set-file apply.file=shop.toml
+  file: ""
+  # A secret whose keys are the names of that file's password files.
+  passwords: ""
+  # The kinds to delete if the file lacks them: topics, settings, users, acls, quotas.
+  delete: []
+
+# Secrets of your own, or of cert-manager. A job makes those that aren't named.
+secrets:
+  # tls.crt, tls.key and ca.crt, for NAME.NAMESPACE.svc and *.NAME.NAMESPACE.svc.
+  tls: ""
+  # The same for the nodes among themselves. Its CA must sign nothing else.
+  peer: ""
+  # The `password` of the super user admin. It only counts for a new cluster.
+  admin: ""
+
+# Copies on one machine would fail together. Turn this off to try the chart on one.
+onePodPerMachine: true
+# The label of a pod that has its zone, such as topology.kubernetes.io/zone. Pods are spread by the same label of the
+# machines. Kubernetes must copy it to the pods (PodTopologyLabelsAdmission).
+zoneLabel: ""
+nodeSelector: {}
+tolerations: []
+podLabels: {}
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  # On OpenShift, set this to null.
+  fsGroup: 9092
+  fsGroupChangePolicy: OnRootMismatch
+  # This profile forbids io_uring, so nodes use epoll. docs/start/containers.md has one that allows it.
+  seccompProfile: {type: RuntimeDefault}
+
+# A listener for clients outside of Kubernetes. Each pod gets a Service, to which *.POD.DOMAIN must be passed through.
+outside:
+  domain: ""
+  port: 443
+  # The parentRefs of a TLSRoute for each pod, if a Gateway does that.
+  gateways: []
+
+# Who may connect, besides the chart's own pods. Each is a `from` of a NetworkPolicy, and an empty one lets all in.
+networkPolicy:
+  enabled: true
+  clients: []
+  # The metrics need no login.
+  metrics:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
+
+# A PodMonitor and the alerts for the Prometheus operator, and the dashboard for Grafana's sidecar.
+monitoring:
+  enabled: false
+  labels: {}
+
+backup:
+  # A volume claim of yours. Without it there are no backups.
+  claim: ""
+  schedule: "17 3 * * *"
+  keep: 7

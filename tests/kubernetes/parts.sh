@@ -1,0 +1,126 @@
+# shellcheck shell=bash
+# The parts of tests/kubernetes/run. $name is the release that they work on.
+
+test_shell() { bash; }
+
+# block PAGE NUMBER: a block of commands in the manual.
+block() { awk -v wanted="$2" '/^```/ { inside = /sh$/ && ++count == wanted; next } inside' "$root/docs/$1"; }
+as_written() { block start/kubernetes.md "$1" | grep . >block.sh && says . bash -e block.sh; }
+deploy() { says deployed helm upgrade --install "$name" packaging/chart --reuse-values -f values.yaml --wait --wait-for-jobs "$@"; }
+in_pod() { kubectl exec "$name-0" -- hutong "$@"; }
+has_nodes() { says ": $1 nodes?," in_pod cluster status; }
+secret() { kubectl get secret "$name-$1" --output "go-template={{index .data \"$2\" | base64decode}}"; }
+
+# refused PATTERN COMMAND...
+refused() {
+    if "${@:2}" &>refusal; then fail "'${*:2}' succeeded"; fi
+    says "$1" cat refusal
+}
+
+verify() {
+    secret tls ca.crt >"$name.ca"
+    HUTONG_PASSWORD=$(secret admin password) exec "$HUTONG_BIN-load" verify --bootstrap "$name.shop.svc:9092" \
+        --user admin --ssl-ca "$name.ca" "$@"
+}
+
+begin_load() {
+    verify --partitions 6 --idempotent --rate 200 --duration 1h --state "$name.state" &>load.log &
+    load=$!
+    eventually in_pod topic describe verify
+}
+
+end_load() {
+    kill "$load"
+    wait "$load" || fail "the load has failed: $(tail -n 20 load.log)"
+    tail -n 12 load.log
+}
+
+lose_volume() {
+    kubectl delete "pvc/data-$name-$1" "pod/$name-$1"
+    eventually says "hutong cluster remove $1" kubectl logs "$name-$1"
+}
+
+as_alice() {
+    timeout 120 kcat -b hutong.shop.svc:9092 -X security.protocol=SASL_SSL -X ssl.ca.location=hutong.ca \
+        -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=alice -X "sasl.password=$(<alice.password)" "$@"
+}
+
+evict() {
+    kubectl create --raw "/api/v1/namespaces/shop/pods/$name-$1/eviction" --filename - \
+        <<<'{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$name-$1"'"}}'
+}
+
+test_page() {
+    name=hutong
+    step "page: three nodes"
+    as_written 1
+    says 'hutong.authorizer +true' in_pod cluster config list
+    begin_load
+    step "page: topics, users and settings"
+    block operate/apply.md 1 | grep -v '^hutong ' | bash -e
+    as_written 2
+    echo one | as_alice -P -t shop.orders
+    prints one as_alice -C -t shop.orders -e -q
+    refused 'authorization failed' as_alice -C -t verify -e
+    step "page: five nodes, and then four"
+    as_written 3
+    has_nodes 5
+    refused 'hutong cluster remove 3' helm upgrade hutong packaging/chart --reuse-values --set replicas=3
+    refused 'hutong cluster remove 3' helm rollback hutong 1
+    says success helm rollback hutong 3 --wait --wait-for-jobs
+    refused 'hutong-check' helm upgrade hutong packaging/chart --reuse-values --set open=true
+    as_written 4
+    has_nodes 4
+    step "page: a lost volume, and larger ones"
+    lose_volume 2
+    as_written 5
+    has_nodes 4
+    as_written 6
+    step "the budget refuses a second eviction"
+    eventually evict 3
+    refused 'disruption budget' evict 1
+    end_load
+    step "an open node beside them, and the example"
+    name=open-hutong
+    deploy --set open=true
+    echo two | timeout 120 kcat -b $name.shop.svc:9092 -P -t orders
+    prints two in_pod consume orders --from beginning --until-end
+    kubectl create namespace hutong
+    says created kubectl -n hutong apply --dry-run=server --validate=strict --filename "$root/docs/examples/kubernetes.yaml"
+    helm uninstall hutong $name
+}
+
+test_life() {
+    local revision
+    name=old-hutong
+    step "life: one node, and then three"
+    kubectl label node machine zone=a
+    deploy --set replicas=1,zoneLabel=zone,podLabels.zone=a --set-literal 'apply.file=cluster.log.retention.ms = "3d"'
+    begin_load
+    deploy --set replicas=3
+    has_nodes 3
+    step "life: the pod of a lost volume gets the number of the next pod, and then there are five"
+    lose_volume 1
+    in_pod cluster remove 1
+    deploy
+    deploy --set replicas=5
+    has_nodes 5
+    step "life: an upgrade, and its rollback"
+    revision=$(helm status $name --output json | jq .version)
+    ctr --namespace k8s.io images tag localhost/hutong:{latest,next}
+    deploy --set image=localhost/hutong:next --set-literal 'apply.file=cluster.log.retention.ms = "30d"'
+    says 'log.retention.ms +2592000000 ' in_pod cluster config list
+    helm rollback $name "$revision" --wait --wait-for-jobs
+    says 'log.retention.ms +259200000 ' in_pod cluster config list
+    end_load
+    step "life: a new install on the old volumes, and a backup"
+    helm uninstall $name --wait --cascade foreground
+    kubectl create --filename - <<<'{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
+    deploy --set replicas=5,backup.claim=backups
+    (verify --check "$name.state")
+    kubectl create job backup --from "cronjob/$name-backup"
+    kubectl wait --for condition=Complete job/backup --timeout 240s
+    "$HUTONG_BIN" cluster verify "$(kubectl get pvc backups --output 'jsonpath={.spec.volumeName}')/$name"
+    helm uninstall $name
+}
