@@ -16,6 +16,9 @@ const LANDMARK_BYTES: u64 = 16 << 10;
 /// reading all its neighbours'.
 const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
 
+/// How many runs are tried from the end, before all are searched.
+const NEWEST_RUNS: usize = 4;
+
 /// A run of batches and its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunPlace {
@@ -185,7 +188,13 @@ impl Index {
     /// offset is older than all that is known. `cached_from` is the beginning of the cache.
     pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<Place> {
         if self.recent.front().is_some_and(|run| run.base_offset <= offset) {
-            let at = self.recent.partition_point(|run| run.last_offset < offset);
+            // Most consumers want one of the newest runs. A search of all would miss the CPU's
+            // cache at each step.
+            let is_before = |run: &RunPlace| run.last_offset < offset;
+            let at = match self.recent.iter().rev().take(NEWEST_RUNS).position(is_before) {
+                Some(behind) => self.recent.len() - behind,
+                None => self.recent.partition_point(is_before),
+            };
             let entry = self.recent.get(at)?.entry;
             let cached = entry >= cached_from;
             return Some(if cached { Place::Recent(at) } else { Place::Journal(entry) });
