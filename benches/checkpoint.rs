@@ -1,4 +1,4 @@
-//! How long a checkpoint keeps its shard: the encoding of all partitions of a group, and its
+//! What the steps of a checkpoint cost: the encoding of all partitions of a group, and its
 //! checksum. The file is written by another thread.
 //!
 //! `cargo bench --bench checkpoint`

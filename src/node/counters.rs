@@ -7,6 +7,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use hutong_core::shard::counters::{durations, sizes};
+use hutong_protocol::model::time::Time;
 
 /// A single counter.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +51,31 @@ impl Durations {
     /// The histogram so far, in nanoseconds.
     pub fn get(&self) -> Ref<'_, Histogram<u64>> {
         self.0.borrow()
+    }
+}
+
+/// The longest duration of this minute and the one before. So every scrape sees a long one, and
+/// scrapers don't disturb each other.
+#[derive(Clone, Debug, Default)]
+pub struct Longest {
+    minute_ends: Cell<Time>,
+    current: Cell<Duration>,
+    previous: Cell<Duration>,
+}
+
+impl Longest {
+    /// Records a duration.
+    pub fn record(&self, took: Duration, now: Time) {
+        if now >= self.minute_ends.get() {
+            self.minute_ends.set(now + Duration::from_secs(60));
+            self.previous.set(self.current.take());
+        }
+        self.current.set(self.current.get().max(took));
+    }
+
+    /// The longest duration.
+    pub fn get(&self) -> Duration {
+        self.current.get().max(self.previous.get())
     }
 }
 
@@ -103,6 +129,7 @@ pub struct Counters {
     pub turns: Counter,
     /// The duration of whole turns, from the beginning to the last output.
     pub turn: Durations,
+    pub longest_turn: Longest,
     /// For produce responses, from the turn that reached their level until they are given to their
     /// connections.
     pub release: Durations,
@@ -112,4 +139,19 @@ pub struct Counters {
     /// The duration of journal writes, including their sync.
     pub journal_write: Durations,
     pub journal_write_sizes: Sizes,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_turn_is_shown_for_at_least_a_minute_and_then_forgotten() {
+        let longest = Longest::default();
+        let shown = [(0, 1), (59, 90), (60, 3), (119, 2), (120, 1)].map(|(second, ms)| {
+            longest.record(Duration::from_millis(ms), Time(0) + Duration::from_secs(second));
+            longest.get().as_millis()
+        });
+        assert_eq!(shown, [1, 90, 90, 90, 3]);
+    }
 }

@@ -413,6 +413,9 @@ pub const COMMIT_METADATA_BYTES_MAX: usize = 1 << 20;
 /// For how many partitions of consumer groups the metrics of a node have separate lines.
 pub const METRICS_OFFSETS_MAX: usize = 10_000;
 
+/// How many partitions, blocks, groups or queues one step of a shard's upkeep goes through.
+pub const STEP_ITEMS: usize = 2048;
+
 /// How many consumer groups and offsets, or ends of partitions, a shard reports to the metrics
 /// between two turns.
 pub const METRICS_PART_MAX: usize = 4096;

@@ -24,10 +24,12 @@ use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count, put_list};
 use hutong_protocol::model::ids::PartitionKey;
 
+mod draft;
 mod staged;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use draft::Draft;
 pub use staged::Staged;
 
 /// The format of a store without staged offsets. Releases without transactions know no other.
@@ -72,6 +74,11 @@ impl StoredGroup {
     /// Whether the group has no members, and neither committed nor staged offsets.
     pub fn is_unused(&self) -> bool {
         self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
+    }
+
+    /// What it counts for in a step of upkeep. Offsets are cheaper than other items.
+    pub(crate) fn items(&self) -> usize {
+        1 + self.offsets.len() / 4 + self.member_count()
     }
 
     /// How many members it has.
@@ -187,27 +194,16 @@ impl Store {
 
     /// Appends the encoded store.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let has_staged = self.encode_head(out);
+        self.groups.iter().for_each(|(id, group)| encode_group(id, group, has_staged, out));
+    }
+
+    /// Appends what comes before the groups. Returns whether they list staged offsets.
+    fn encode_head(&self, out: &mut Vec<u8>) -> bool {
         let has_staged = self.staged_bytes() > 0;
         out.push(if has_staged { WITH_STAGED } else { PLAIN });
         put_count(out, self.groups.len());
-        for (id, group) in &self.groups {
-            put_bytes(out, id.as_bytes());
-            put_list(out, &group.offsets, put_offset);
-            match &group.members {
-                Members::None => out.push(0),
-                Members::Classic(state) => {
-                    out.push(1);
-                    state.encode(out);
-                }
-                Members::Modern(state) => {
-                    out.push(2);
-                    encode_modern(state, out);
-                }
-            }
-            if has_staged {
-                staged::encode(group, out);
-            }
-        }
+        has_staged
     }
 
     /// Reads the store in `bytes`, which must contain nothing else.
@@ -266,6 +262,25 @@ fn commit(
     let is_overtaken = new.copied.is_some() && new.copied == old.copied && new.offset != old.offset;
     if !is_overtaken {
         *old = CommittedOffset { copied: new.copied.or(old.copied), ..new };
+    }
+}
+
+fn encode_group(id: &str, group: &StoredGroup, has_staged: bool, out: &mut Vec<u8>) {
+    put_bytes(out, id.as_bytes());
+    put_list(out, &group.offsets, put_offset);
+    match &group.members {
+        Members::None => out.push(0),
+        Members::Classic(state) => {
+            out.push(1);
+            state.encode(out);
+        }
+        Members::Modern(state) => {
+            out.push(2);
+            encode_modern(state, out);
+        }
+    }
+    if has_staged {
+        staged::encode(group, out);
     }
 }
 

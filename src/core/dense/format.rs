@@ -81,6 +81,18 @@ impl Directory {
         Directory { file, class, file_bytes: 0, blocks, cleaned, remains, is_frail: false }
     }
 
+    /// Takes out the first partitions, with about this many blocks. `None` if there are no more
+    /// than that, or if the partitions aren't in order.
+    pub(crate) fn take_part(&mut self, blocks: usize) -> Option<Directory> {
+        let is_ordered =
+            self.blocks.is_sorted_by_key(|it| it.0) && self.cleaned.is_sorted_by_key(|it| it.0);
+        let last = (is_ordered && self.blocks.len() > blocks).then(|| self.blocks[blocks - 1].0)?;
+        let blocks = self.blocks.drain(..self.blocks.partition_point(|it| it.0 <= last)).collect();
+        let cleaned = self.cleaned.drain(..self.cleaned.partition_point(|it| it.0 <= last));
+        let (cleaned, remains) = (cleaned.collect(), self.remains.clone());
+        Some(Directory { blocks, cleaned, remains, ..*self })
+    }
+
     /// The bytes that follow the blocks, from an aligned place on.
     pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
         let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());

@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
+
 use crate::dense::block::bytes_of;
 use crate::dense::remains::Remains;
 use crate::dense::{Block, Class, Cleaned, Directory};
@@ -16,7 +19,8 @@ use hutong_protocol::model::position::Offset;
 /// The blocks of all partitions of a group.
 #[derive(Clone, Debug, Default)]
 pub struct Manifest {
-    rows: BTreeMap<PartitionKey, Row>,
+    /// Sorted by key. A plan looks up each partition several times, which a tree makes too slow.
+    rows: IndexMap<PartitionKey, Row, FxBuildHasher>,
     files: BTreeMap<DenseId, File>,
     /// Files whose directory can't be read, with the reason.
     pub unreadable: BTreeMap<DenseId, String>,
@@ -110,24 +114,27 @@ impl Manifest {
     }
 
     /// Adds a file. Its blocks replace what files with lower numbers have of their offsets. Jobs of
-    /// different lanes end in any order, so there may be higher numbers already.
+    /// different lanes end in any order, so there may be higher numbers already. A file may come in
+    /// parts, each with all that it has of some partitions.
     pub fn add(&mut self, directory: Directory) {
         let Directory { file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail } =
             directory;
-        let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
+        let known_rows = self.rows.len();
         let empty = File {
             class,
             bytes,
-            batch_bytes,
+            batch_bytes: 0,
             live_bytes: 0,
             live_blocks: 0,
             small_run_bytes: 0,
             is_frail,
             unerased: remains.map(|it| it.segment),
             flaws: BTreeMap::new(),
-            compacted: cleaned.iter().map(|(key, it)| (*key, it.reached())).collect(),
+            compacted: BTreeMap::new(),
         };
-        self.files.insert(file, empty);
+        let listed = self.files.entry(file).or_insert(empty);
+        listed.batch_bytes += bytes_of(blocks.iter().map(|(_, block)| block));
+        listed.compacted.extend(cleaned.iter().map(|(key, it)| (*key, it.reached())));
         let mut doubted: BTreeSet<PartitionKey> = cleaned.iter().map(|(key, _)| *key).collect();
         for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
             let (key, Block { first, .. }) = stretch[0];
@@ -146,6 +153,9 @@ impl Manifest {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
         doubted.into_iter().for_each(|key| self.correct_cleaned(key));
+        if !self.rows[known_rows.saturating_sub(1)..].keys().is_sorted() {
+            self.rows.sort_keys();
+        }
     }
 
     /// Notes the older files that have these offsets of a compacted partition.
@@ -205,13 +215,38 @@ impl Manifest {
 
     /// Forgets the blocks before each partition's log start, and all of a partition without one.
     pub fn trim(&mut self, log_start: impl Fn(PartitionKey) -> Option<Offset>) {
-        self.rows.retain(|key, row| {
+        self.trim_rows(0..self.rows.len(), log_start);
+        self.drop_empty_rows();
+    }
+
+    /// Does that for the partitions at these places of its list, as far as there are any.
+    pub(crate) fn trim_rows(
+        &mut self,
+        places: Range<usize>,
+        log_start: impl Fn(PartitionKey) -> Option<Offset>,
+    ) {
+        for (key, row) in self.rows.iter_mut().skip(places.start).take(places.len()) {
             let start = log_start(*key).unwrap_or(Offset(i64::MAX));
             if row.blocks.first().is_some_and(|block| block.first < start) {
                 row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
             }
-            !row.blocks.is_empty()
-        });
+            if row.blocks.is_empty() {
+                *row = Row::default();
+            }
+        }
+    }
+
+    /// How many partitions it lists.
+    pub(crate) fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Takes the partitions without blocks off its list.
+    pub(crate) fn drop_empty_rows(&mut self) {
+        self.rows.retain(|_, row| !row.blocks.is_empty());
+        if self.rows.capacity() > 4 * self.rows.len() + 64 {
+            self.rows.shrink_to_fit();
+        }
     }
 
     /// Forgets the files of which nothing counts, and returns them.
@@ -254,6 +289,13 @@ impl Manifest {
     /// The state of a partition's compaction, if it has one.
     pub fn cleaned(&self, key: PartitionKey) -> Option<&Cleaned> {
         self.rows.get(&key)?.cleaned.as_ref()
+    }
+
+    /// Whether a round would find neither a dirty block nor a tombstone in a partition.
+    pub(crate) fn is_clean(&self, key: PartitionKey) -> bool {
+        let Some(Row { blocks, cleaned, .. }) = self.rows.get(&key) else { return true };
+        let end = blocks.last().map_or(Offset(0), |block| block.next);
+        cleaned.as_ref().is_some_and(|it| it.tombstone.is_none() && it.until() >= end)
     }
 
     /// The parts of these offsets that no block without a flaw covers.

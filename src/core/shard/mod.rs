@@ -96,6 +96,7 @@ pub struct Shard<P: Page> {
     transactions: Transactions,
     shares: Shares<P>,
     upkeep: Upkeep,
+    steps: turn::steps::Steps,
     random: Random,
     metrics: ShardMetrics,
     /// Events for the next turn, with the times at which they came. Connections keep their own
@@ -172,6 +173,7 @@ impl<P: Page> Shard<P> {
             transactions: Transactions::default(),
             shares: Shares::new(),
             upkeep: Upkeep::new(now.time, config.retention_interval),
+            steps: Default::default(),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
             inputs: VecDeque::new(),

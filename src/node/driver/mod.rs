@@ -36,6 +36,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use crate::backup::source::answer;
 use crate::disk::budget::{Claim, DiskUser};
@@ -59,6 +60,10 @@ use hutong_protocol::model::time::{Now, Time};
 use mesh::send_mail;
 use read_task::{read_dense, read_journal};
 use shard_io::ShardIo;
+
+/// After turns have taken this long without a wait, the kernel is checked. Otherwise steps of
+/// upkeep could follow each other without a look at the sockets.
+const BUSY_MAX: Duration = Duration::from_millis(1);
 
 /// The events of a shard that the rest of the node must know.
 #[derive(Debug)]
@@ -117,7 +122,7 @@ impl Core for Shard<JournalPage> {
 pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Milestone)) {
     spawn_local(io.clone().tick()).detach();
     let mut inputs = VecDeque::new();
-    let mut alarm = Alarm::default();
+    let (mut alarm, mut busy) = (Alarm::default(), Duration::ZERO);
     loop {
         let now = io.clock.now();
         io.inbox.begin_turn(&mut inputs);
@@ -146,8 +151,9 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
             io.answer(shard);
             io.access.borrow_mut().follow(shard);
         }
-        io.end_outputs(now.time, core.released() - released);
-        if io.inbox.take_more_to_read() {
+        busy += io.end_outputs(now.time, core.released() - released);
+        if io.inbox.take_more_to_read() || busy > BUSY_MAX {
+            busy = Duration::ZERO;
             let_io_in().await;
         }
         io.inbox.end_turn();
@@ -156,7 +162,11 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
             if io.inbox.poll_ready(context).is_ready() {
                 return Poll::Ready(());
             }
-            alarm.poll(context, io.clock.time(), deadline)
+            let polled = alarm.poll(context, io.clock.time(), deadline);
+            if polled.is_pending() {
+                busy = Duration::ZERO;
+            }
+            polled
         })
         .await;
     }

@@ -224,12 +224,15 @@ impl ShardIo {
     }
 
     /// Notes that a turn has finished all its outputs. It began at `began`, and has released this
-    /// many produce responses.
-    pub(crate) fn end_outputs(&self, began: Time, released: u64) {
+    /// many produce responses. Returns how long it took.
+    pub(crate) fn end_outputs(&self, began: Time, released: u64) -> Duration {
         let now = self.clock.time();
+        let took = now.since(began);
         self.turn_end.set(now);
-        self.counters.turn.record(now.since(began), 1);
-        self.counters.release.record(now.since(began), released);
+        self.counters.turn.record(took, 1);
+        self.counters.longest_turn.record(took, now);
+        self.counters.release.record(took, released);
+        took
     }
 
     /// When the last turn had finished all its outputs.

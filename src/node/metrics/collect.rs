@@ -213,6 +213,7 @@ fn thread(page: &mut Page, shard: &str, report: &ShardReport) {
     ] {
         page.number(family, [shard], counter.get());
     }
+    page.number(families::LONGEST_TURN, [shard], counters.longest_turn.get());
     page.histogram(families::TURN, [shard], &counters.turn.get());
     page.histogram(families::WRITE_SECONDS, [shard], &counters.journal_write.get());
     page.histogram(families::WRITE_BYTES, [shard], &counters.journal_write_sizes.get());

@@ -411,6 +411,7 @@ fn shard_config(
         },
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
+        step_items: hutong_protocol::limits::STEP_ITEMS,
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         retention_interval: config.timings.retention,

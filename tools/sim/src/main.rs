@@ -12,6 +12,7 @@ use hutong_sim::{Options, Report, run};
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
                   [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
+                  [--small-steps]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -26,6 +27,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --queues      let share groups consume all topics, with little other load
   --racks       put the nodes into three racks that fail, and read from followers
   --mirror      let mirrors copy a log with gaps, with little other load
+  --small-steps spread checkpoints, retention and the results of jobs over many turns
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -177,7 +179,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles) = (false, false, true);
-    let [mut transactions, mut queues, mut racks, mut mirror] = [false; 4];
+    let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -187,6 +189,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--transactions" => transactions = true,
             "--queues" => queues = true,
             "--racks" => racks = true,
+            "--small-steps" => small_steps = true,
             "--mirror" => mirror = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
@@ -223,6 +226,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         transactions,
         queues,
         racks,
+        small_steps,
         mirror,
         print: trace,
         ..Options::new(from, nodes)

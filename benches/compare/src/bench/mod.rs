@@ -1,8 +1,8 @@
 //! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `costs`, `cluster`, `tls`, `settling` and `queues`. The last one also
-//! starts Kafka and `rabbitmq`, and has more parts in `jobs`.
+//! benches are in `rates`, `costs`, `cluster`, `tls`, `turns`, `settling` and `queues`. The last
+//! one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
 
 mod cluster;
 mod costs;
@@ -15,6 +15,7 @@ mod rig;
 mod settling;
 mod table;
 mod tls;
+mod turns;
 
 use std::process::ExitCode;
 
@@ -51,6 +52,7 @@ enum Bench {
     Tls(tls::Tls),
     Settling(settling::Settling),
     Queues(queues::Queues),
+    Turns(turns::Turns),
 }
 
 /// Runs `hutong-bench` with the arguments of this process.
@@ -69,6 +71,7 @@ pub fn main() -> ExitCode {
         Bench::CatchUp(it) => rig::within(|| it.run()),
         Bench::Tls(it) => rig::within(|| it.run()),
         Bench::Settling(it) => rig::within(|| it.run()),
+        Bench::Turns(it) => rig::within(|| it.run()),
         Bench::Queues(it) => rig::within(|| it.run()),
     };
     // Ctrl-C also reaches the nodes, so the error may tell of their end instead.

@@ -101,6 +101,12 @@ impl Store {
         self.index.bytes
     }
 
+    /// The groups in which a producer has staged offsets.
+    pub(crate) fn staged_by(&self, producer_id: i64) -> impl Iterator<Item = &str> {
+        let from = self.index.places.range((producer_id, String::new())..);
+        from.map_while(move |((owner, id), _)| (*owner == producer_id).then_some(id.as_str()))
+    }
+
     /// Commits or drops the offsets that a producer has staged, in all groups.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         let from = self.index.places.range((producer_id, String::new())..);

@@ -109,3 +109,34 @@ fn bytes_stay_what_they_are() {
     let expected = [&[2][..], one, one, b"g", &[0; 5], one, key, one, producer, offset];
     assert_eq!(encoded(&store), expected.concat());
 }
+
+proptest! {
+    #[test]
+    fn a_draft_has_the_store_as_it_was_whatever_changes_between_its_steps(
+        changes in prop::collection::vec((0..6, 0..12, 0..3u32), 60),
+    ) {
+        let (mut store, mut draft) = (Store::default(), None);
+        let (mut wanted, mut out) = (Vec::new(), Vec::new());
+        for (at, (kind, group, key)) in changes.into_iter().enumerate() {
+            if at == 25 {
+                (wanted, draft) = (encoded(&store), Some(Draft::begin(&store, &mut out)));
+            }
+            let group = format!("g{group}");
+            draft.iter_mut().for_each(|it| it.save(&store, &group));
+            match kind {
+                0 => store.apply(Record::GroupDeleted { group }),
+                1 => store.apply(staged(&group, 7, key, at as i64)),
+                2 => drop(draft.take_if(|it| it.step(&store, 2, &mut out))),
+                3 => {
+                    for id in store.staged_by(7) {
+                        draft.iter_mut().for_each(|it| it.save(&store, id));
+                    }
+                    store.end_transaction(7, key > 0);
+                }
+                _ => store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, 1) }),
+            }
+        }
+        prop_assert!(draft.is_none_or(|mut it| it.step(&store, usize::MAX, &mut out)));
+        prop_assert_eq!(out, wanted);
+    }
+}

@@ -56,6 +56,8 @@ pub struct ShardConfig {
     pub journal_bytes: u64,
     /// How many keys one round of compaction can know.
     pub compaction_keys: usize,
+    /// How many items one step of upkeep goes through. Only tests have fewer than `STEP_ITEMS`.
+    pub step_items: usize,
     /// How many journal bytes are read per second to look for damage. 0 turns that off.
     pub scrub_bytes_per_second: u64,
     /// The number of journal bytes between two checkpoints of a group.
@@ -129,6 +131,7 @@ pub(crate) mod tests {
             memory: MemorySizes::DEFAULT,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
+            step_items: hutong_protocol::limits::STEP_ITEMS,
             scrub_bytes_per_second: 0,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             retention_interval: RETENTION_INTERVAL,

@@ -482,6 +482,8 @@ impl CatalogControl {
     fn follow<P: Page>(&mut self, applied: &Applied, groups: &mut RaftGroups<P>) {
         match applied {
             Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
+                let share = keys.len() / self.catalog.groups() as usize;
+                groups.iter_mut().for_each(|group| group.log.partitions.reserve(share));
                 for key in keys {
                     add_partition(&self.catalog, *key, groups);
                 }

@@ -22,7 +22,8 @@ pub(crate) struct Erasures {
     pub is_busy: bool,
     /// The largest erasure of any partition, if the cluster's level allows padding.
     largest: Erasure,
-    forbids_spares: bool,
+    /// Whether a partition may have a deadline, at a level that knows deadlines.
+    pub forbids_spares: bool,
     /// Whether there may be a deadline that the catalog doesn't know of.
     pub is_in_doubt: bool,
     /// The catalog's version and that doubt, when the catalog was last read.
@@ -44,7 +45,7 @@ impl Erasures {
     #[cold]
     fn read(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
         self.seen = (catalog.version, self.is_in_doubt);
-        self.partitions.clear();
+        let mut partitions = Vec::new();
         for topic in catalog.topics() {
             let erasure = match topic.config.compaction {
                 Some(rules) if rules.max_lag_ms < i64::MAX => Erasure::ByDeadline,
@@ -52,8 +53,9 @@ impl Erasures {
                 None => continue,
             };
             let here = topic.partitions.iter().filter(|it| it.group == group);
-            self.partitions.extend(here.map(|it| (it.key, erasure)));
+            partitions.extend(here.map(|it| (it.key, erasure)));
         }
+        self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();
         self.largest = largest.filter(|_| catalog.level() >= ERASING_FROM).unwrap_or_default();
         let is_on = self.is_in_doubt

@@ -1,5 +1,8 @@
 //! The partitions of a group, by slot and by key.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use rustc_hash::FxHashMap;
 
 use crate::partition::Partition;
@@ -29,6 +32,32 @@ pub struct Partitions {
     pub(crate) replayed: Option<Replayed>,
     /// Whether their producers were checked for expiry since they were read from disk.
     pub(crate) has_checked_producers: bool,
+    /// If they are too many for one turn: none needed the journal before here at the last review.
+    pub(crate) reviewed_oldest: Option<Position>,
+    /// The checkpoint that is being encoded. It gets each partition before that changes.
+    pub(super) draft: Option<Box<PartitionsDraft>>,
+}
+
+/// The part of an unfinished checkpoint that the partitions add themselves to.
+#[derive(Debug)]
+pub(super) struct PartitionsDraft {
+    pub out: Vec<u8>,
+    /// For each slot, whether it is still to be added.
+    pub is_missing: Vec<bool>,
+    pub unapplied: BTreeMap<PartitionKey, u64>,
+}
+
+impl PartitionsDraft {
+    /// Adds the partition in a slot, unless the slot was shown before.
+    #[cold]
+    fn add(&mut self, slots: &[Option<Partition>], PartitionSlot(slot): PartitionSlot) {
+        if self.is_missing.get_mut(slot as usize).is_some_and(std::mem::take)
+            && let Some(partition) = &slots[slot as usize]
+        {
+            let unapplied = self.unapplied.get(&partition.key).copied().unwrap_or(0);
+            partition.encode(unapplied, &mut self.out);
+        }
+    }
 }
 
 /// When an entry was created, by the clock of its leader, and when it arrived here.
@@ -58,6 +87,7 @@ impl Partitions {
             self.slots.push(None);
             PartitionSlot(self.slots.len() as u32 - 1)
         });
+        self.add_to_draft(slot);
         self.by_key.insert(partition.key, slot);
         self.slots[slot.0 as usize] = Some(partition);
     }
@@ -65,6 +95,7 @@ impl Partitions {
     /// Removes a partition.
     pub fn remove(&mut self, key: PartitionKey) {
         if let Some(slot) = self.by_key.remove(&key) {
+            self.add_to_draft(slot);
             self.slots[slot.0 as usize] = None;
             self.free.push(slot);
         }
@@ -82,8 +113,24 @@ impl Partitions {
     }
 
     /// The same as `get`, but mutable.
+    #[inline(always)]
     pub fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut Partition> {
+        self.add_to_draft(slot);
         self.slots.get_mut(slot.0 as usize)?.as_mut()
+    }
+
+    /// Shows a slot to the checkpoint that is being encoded, if there is one.
+    #[inline(always)]
+    pub(super) fn add_to_draft(&mut self, slot: PartitionSlot) {
+        if let Some(draft) = &mut self.draft {
+            draft.add(&self.slots, slot);
+        }
+    }
+
+    /// Makes room for this many more partitions, so that the table is moved only once.
+    pub(crate) fn reserve(&mut self, more: usize) {
+        self.slots.reserve(more.saturating_sub(self.free.len()));
+        self.by_key.reserve(more);
     }
 
     /// Notes that runs have left the cache, which now begins at `cache_start`. The partitions
@@ -96,7 +143,7 @@ impl Partitions {
         while self.evicted_runs >= EVICTED_AT_ONCE {
             self.evicted_runs -= EVICTED_AT_ONCE;
             self.next_evicted = (self.next_evicted + 1) % self.slots.len().max(1);
-            if let Some(Some(partition)) = self.slots.get_mut(self.next_evicted) {
+            if let Some(partition) = self.get_mut(PartitionSlot(self.next_evicted as u32)) {
                 partition.index.evict_before(cache_start);
             }
         }
@@ -126,9 +173,9 @@ impl Partitions {
         self.slots.iter().flatten()
     }
 
-    /// The same as `iter`, but mutable.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
-        self.slots.iter_mut().flatten()
+    /// The partitions in some of the slots.
+    pub(crate) fn within(&self, slots: Range<usize>) -> impl Iterator<Item = &Partition> {
+        self.slots[slots].iter().flatten()
     }
 
     /// How many partitions there are.

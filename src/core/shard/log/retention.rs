@@ -8,6 +8,7 @@
 //! Nothing is deleted because of its age while this node's clock is far from those of the other
 //! nodes, and nothing at all while the operator holds retention.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::journal::page::Page;
@@ -19,6 +20,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::{Now, Time};
@@ -41,6 +43,10 @@ pub(crate) struct Upkeep {
     pub clocks: Clocks,
     /// Whether this node's clock was far from the others' at the last check.
     astray: bool,
+    /// Whether the group that is being checked still has log starts of the last check to append.
+    is_behind: bool,
+    /// How many of its producers this check has forgotten.
+    forgotten: usize,
     removed: Removed,
     next_report: Time,
     next_reminder: Time,
@@ -84,32 +90,44 @@ impl Upkeep {
     pub(crate) fn apply_retention<P: Page>(
         &mut self,
         log: &mut Log<P>,
+        slots: Range<usize>,
         catalog: &Catalog,
         now: Now,
     ) {
-        // The log starts of the last check may still be waiting to be appended.
         let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
-        if !catalog.broker_config().holds_retention && !log.control.iter().any(is_move) {
-            let moves = moves(log, catalog, now, !self.astray, &mut self.removed);
+        if slots.start == 0 {
+            self.is_behind = log.control.iter().any(is_move);
+        }
+        if !catalog.broker_config().holds_retention && !self.is_behind {
+            let moves = moves(log, slots, catalog, now, !self.astray, &mut self.removed);
             log.control.extend(moves);
         }
     }
 
     /// Forgets a group's silent producers. Each member does that for itself, as in Kafka.
-    pub(crate) fn expire_producers<P: Page>(&self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+    pub(crate) fn expire_producers<P: Page>(
+        &mut self,
+        log: &mut Log<P>,
+        slots: Range<usize>,
+        catalog: &Catalog,
+        now: Now,
+    ) {
         let ms = catalog.broker_config().producer_expiration_ms();
         let old = Retention { timestamp: Some(now.wallclock.0.saturating_sub(ms)), bytes: None };
-        let is_first =
-            !self.astray && !std::mem::replace(&mut log.partitions.has_checked_producers, true);
-        let mut forgotten = 0;
-        for partition in log.partitions.iter_mut().filter(|it| !it.producers.is_empty()) {
+        let is_first = !self.astray && !log.partitions.has_checked_producers;
+        let is_last_step = slots.end == log.partitions.slot_count();
+        log.partitions.has_checked_producers |= is_first && is_last_step;
+        for slot in slots {
+            let partition = log.partitions.get_mut(PartitionSlot(slot as u32));
+            let Some(partition) = partition.filter(|it| !it.producers.is_empty()) else { continue };
             if is_first {
                 let end = retained_from(partition, &log.settled, &old);
                 partition.note_old_producers(end, now.time);
             }
-            forgotten += partition.expire_producers(Duration::from_millis(ms as u64), now.time);
+            self.forgotten +=
+                partition.expire_producers(Duration::from_millis(ms as u64), now.time);
         }
-        if forgotten >= FORGOTTEN_FOR_CHECKPOINT {
+        if is_last_step && std::mem::take(&mut self.forgotten) >= FORGOTTEN_FOR_CHECKPOINT {
             log.checkpoint.hurry(log.applied().end);
         }
     }
@@ -165,13 +183,14 @@ impl Upkeep {
 /// The log starts that must move.
 fn moves<P: Page>(
     log: &Log<P>,
+    slots: Range<usize>,
     catalog: &Catalog,
     now: Now,
     by_age: bool,
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
     let mut moves = Vec::new();
-    for partition in log.partitions.iter() {
+    for partition in log.partitions.within(slots) {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         let config = &topic.config;
         let retention_ms = config.retention_ms.filter(|_| by_age);
@@ -242,7 +261,8 @@ pub(crate) fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
 /// Frees the segments that no partition needs. Other members need everything from `pinned` on.
 /// Returns how many segments were freed.
 pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
-    let needed = pinned.into_iter().fold(needed(log), Position::min);
+    let needed = log.partitions.reviewed_oldest.unwrap_or_else(|| needed(log));
+    let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
     let freed = log.journal.trim(needed.min(log.checkpoint.position));
     log.settled.outlines.trim(log.journal.locate(log.journal.start()).0);
     freed

@@ -133,17 +133,23 @@ impl Settled {
 
     /// Forgets the blocks that none of these partitions needs.
     pub fn trim(&mut self, partitions: &Partitions) {
+        self.trim_rows(0..self.manifest.row_count(), partitions);
+        self.manifest.drop_empty_rows();
+    }
+
+    /// Does that for a part of the manifest.
+    pub(crate) fn trim_rows(&mut self, places: Range<usize>, partitions: &Partitions) {
         // An outdated catalog may have made a deleted partition anew.
         let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
-        self.manifest.trim(|key| live(key).map(Partition::log_start));
+        self.manifest.trim_rows(places, |key| live(key).map(Partition::log_start));
     }
 
     /// Lets the partitions forget the aborted transactions whose markers compaction has dropped.
     ///
     /// Each member does so for itself. An entry that told all of them would also reach a new member
     /// that has just got the aborted records with the journal.
-    pub(crate) fn forget_aborted(&mut self, partitions: &mut Partitions) {
-        let with_aborted = partitions.iter().filter(|it| it.aborted_count() > 0);
+    pub(crate) fn forget_aborted(&mut self, partitions: &mut Partitions, slots: Range<usize>) {
+        let with_aborted = partitions.within(slots).filter(|it| it.aborted_count() > 0);
         let due =
             with_aborted.filter_map(|it| Some((it.key, self.manifest.cleaned(it.key)?.dropped)));
         for (key, dropped) in due.collect::<Vec<_>>() {

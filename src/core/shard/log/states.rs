@@ -29,6 +29,8 @@ pub struct Stores {
     pub consumer_groups: coordinator::Store,
     pub transactions: transactions::Store,
     pub queues: queues::Store,
+    /// The consumer groups of the checkpoint that is being encoded.
+    pub(super) draft: Option<coordinator::store::Draft>,
 }
 
 /// The leader of each kind, while this node leads the group.
@@ -172,6 +174,9 @@ impl Stores {
             {
                 continue;
             }
+            if let Some(draft) = &mut self.draft {
+                draft.save(&self.consumer_groups, record.group());
+            }
             self.consumer_groups.apply(record);
         }
         Ok(())
@@ -181,6 +186,10 @@ impl Stores {
         for record in transactions::Record::decode_all(records) {
             let record = record?;
             if let transactions::Record::Ended { producer_id, commit } = record {
+                if let Some(draft) = &mut self.draft {
+                    let store = &self.consumer_groups;
+                    store.staged_by(producer_id).for_each(|id| draft.save(store, id));
+                }
                 self.consumer_groups.end_transaction(producer_id, commit);
             }
             self.transactions.apply(record);

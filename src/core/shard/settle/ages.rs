@@ -4,18 +4,19 @@
 //! own time is noted while the record is in the journal cache. If that is too late, as after a
 //! start, the time of the records before it counts. Compaction may then be early, but never late.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use crate::dense::Manifest;
 use crate::partition::Partition;
 use crate::partition::index::Place;
+use crate::shard::log::partitions::Partitions;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Wallclock;
 
 /// One record of each partition, with its time.
 #[derive(Debug, Default)]
-pub(crate) struct Ages(BTreeMap<PartitionKey, (Offset, i64)>);
+pub(crate) struct Ages(FxHashMap<PartitionKey, (Offset, i64)>);
 
 impl Ages {
     /// The age in milliseconds of the record at this offset, if there is one.
@@ -39,8 +40,16 @@ impl Ages {
     }
 
     /// Forgets the partitions that are gone.
-    pub fn retain(&mut self, is_there: impl Fn(PartitionKey) -> bool) {
-        self.0.retain(|key, _| is_there(*key));
+    pub fn prune(&mut self, partitions: &Partitions) {
+        prune(&mut self.0, partitions);
+    }
+}
+
+/// Forgets the partitions that are gone, once a table is longer than that of all partitions.
+pub(super) fn prune<T>(table: &mut FxHashMap<PartitionKey, T>, partitions: &Partitions) {
+    if table.len() > partitions.len() {
+        table.retain(|key, _| partitions.slot(*key).is_some());
+        table.shrink_to_fit();
     }
 }
 

@@ -1,7 +1,6 @@
 //! Decides which partitions are compacted, and how far, by the rules of Kafka's log cleaner.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::outcomes::Outcomes;
@@ -11,7 +10,9 @@ use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::log::settled::Waits;
+use crate::shard::settle::notes::Due;
 use crate::shard::settle::{Allowed, Settle, settings};
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// The dirty ratio of a partition that was never compacted.
@@ -22,21 +23,26 @@ const ROUND_BYTES: u64 = 2 << 30;
 const PIECES_PER_SEGMENT: u64 = 4;
 
 impl<P: Page> Settle<'_, P> {
-    /// The partitions whose compaction is due: first the late ones, then the dirtiest. Also returns
-    /// whether one is late, and notes what the others wait for.
-    pub(super) fn due_rounds(&mut self) -> (Vec<Source>, bool) {
-        let (mut rounds, mut waits, mut awaits_pass) = (Vec::new(), BTreeMap::new(), false);
-        self.plan.dirty.retain(|key| self.group.log.partitions.slot(key).is_some());
-        for partition in self.group.log.partitions.iter() {
+    /// The partitions in these slots whose compaction is due: first the late ones, then the
+    /// dirtiest. It notes what each waits for.
+    pub(super) fn due_rounds(
+        &mut self,
+        slots: impl IntoIterator<Item = usize>,
+        waits: &mut Vec<(PartitionKey, Waits)>,
+    ) -> Vec<Due> {
+        let (mut rounds, mut awaits_pass) = (Vec::new(), false);
+        let partitions = &self.group.log.partitions;
+        self.plan.dirty.prune(partitions);
+        for partition in slots.into_iter().flat_map(|slot| partitions.within(slot..slot + 1)) {
             let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
             let Some(rules) = rules else { continue };
             let manifest = &self.group.log.settled.manifest;
-            let cleaned = manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
-            let first = cleaned.max(partition.log_start());
+            let cleaned = || manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
+            let first = || cleaned().max(partition.log_start());
             let is_late = rules.max_lag_ms < i64::MAX
-                && self.plan.dirty.of(partition, first, manifest, self.now.wallclock)
+                && self.plan.dirty.of(partition, first(), manifest, self.now.wallclock)
                     >= Some(rules.max_lag_ms);
-            awaits_pass |= is_late && first >= partition.journal_from();
+            awaits_pass |= is_late && first() >= partition.journal_from();
             let reason = match self.round(partition, &rules, is_late) {
                 Ok(round) => {
                     rounds.push(round);
@@ -46,16 +52,14 @@ impl<P: Page> Settle<'_, P> {
             };
             waits.extend(reason.map(|reason| (partition.key, reason)));
         }
-        self.group.log.settled.waits = waits;
         if awaits_pass {
             self.hurry(Lane::Settle);
         }
         if self.allowed < Allowed::Compaction || !self.group.is_current() {
-            return (Vec::new(), false);
+            return Vec::new();
         }
-        rounds.sort_by_key(|(rank, _)| Reverse(*rank));
-        let is_late = rounds.first().is_some_and(|((is_late, _), _)| *is_late);
-        (rounds.into_iter().map(|(_, source)| source).collect(), is_late)
+        rounds.sort_by_key(|due| Reverse(due.rank));
+        rounds
     }
 
     /// A partition's rank and its round, or why none is due. `is_late` says that its first dirty
@@ -65,9 +69,12 @@ impl<P: Page> Settle<'_, P> {
         partition: &Partition,
         rules: &Compaction,
         is_late: bool,
-    ) -> Result<((bool, u128), Source), Option<Waits>> {
+    ) -> Result<Due, Option<Waits>> {
         let (key, end, settled) =
             (partition.key, partition.high_watermark(), &self.group.log.settled);
+        if !settled.may_lack && settled.manifest.is_clean(key) {
+            return Err((partition.journal_from() < end).then_some(Waits::Settling));
+        }
         if !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));
         }
@@ -111,17 +118,24 @@ impl<P: Page> Settle<'_, P> {
         if !self.plan.merges.has_room(self.room_for_round(blocks), self.now.time) {
             return Err(Some(Waits::Space));
         }
-        let round = Some(Round {
+        let round = Round {
             until,
             tombstones_before: tombstones_before.unwrap_or_default(),
             last,
             delete_retention_ms: rules.delete_retention_ms,
-        });
-        Ok(((is_late, dirty_ppm), Source { round, ..self.source(key, blocks.to_vec()) }))
+        };
+        Ok(Due { rank: (is_late, dirty_ppm as u32), key, round })
     }
 
     /// Begins one job for the first of these rounds.
-    pub(super) fn compact(&mut self, mut rounds: Vec<Source>) -> bool {
+    pub(super) fn compact(&mut self, due: &[Due]) -> bool {
+        let mut rounds = Vec::from_iter(due.iter().map(|&Due { key, round, .. }| {
+            let log = &self.group.log;
+            let start = log.partitions.by_key(key).expect("its round was just planned").log_start();
+            let blocks = log.settled.manifest.blocks_from(key, start);
+            let blocks = blocks[..blocks.partition_point(|it| it.first < round.until)].to_vec();
+            Source { round: Some(round), ..self.source(key, blocks) }
+        }));
         let (mut bytes, mut room) = (0, 0);
         rounds.retain(|source| {
             let more = bytes + bytes_of(&source.blocks);

@@ -79,7 +79,10 @@ impl Erasing {
 impl<P: Page> Settle<'_, P> {
     /// The partitions that have records and a deadline, with their `max.compaction.lag.ms`.
     fn with_deadline(&self) -> impl Iterator<Item = (&Partition, i64)> {
-        self.group.log.partitions.iter().filter_map(|partition| {
+        let log = &self.group.log;
+        let slots =
+            if log.settled.erasures.forbids_spares { log.partitions.slot_count() } else { 0 };
+        log.partitions.within(0..slots).filter_map(|partition| {
             let lag_ms = self.rules(partition.key).filter(has_deadline)?.max_lag_ms;
             (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
         })

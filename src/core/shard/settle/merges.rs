@@ -12,6 +12,7 @@ use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
+use crate::shard::settle::notes::Due;
 use crate::shard::settle::{PAUSE, Settle, class_of, settings};
 use hutong_protocol::limits::{DENSE_MERGE_FILES, SMALL_BLOCK_BYTES};
 use hutong_protocol::model::failure::IoFailure;
@@ -68,7 +69,7 @@ fn frees_over(part: u64, file: &File) -> bool {
 impl<P: Page> Settle<'_, P> {
     /// Begins the next job of the lane. `rounds` are the partitions whose compaction is due.
     /// `is_late` says that a deadline waits for the lane.
-    pub(super) fn rewrite(&mut self, mut rounds: Vec<Source>, is_late: bool) {
+    pub(super) fn rewrite(&mut self, rounds: &[Due], is_late: bool) {
         if !self.has_come(self.plan.merges.not_before) {
             return;
         }
@@ -76,7 +77,7 @@ impl<P: Page> Settle<'_, P> {
             self.plan.merges.turn += 1;
             let has_begun = match self.plan.merges.turn % 4 {
                 0 => self.scrub(),
-                1 => self.compact(std::mem::take(&mut rounds)),
+                1 => self.compact(rounds),
                 2 => self.merge(is_late),
                 _ => self.erase_remains(),
             };

@@ -3,6 +3,8 @@
 //! Each node decides alone what it settles, merges and compacts. Members only ask each other for
 //! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
 //!
+//! - `reports`: takes in the results of jobs
+//! - `review`, `notes`: plan in steps for a group with very many partitions
 //! - `passes`: when records leave the journal
 //! - `keeping`: whether a segment is kept or copied, and which of its blocks are copied later
 //! - `merges`: which files are merged or rewritten
@@ -17,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::dense::jobs::{Done, Stop, Task};
-use crate::dense::{Class, Directory, Job, Lane, Report};
+use crate::dense::jobs::Task;
+use crate::dense::{Class, Job, Lane, Report};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::metadata::topic_config::TopicConfig;
@@ -30,7 +32,6 @@ use crate::shard::peers::Peers;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::repair::Repairs;
 use crate::shard::replication::RaftGroup;
-use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time};
@@ -42,8 +43,11 @@ mod erasing;
 mod give;
 mod keeping;
 mod merges;
+mod notes;
 mod passes;
 mod pull;
+mod reports;
+mod review;
 mod room;
 mod tombstones;
 
@@ -61,6 +65,11 @@ const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
 pub struct Plan {
     /// The lanes that have a job, and whether it is urgent.
     running: BTreeMap<Lane, bool>,
+    /// The reports that aren't taken in yet, oldest first.
+    reports: VecDeque<Report>,
+    review: Option<notes::Review>,
+    /// Whether another review follows.
+    wants_review: bool,
     /// The files that the running rewrite reads.
     in_use: BTreeSet<DenseId>,
     /// Files that are removed once no job reads them.
@@ -85,6 +94,11 @@ impl Plan {
     /// Whether no job is under way.
     pub(crate) fn is_quiet(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// Whether [`Settle::step`] has something to do.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.wants_review || self.review.is_some() || !self.reports.is_empty()
     }
 }
 
@@ -128,9 +142,18 @@ impl<P: Page> Settle<'_, P> {
     /// Removes what is no longer needed, and begins the jobs that are due.
     pub fn plan(&mut self) {
         self.group.log.settled.due = None;
-        if self.group.following.is_closed() {
+        if self.group.following.is_closed() || !self.plan.reports.is_empty() {
             return;
         }
+        let slots = self.slots();
+        let is_large = slots.len() > self.config.step_items;
+        if is_large && self.allowed >= Allowed::Settling && !self.group.is_filling() {
+            self.plan.wants_review = true;
+            self.remove_dead_files();
+            return self.pull();
+        }
+        (self.plan.review, self.plan.wants_review) = (None, false);
+        self.group.log.partitions.reviewed_oldest = None;
         self.remove_dead();
         self.pull();
         if self.group.is_filling() {
@@ -142,13 +165,26 @@ impl<P: Page> Settle<'_, P> {
         }
         self.group.log.follow_erasures(self.catalog, self.outputs);
         self.erase_journal();
-        self.settle();
-        self.ask_about_tombstones();
-        let (rounds, is_late) = self.due_rounds();
-        let is_late = is_late || self.is_erasing_late();
+        self.settle(None);
+        let ripe = self.group.log.settled.manifest.partitions();
+        let ripe = ripe.filter_map(|(key, _)| self.question(key)).collect();
+        self.ask_about_tombstones(ripe);
+        let mut waits = Vec::new();
+        let rounds = self.due_rounds(slots, &mut waits);
+        self.group.log.settled.waits = waits.into_iter().collect();
+        self.plan_rewrites(rounds);
+    }
+
+    /// The slots of all partitions.
+    fn slots(&self) -> Range<usize> {
+        0..self.group.log.partitions.slot_count()
+    }
+
+    fn plan_rewrites(&mut self, rounds: Vec<notes::Due>) {
+        let is_late = rounds.first().is_some_and(|due| due.rank.0) || self.is_erasing_late();
         // A merge would hide the flaws that a pull finds in its sources.
         if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
-            self.rewrite(rounds, is_late);
+            self.rewrite(&rounds, is_late);
         }
         if is_late {
             self.plan.keeping.on_deadline(self.now.time);
@@ -164,10 +200,14 @@ impl<P: Page> Settle<'_, P> {
             let start = |key| (!self.catalog.was_deleted(key)).then_some(Offset(i64::MIN));
             self.group.log.settled.manifest.trim(start);
         } else {
-            let log = &mut self.group.log;
+            let (slots, log) = (self.slots(), &mut self.group.log);
             log.settled.trim(&log.partitions);
-            log.settled.forget_aborted(&mut log.partitions);
+            log.settled.forget_aborted(&mut log.partitions, slots);
         }
+        self.remove_dead_files();
+    }
+
+    fn remove_dead_files(&mut self) {
         self.plan.dead.extend(self.group.log.settled.manifest.take_dead());
         if !self.plan.dead.is_empty() {
             self.on_room();
@@ -175,61 +215,6 @@ impl<P: Page> Settle<'_, P> {
         let (group, Plan { dead, in_use, .. }) = (self.group.log.id, &mut *self.plan);
         let unused = dead.extract_if(.., |file| !in_use.contains(file));
         self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
-    }
-
-    /// A job is over, or a piece of it.
-    pub(crate) fn on_report(&mut self, report: Report) {
-        if report.is_last() {
-            self.plan.running.remove(&report.lane);
-        }
-        let Report { lane, files, outcome, .. } = report;
-        let written: u64 = files.iter().map(|file| file.file_bytes).sum();
-        let kept = files.iter().find(|file| file.class.is_kept()).map_or(0, |file| file.file_bytes);
-        files.into_iter().for_each(|file| self.list_in_manifest(file));
-        let settled = &mut self.group.log.settled;
-        match lane {
-            Lane::Settle => (settled.reading, settled.is_keeping) = (None, false),
-            Lane::Rewrite => {
-                self.plan.in_use.clear();
-                self.plan.keeping.thinning_since = None;
-            }
-            Lane::Answer => {}
-        }
-        if lane != Lane::Answer {
-            settled.plan_now();
-        }
-        match outcome {
-            Ok(Done::Settled(pass)) => {
-                settled.metrics.settled_bytes += written;
-                settled.metrics.kept_bytes += kept;
-                self.on_pass(&pass);
-            }
-            Ok(Done::Unkept(failure)) => self.on_unkept(self.plan.passes.until(), failure),
-            Ok(Done::Merged) => settled.metrics.merged_bytes += written,
-            Ok(Done::Compacted { read_bytes, still_reads }) => {
-                settled.metrics.compacted_bytes += read_bytes;
-                self.plan.in_use = still_reads;
-            }
-            Ok(Done::Stored) => {
-                settled.metrics.pulled_bytes += written;
-                self.note_early_blocks();
-                self.on_stored(None);
-            }
-            Ok(Done::Checked(checked)) => self.on_checked(&checked),
-            Ok(Done::Erased(erased)) => self.on_erased(erased),
-            Ok(Done::Given(given)) => self.on_given(given),
-            Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
-            Err(Stop::Io(failure)) => self.on_failure(lane, &failure),
-        }
-    }
-
-    fn list_in_manifest(&mut self, file: Directory) {
-        let keys = file.blocks.chunk_by(|a, b| a.0 == b.0).map(|blocks| blocks[0].0);
-        let forgotten: Vec<_> = keys.map(|key| (key, self.forgotten(key))).collect();
-        let settled = &mut self.group.log.settled;
-        settled.manifest.add(file);
-        // The job may have begun before a snapshot arrived.
-        forgotten.into_iter().for_each(|(key, offsets)| settled.distrust(key, offsets));
     }
 
     /// The partitions of the snapshot that is arriving, or else the group's own.
@@ -240,26 +225,6 @@ impl<P: Page> Settle<'_, P> {
     /// The offsets of a partition in which aborted records would pass for committed ones.
     fn forgotten(&self, key: PartitionKey) -> Range<Offset> {
         self.partitions().by_key(key).map(|it| it.log_start()..it.forgotten()).unwrap_or_default()
-    }
-
-    fn on_failure(&mut self, lane: Lane, failure: &IoFailure) {
-        let now = self.now.time;
-        if lane == Lane::Settle {
-            self.plan.passes.not_before = now + PAUSE;
-        } else if lane == Lane::Rewrite && self.plan.pull.is_storing() {
-            self.on_stored(Some(failure));
-        } else {
-            self.plan.merges.failed(failure, now);
-            self.plan.pull.not_before = self.plan.pull.not_before.max(now + PAUSE);
-        }
-        if now >= self.plan.next_complaint {
-            self.plan.next_complaint = now + COMPLAINT_PAUSE;
-            let line = format!(
-                "a dense file can't be made: {failure}. The records stay where they are, and it is \
-                 tried again"
-            );
-            self.log(LogLevel::Warn, &line);
-        }
     }
 
     /// Another member asks something.

@@ -4,6 +4,9 @@
 //! Single partitions go earlier if compaction or another member needs them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+
+use rustc_hash::FxHashMap;
 
 use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
@@ -16,7 +19,8 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::repair::FoundBy;
-use crate::shard::settle::ages::Ages;
+use crate::shard::settle::ages::{Ages, prune};
+use crate::shard::settle::notes::Unsettled;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
 use hutong_protocol::model::ids::PartitionKey;
@@ -37,8 +41,9 @@ pub(crate) struct Passes {
     pub erased: Position,
     /// Other members need these partitions settled up to these offsets.
     urged: BTreeMap<PartitionKey, Offset>,
-    /// For compacted partitions, an offset that was committed at this time and isn't settled yet.
-    waiting: BTreeMap<PartitionKey, (Offset, Time)>,
+    /// For compacted partitions, an offset that was committed at this time and wasn't settled.
+    waiting: FxHashMap<PartitionKey, (Offset, Time)>,
+    newest_wait: Option<Time>,
     /// When `waiting` was first filled. The records that it had then are from before the start.
     first_look: Option<Time>,
     /// The first record of each partition that isn't settled.
@@ -50,6 +55,8 @@ pub(crate) struct Passes {
     /// The stretch of the last pass, and when it was given out if it is a copy.
     pub stretch: Option<Stretch>,
     began: Option<Time>,
+    /// Whether the pass whose report is being taken in has released a partition.
+    has_moved: bool,
     /// The bytes a second of the last copy, if it has got anywhere.
     speed: Option<u64>,
     next_warning: Time,
@@ -75,7 +82,12 @@ impl Passes {
         now: Now,
     ) -> bool {
         let (from, end) = (partition.journal_from(), partition.high_watermark());
-        let (_, since) = *self.waiting.entry(partition.key).or_insert((end, now.time));
+        let waiting = self.waiting.entry(partition.key).or_insert((end, now.time));
+        if waiting.0 <= from {
+            *waiting = (end, now.time);
+        }
+        let since = waiting.1;
+        self.newest_wait = self.newest_wait.max(Some(since));
         let waited = now.time.since(since);
         let begins_older = |ms: i64| {
             let timestamp = Some(now.wallclock.0.saturating_sub(ms));
@@ -118,13 +130,38 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    /// Begins a pass if one is due.
-    pub(super) fn settle(&mut self) {
-        let (applied, segment_bytes) = (self.group.log.applied().end, self.config.segment_bytes);
-        let oldest = self.group.log.partitions.iter().filter_map(|it| self.position(it)).min();
-        let oldest = oldest.unwrap_or(applied).min(applied);
-        self.save_releases(oldest);
-        let limit = applied.min(self.group.log.journal.flush_position());
+    /// The first entry that the partitions in these slots need, or else the next one.
+    pub(super) fn oldest(&self, slots: Range<usize>) -> Position {
+        let positions = self.group.log.partitions.within(slots).filter_map(|it| self.position(it));
+        positions.fold(self.group.log.applied().end, Position::min)
+    }
+
+    /// Those of them that a pass settles: all with records in the journal, or the early ones.
+    pub(super) fn settlers(&mut self, slots: Range<usize>, is_whole: bool) -> Vec<Settler> {
+        if is_whole {
+            return self
+                .group
+                .log
+                .partitions
+                .within(slots)
+                .filter_map(|it| self.settler(it))
+                .collect();
+        }
+        let keys = self.due_early(slots).into_iter();
+        keys.filter_map(|key| self.settler(self.group.log.partitions.by_key(key)?)).collect()
+    }
+
+    /// Begins a pass if one is due. Without the notes of a review, it looks at all partitions.
+    pub(super) fn settle(&mut self, notes: Option<Unsettled>) {
+        let (log, segment_bytes) = (&self.group.log, self.config.segment_bytes);
+        let limit = log.applied().end.min(log.journal.flush_position());
+        let (oldest, limit, is_awaited) = match &notes {
+            Some(it) => (it.oldest, it.limit, it.awaits_checkpoint),
+            None => {
+                (self.oldest(self.slots()), limit, self.tombstones_await_checkpoint(self.slots()))
+            }
+        };
+        self.save_releases(oldest, is_awaited);
         let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
         let behind = limit.0.saturating_sub(segment_end);
         let size = if self.is_disk_full() { 0 } else { self.journal_size() };
@@ -145,14 +182,12 @@ impl<P: Page> Settle<'_, P> {
         }
         let is_doomed = oldest < self.plan.passes.must_go();
         let is_whole = behind > size || is_doomed;
-        let (keys, until) = match is_whole {
-            true => (self.group.log.partitions.iter().map(|it| it.key).collect(), segment_end),
-            false => (self.due_early(), limit.0),
-        };
+        let until = if is_whole { segment_end } else { limit.0 };
+        let noted = notes.map(|it| if is_whole { it.all } else { it.early });
+        let mut settlers = noted.unwrap_or_else(|| self.settlers(self.slots(), is_whole));
         let last = self.plan.passes.last_entry.filter(|(_, end)| *end == limit);
         let until = Position(last.map_or(until, |(position, _)| position.0.min(until))).min(limit);
-        let settlers = keys.into_iter().filter_map(|key| self.settler(key));
-        let settlers: Vec<Settler> = settlers.filter(|settler| settler.from < until).collect();
+        settlers.retain(|settler| settler.from < until);
         let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
         let memory_bytes = self.config.memory.settle;
         let stretch = Stretch { from, until, limit, segment_bytes, memory_bytes };
@@ -194,8 +229,11 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// Takes a checkpoint if only the last one keeps a segment or a tombstone.
-    fn save_releases(&mut self, needed: Position) {
-        let (is_awaited, size) = (self.tombstones_await_checkpoint(), self.journal_size());
+    fn save_releases(&mut self, needed: Position, is_awaited: bool) {
+        if self.group.log.checkpoint.is_writing() {
+            return;
+        }
+        let size = self.journal_size();
         let log = &mut self.group.log;
         let segment = |position| log.journal.locate(position).0;
         let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
@@ -206,7 +244,7 @@ impl<P: Page> Settle<'_, P> {
         let is_long = segment(saved) < segment(needed)
             && log.applied().end.0.saturating_sub(saved.0) > size
             && !log.checkpoint.has_failed();
-        if (frees || is_long || is_awaited || ends_doomed) && !log.checkpoint.is_writing() {
+        if frees || is_long || is_awaited || ends_doomed {
             log.checkpoint.hurry(log.applied().end);
         }
     }
@@ -216,8 +254,8 @@ impl<P: Page> Settle<'_, P> {
         Some(partition.oldest_position()?.max(self.group.log.journal.start()))
     }
 
-    fn settler(&self, key: PartitionKey) -> Option<Settler> {
-        let partition = self.group.log.partitions.by_key(key)?;
+    fn settler(&self, partition: &Partition) -> Option<Settler> {
+        let key = partition.key;
         let (from, next) = (self.position(partition)?, partition.journal_from());
         // After a crash, blocks may have records that the checkpoint looks for in the journal.
         let missing = self.group.log.settled.manifest.missing(key, next..Offset(i64::MAX));
@@ -234,20 +272,23 @@ impl<P: Page> Settle<'_, P> {
 
     /// The partitions that must not wait until the journal is full. In Kafka, a compacted one would
     /// begin a new segment now.
-    fn due_early(&mut self) -> Vec<PartitionKey> {
+    fn due_early(&mut self, slots: Range<usize>) -> Vec<PartitionKey> {
         let (log, passes, now) = (&self.group.log, &mut self.plan.passes, self.now);
         let lacks =
             |key, until| log.partitions.by_key(key).is_some_and(|it| it.journal_from() < until);
-        passes.urged.retain(|key, until| lacks(*key, *until));
-        passes.waiting.retain(|key, (until, _)| lacks(*key, *until));
-        passes.unsettled.retain(|key| log.partitions.slot(key).is_some());
+        if slots.start == 0 {
+            passes.urged.retain(|key, until| lacks(*key, *until));
+        }
+        prune(&mut passes.waiting, &log.partitions);
+        passes.unsettled.prune(&log.partitions);
         if log.is_current() {
             passes.first_look.get_or_insert(now.time);
         }
         let (mut due, mut with_deadline) = (Vec::new(), None);
-        for partition in log.partitions.iter() {
-            let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
-            let rules = rules.filter(|_| partition.journal_from() < partition.high_watermark());
+        for partition in log.partitions.within(slots) {
+            let is_unsettled = partition.journal_from() < partition.high_watermark();
+            let rules = is_unsettled.then(|| settings(self.catalog, partition.key)?.compaction);
+            let rules = rules.flatten();
             if rules.is_some_and(|rules| rules.max_lag_ms < i64::MAX) {
                 with_deadline = Some((partition.key, partition.log_start()));
             }
@@ -257,7 +298,7 @@ impl<P: Page> Settle<'_, P> {
                 due.push(partition.key);
             }
         }
-        if passes.waiting.values().any(|(_, since)| *since == now.time) {
+        if passes.newest_wait == Some(now.time) {
             self.group.log.settled.plan_by(now.time + PAUSE);
         }
         if let Some((partition, offset)) = with_deadline {
@@ -278,23 +319,32 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    /// The files of a pass are in the manifest.
-    pub(super) fn on_pass(&mut self, pass: &Pass) {
-        // A snapshot may have replaced the journal meanwhile.
-        if self.group.is_filling() || pass.reached >= self.group.log.applied().end {
-            return;
+    /// Lets partitions go of the journal before `entry`. Returns false if a snapshot has replaced
+    /// the journal since their pass began.
+    pub(super) fn release_all(&mut self, settlers: &[Settler], entry: Position) -> bool {
+        if self.group.is_filling() || entry >= self.group.log.applied().end {
+            return false;
         }
-        let mut has_moved = false;
-        for settler in &pass.settlers {
+        for settler in settlers {
             let next = Landmark {
                 offset: settler.next,
-                entry: pass.reached,
+                entry,
                 bytes_before: settler.bytes_before,
                 max_timestamp_before: settler.max_timestamp,
             };
-            has_moved |= self.release(settler.key, next);
+            self.plan.passes.has_moved |= self.release(settler.key, next);
         }
+        true
+    }
+
+    /// The files of a pass are in the manifest.
+    pub(super) fn on_pass(&mut self, pass: &Pass) {
+        let counts = self.release_all(&pass.settlers, pass.reached);
         let passes = &mut self.plan.passes;
+        let has_moved = std::mem::take(&mut passes.has_moved);
+        if !counts {
+            return;
+        }
         if has_moved {
             let bytes = passes.stretch.map_or(0, |it| pass.reached.0.saturating_sub(it.from.0));
             let took_ms = passes.began.map_or(0, |began| self.now.time.since(began).as_millis());

@@ -5,6 +5,7 @@
 //! as a tombstone once its batches are gone.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::journal::page::Page;
@@ -72,8 +73,8 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// Whether a new checkpoint would let more tombstones go, here or on another member.
-    pub(super) fn tombstones_await_checkpoint(&self) -> bool {
-        self.group.log.partitions.iter().any(|partition| {
+    pub(super) fn tombstones_await_checkpoint(&self, slots: Range<usize>) -> bool {
+        self.group.log.partitions.within(slots).any(|partition| {
             let (key, saved) = (partition.key, self.group.log.settled.saved_until(partition));
             let is_ripe = |it: Compaction| saved < self.cleaned_ago(key, it.delete_retention_ms);
             saved < partition.journal_from()
@@ -87,7 +88,15 @@ impl<P: Page> Settle<'_, P> {
         self.group.log.settled.manifest.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
     }
 
-    pub(super) fn ask_about_tombstones(&mut self) {
+    /// What to ask the other members about a partition, if its tombstones only wait for them.
+    pub(super) fn question(&self, key: PartitionKey) -> Option<CleanedAsked> {
+        self.group.log.settled.manifest.cleaned(key)?.tombstone?;
+        let rules = settings(self.catalog, key)?.compaction?;
+        let (_, until) = self.ripe_here(self.group.log.partitions.by_key(key)?, &rules)?;
+        Some(CleanedAsked { key, until, age_ms: rules.delete_retention_ms })
+    }
+
+    pub(super) fn ask_about_tombstones(&mut self, mut asked: Vec<CleanedAsked>) {
         let members = self.other_members();
         let tombstones = &mut self.plan.tombstones;
         if self.now.time < tombstones.next_question {
@@ -95,12 +104,7 @@ impl<P: Page> Settle<'_, P> {
         }
         tombstones.heard.retain(|node, _| members.contains(node));
         tombstones.urged.retain(|key, _| self.group.log.partitions.slot(*key).is_some());
-        let asked = self.group.log.settled.manifest.partitions().filter_map(|(key, _)| {
-            let rules = settings(self.catalog, key)?.compaction?;
-            let (_, until) = self.ripe_here(self.group.log.partitions.by_key(key)?, &rules)?;
-            Some(CleanedAsked { key, until, age_ms: rules.delete_retention_ms })
-        });
-        let asked: Vec<CleanedAsked> = asked.take(SETTLED_QUESTION_ITEMS_MAX).collect();
+        asked.truncate(SETTLED_QUESTION_ITEMS_MAX);
         if asked.is_empty() {
             return;
         }

@@ -14,6 +14,7 @@
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
 //!   whole shard
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `steps`: spreads large upkeep over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `lost_segments`: notices that the first segments of a journal are missing
 //! - `layout`: creates the groups that this node should hold, and deletes the others
@@ -48,6 +49,7 @@ pub mod serving;
 mod settling;
 mod shares;
 mod snapshots;
+pub mod steps;
 mod timers;
 mod transactions;
 mod upkeep;
@@ -76,6 +78,10 @@ impl<P: Page> Shard<P> {
         self.again |= self.shares.is_used && self.tend_shares(now);
         // Damaged entries are looked for and repaired.
         self.drive_repairs(now);
+        // Upkeep that is too much for one turn goes on.
+        if self.steps.deadline().is_some_and(|due| due <= now.time) {
+            self.take_steps(now);
+        }
         // Requests whose deadline has passed get an error, and old records are deleted.
         self.expire(now);
         self.apply_retention(now);

@@ -50,7 +50,7 @@ impl<P: Page> Shard<P> {
         now: Now,
         work: impl FnOnce(&mut Settle<'_, P>) -> T,
     ) -> Option<T> {
-        Some(work(&mut Settle {
+        let mut settle = Settle {
             now,
             allowed: self.allowed_on_files(now),
             config: &self.config,
@@ -61,7 +61,10 @@ impl<P: Page> Shard<P> {
             peers: &mut self.peers,
             repairs: &mut self.repairs,
             outputs: &mut self.outputs,
-        }))
+        };
+        let result = work(&mut settle);
+        self.steps.want(settle.plan.has_steps());
+        Some(result)
     }
 
     /// Whether this shard's catalog can be trusted to have the latest settings.

@@ -19,7 +19,7 @@ impl<P: Page> Shard<P> {
 
     /// The timers that a shard has once.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 15] {
+    fn timers(&self) -> [Option<Time>; 16] {
         let has_raft = self.cluster.has_others() && self.state != State::Stopped;
         [
             // Clients
@@ -40,6 +40,7 @@ impl<P: Page> Shard<P> {
             // Disks
             self.repairs.next_deadline(),
             Some(self.upkeep.next()),
+            self.steps.deadline(),
             // The cluster
             has_raft
                 .then(|| self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)),

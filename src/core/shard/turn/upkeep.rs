@@ -1,14 +1,12 @@
 //! Work that the clock asks for: time-outs and retention. And work that keeps the journals short:
 //! checkpoints and segments.
 
-use bytes::Bytes;
-
 use crate::journal::page::Page;
 use crate::replicated::Store;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::log::{checkpoint, retention};
+use crate::shard::log::retention;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::{Shard, State};
@@ -29,8 +27,8 @@ impl<P: Page> Shard<P> {
         self.serving.note_leaders(is_led, now.time);
         self.coordination(now).expire();
         if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
-            let is_astray = self.upkeep.clocks.astray(now).is_some();
-            self.coordination(now).apply_offset_retention(is_astray);
+            self.consumer_groups.begin_retention(now.time);
+            self.step_offset_retention(now);
         }
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
@@ -65,40 +63,61 @@ impl<P: Page> Shard<P> {
         self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
         self.peers.tell_clock(now.wallclock);
         self.outputs.extend(self.upkeep.look_at_clock(now));
-        for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
-            self.upkeep.apply_retention(&mut group.log, catalog, now);
-            self.again |= !group.log.control.is_empty();
-        }
-        self.outputs.extend(self.upkeep.report(now.time));
         if self.groups.get(CATALOG_GROUP).is_some() {
             self.outputs.extend(self.upkeep.remind_of_hold(catalog, now.time));
         }
-        if self.knows_settings() {
-            for group in self.groups.iter_mut().filter(|it| it.is_current() && !it.is_filling()) {
-                self.upkeep.expire_producers(&mut group.log, catalog, now);
-            }
-        }
-        // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
-        // start moves that would free them, and the next checkpoint may be far away.
+        self.steps.retention.get_or_insert((RaftGroupId(0), 0));
+        self.step_retention(now);
+    }
+
+    /// Goes on with the check of committed offsets.
+    pub(super) fn step_offset_retention(&mut self, now: Now) {
+        let (is_astray, items) = (self.upkeep.clocks.astray(now).is_some(), self.config.step_items);
+        let has_more = self.coordination(now).apply_offset_retention(is_astray, items);
+        self.steps.want(has_more);
+    }
+
+    /// Goes on with the check of partitions.
+    pub(super) fn step_retention(&mut self, now: Now) {
+        let Some((first, slot)) = self.steps.retention.take() else { return };
+        let (catalog, knows_settings) = (&self.control.catalog, self.knows_settings());
         let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
-        for index in self.groups.indexes() {
-            let group = self.groups.at_mut(index);
-            // A quiet group doesn't notice that its neighbours lack space.
+        let mut items = self.config.step_items;
+        for group in self.groups.iter_mut().filter(|it| it.log.id >= first) {
+            let end = group.log.partitions.slot_count();
+            let from = if group.log.id == first { slot.min(end) } else { 0 };
+            let slots = from..end.min(from + items);
+            items -= slots.len();
+            if group.log.is_serving() {
+                self.upkeep.apply_retention(&mut group.log, slots.clone(), catalog, now);
+                self.again |= !group.log.control.is_empty();
+            }
+            if knows_settings && group.is_current() && !group.is_filling() {
+                self.upkeep.expire_producers(&mut group.log, slots.clone(), catalog, now);
+            }
+            if slots.end < end {
+                self.steps.retention = Some((group.log.id, slots.end));
+                return self.steps.want(true);
+            }
+            // Segments can also become useless after a shutdown or when a topic is deleted. Then no
+            // log start moves that would free them, and the next checkpoint may be far away. A
+            // quiet group doesn't notice that its neighbours lack space.
             if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
                 group.log.hurry_checkpoint(now.time);
             }
             group.log.settled.plan_now();
-            if self.groups.at_mut(index).trim() > 0 {
-                self.groups.at_mut(index).log.give_out(&mut self.outputs);
+            if group.trim() > 0 {
+                group.log.give_out(&mut self.outputs);
             }
         }
+        self.outputs.extend(self.upkeep.report(now.time));
     }
 
     pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
         let stopping = self.state == State::Stopping;
         let group = self.groups.at_mut(index);
         if group.is_filling() || group.log.is_stuck() {
-            return group.log.checkpoint.drop_taken();
+            return group.log.drop_checkpoint();
         }
         let applied = group.log.applied();
         let is_last = stopping
@@ -110,9 +129,8 @@ impl<P: Page> Shard<P> {
         if is_last || group.log.checkpoint.is_due(applied.end) {
             let catalog = (group.log.id == CATALOG_GROUP).then_some(&self.control.catalog);
             let level = self.control.catalog.level();
-            let bytes = Bytes::from(checkpoint::encode(&group.log, catalog, level));
-            group.log.checkpoint.take(applied, bytes);
-            group.log.settled.on_checkpoint_taken();
+            group.log.take_checkpoint(catalog, level, self.config.step_items);
+            self.steps.want(group.log.checkpoint.has_steps());
         }
         let flushed = group.log.progress().flush;
         if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {

@@ -40,6 +40,8 @@ pub struct Options {
     pub queues: bool,
     /// Whether the nodes are in three racks, which fail as a whole, and consumers name racks.
     pub racks: bool,
+    /// Whether upkeep takes many steps, as it does with very many partitions.
+    pub small_steps: bool,
     /// Whether mirrors copy a made-up log. It doesn't go with `transactions`.
     pub mirror: bool,
     /// Whether to print all events to standard error.
@@ -49,7 +51,7 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        let [transactions, queues, racks, mirror, print] = [false; 5];
+        let [transactions, queues, racks, small_steps, mirror, print] = [false; 6];
         Options {
             seed,
             nodes,
@@ -58,6 +60,7 @@ impl Options {
             transactions,
             queues,
             racks,
+            small_steps,
             mirror,
             print,
         }
@@ -71,6 +74,7 @@ impl Options {
             (self.transactions, " --transactions"),
             (self.queues, " --queues"),
             (self.racks, " --racks"),
+            (self.small_steps, " --small-steps"),
             (self.mirror, " --mirror"),
         ];
         let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
@@ -170,6 +174,7 @@ pub struct Plan {
     /// Set in a run with transactions.
     pub transactions: Option<Load>,
     pub share_groups: usize,
+    pub step_items: usize,
     /// Each node's rack. Empty in a run without racks.
     pub racks: Vec<&'static str>,
 }
@@ -284,6 +289,7 @@ impl Plan {
             settling: Settling::OFF,
             transactions: None,
             share_groups: 0,
+            step_items: hutong_protocol::limits::STEP_ITEMS,
             racks: Vec::new(),
         };
         if nodes > 1 {

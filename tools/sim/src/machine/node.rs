@@ -115,6 +115,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         },
         journal_bytes: plan.settling.journal_bytes(node),
         compaction_keys: plan.settling.compaction_keys,
+        step_items: plan.step_items,
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         checkpoint_bytes: plan.checkpoint_bytes,
         retention_interval: RETENTION_INTERVAL,

@@ -112,6 +112,9 @@ impl World {
         if options.racks {
             plan.in_racks(&mut random);
         }
+        if options.small_steps {
+            plan.step_items = random.pick(&[1, 1, 3]);
+        }
         plan.may_keep(options.seed);
         plan.provoke(options.lie);
         let mut trace = Trace::new(options.print);

@@ -170,6 +170,12 @@ fn seeds_with_racks_pass_and_read_from_followers() {
 }
 
 #[test]
+fn seeds_pass_with_upkeep_in_small_steps() {
+    all_pass(Options { small_steps: true, ..nodes(3) }, 1..3);
+    all_pass(Options { small_steps: true, ..transactions(3) }, 1..3);
+}
+
+#[test]
 fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     let options = Options { mirror: true, ..nodes(3) };
     pass_and_count(options, &[5], 40, |it| it.mirror.named());

@@ -68,6 +68,7 @@ impl Cluster {
             retention_interval: RETENTION_INTERVAL,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
+            step_items: hutong_protocol::limits::STEP_ITEMS,
             first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             auto_create_topics: false,

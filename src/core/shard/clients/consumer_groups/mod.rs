@@ -57,6 +57,8 @@ pub struct ConsumerGroups {
     pub(crate) waitlist: Waitlist<Reply>,
     /// When committed offsets are next checked for whether they are too old.
     next_retention: Time,
+    /// The consumer group with which that check goes on.
+    retention: Option<(RaftGroupId, String)>,
 }
 
 /// The response that is sent once nothing is missing.

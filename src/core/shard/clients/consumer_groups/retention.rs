@@ -23,32 +23,49 @@ use hutong_protocol::model::time::Time;
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 impl ConsumerGroups {
-    /// Whether it is time for `apply_offset_retention`.
+    /// Whether it is time for a check.
     pub(crate) fn is_retention_due(&self, now: Time) -> bool {
         now >= self.next_retention
+    }
+
+    /// Begins a check, whose steps `apply_offset_retention` takes.
+    pub(crate) fn begin_retention(&mut self, now: Time) {
+        self.next_retention = now + CHECK_INTERVAL;
+        self.retention = Some((RaftGroupId(0), String::new()));
     }
 }
 
 impl<P: Page> Coordination<'_, P> {
     /// Records that old offsets have expired. Nothing expires while this node's clock is far from
-    /// the others' (`is_astray`), or while retention is held.
-    pub(crate) fn apply_offset_retention(&mut self, is_astray: bool) {
-        self.state.next_retention = self.now.time + CHECK_INTERVAL;
-        if is_astray || self.catalog.broker_config().holds_retention {
-            return;
+    /// the others' (`is_astray`), or while retention is held. Returns whether the check has more
+    /// than these items left.
+    pub(crate) fn apply_offset_retention(&mut self, is_astray: bool, mut items: usize) -> bool {
+        let is_allowed = !is_astray && !self.catalog.broker_config().holds_retention;
+        let Some(from) = self.state.retention.take().filter(|_| is_allowed) else { return false };
+        let mut expired = Vec::new();
+        for (group, coordinator) in self.groups.coordinators() {
+            let log = &group.log;
+            // If the disk is full, the next check will do it.
+            if log.id < from.0 || log.refuses_records(0) || self.state.retention.is_some() {
+                continue;
+            }
+            let (first, mut records) = (if log.id == from.0 { &*from.1 } else { "" }, Vec::new());
+            for (id, stored) in log.stores.consumer_groups.groups_from(first) {
+                if items == 0 {
+                    self.state.retention = Some((log.id, id.to_owned()));
+                    break;
+                }
+                items = items.saturating_sub(stored.items());
+                records.extend(self.expired_of_group(coordinator, id, stored));
+            }
+            expired.push((log.id, records));
         }
-        // If the disk is full, the next check will do it.
-        let with_room = self.groups.coordinators().filter(|(it, _)| !it.log.refuses_records(0));
-        let records = with_room.map(|(group, coordinator)| {
-            let stored = group.log.stores.consumer_groups.groups();
-            let expired = |(id, stored)| self.expired_of_group(coordinator, id, stored);
-            (group.log.id, stored.filter_map(expired).collect())
-        });
-        for (raft_group, records) in records.collect::<Vec<(RaftGroupId, Vec<Record>)>>() {
+        for (raft_group, records) in expired {
             self.with(raft_group, |coordinator, _| {
                 records.into_iter().for_each(|record| coordinator.expire_offsets(record));
             });
         }
+        self.state.retention.is_some()
     }
 
     fn expired_of_group(

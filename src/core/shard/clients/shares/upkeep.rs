@@ -1,7 +1,8 @@
 //! The work on queues that no request asks for: locks that run out, and queues that nobody needs
 //! any more.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::Sharing;
 use super::opened::Opened;
@@ -9,14 +10,14 @@ use super::spot::{Spot, Start};
 use crate::journal::page::Page;
 use crate::metadata::Reset;
 use crate::queues::QueueId;
-use hutong_protocol::limits::QUEUES_MAX;
-use hutong_protocol::model::ids::{RaftGroupId, TopicId};
+use hutong_protocol::limits::{QUEUES_MAX, STEP_ITEMS};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
 
 /// How often all queues are compared with the catalog and their partitions.
 const SWEEP_MS: u32 = 10_000;
 
-/// How many queues of a Raft group one sweep begins.
+/// How many queues one step of a sweep begins.
 const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
@@ -25,6 +26,8 @@ const COMPLAINT_MS: u32 = 60_000;
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     pub next_sweep: Time,
+    /// The queue and the partition's slot with which each unfinished sweep goes on.
+    sweeps: BTreeMap<RaftGroupId, (Option<QueueId>, usize)>,
     /// The catalog's version at the last look.
     version: u64,
     /// The Raft groups that wait for the disk, to read dying records.
@@ -61,7 +64,11 @@ impl<P: Page> Sharing<'_, P> {
                 leader.unblock();
             }
             if sweeps {
-                self.sweep(raft_group);
+                let first = QueueId { partition: PartitionKey(0), subscription: 0 };
+                self.state.upkeep.sweeps.insert(raft_group, (Some(first), 0));
+            }
+            if let Some((queue, slot)) = self.state.upkeep.sweeps.remove(&raft_group) {
+                has_more |= self.sweep(raft_group, queue, slot);
             }
             self.expire_locks(raft_group);
             has_more |= self.write_letters(raft_group);
@@ -106,13 +113,17 @@ impl<P: Page> Sharing<'_, P> {
         }
     }
 
-    /// Deletes the queues whose subscriptions have ended, and has the others surveyed.
-    fn sweep(&mut self, raft_group: RaftGroupId) {
+    /// Deletes the queues whose subscriptions have ended, and has the others surveyed. Returns
+    /// whether another step follows.
+    fn sweep(&mut self, raft_group: RaftGroupId, queue: Option<QueueId>, slot: usize) -> bool {
         let log = &self.groups.get(raft_group).expect("it has a leader").log;
         if log.refuses_records(0) {
-            return;
+            return false;
         }
-        for id in Vec::from_iter(log.stores.queues.iter().map(|(id, _)| id)) {
+        let ids = queue.into_iter().flat_map(|first| log.stores.queues.ids_from(first));
+        let (ids, slots) = (Vec::from_iter(ids.take(STEP_ITEMS + 1)), log.partitions.slot_count());
+        let next = (ids.get(STEP_ITEMS).copied(), slots.min(slot + STEP_ITEMS));
+        for id in ids.into_iter().take(STEP_ITEMS) {
             let Some(spot) = Spot::of_queue(self.catalog, id) else {
                 // This node's catalog may be behind the journal.
                 let is_known = self.catalog.was_deleted(id.partition)
@@ -125,15 +136,18 @@ impl<P: Page> Sharing<'_, P> {
             self.letter_partition(&spot).ok();
             self.state.survey.add(id);
         }
-        self.begin_unasked(raft_group);
+        self.begin_unasked(raft_group, slot.min(slots)..next.1);
+        let has_more = next != (None, slots);
+        self.state.upkeep.sweeps.extend(has_more.then_some((raft_group, next)));
+        has_more
     }
 
     /// Begins the queues whose start doesn't depend on the time of their first fetch, so that their
     /// records are counted. Half of the room for queues is left to those that consumers ask for.
-    fn begin_unasked(&mut self, raft_group: RaftGroupId) {
+    fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
         let (catalog, log) =
             (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
-        let partitions = log.partitions.iter().filter_map(|it| catalog.partition(it.key));
+        let partitions = log.partitions.within(slots).filter_map(|it| catalog.partition(it.key));
         // A mirror takes a queue that has begun in a copy for the work of consumers.
         let spots =
             partitions.filter(|(topic, _)| !topic.config.is_mirror).flat_map(|(topic, number)| {

@@ -9,6 +9,7 @@
 //! last checkpoint.
 //!
 //! - `schedule`: when the next checkpoint is taken and written
+//! - `draft`: encodes a checkpoint in steps
 //! - `sections`: the body of a checkpoint, in tagged sections
 //! - `untagged`: the body in clusters below level 3
 
@@ -29,6 +30,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
+mod draft;
 mod schedule;
 mod sections;
 mod untagged;
@@ -102,34 +104,48 @@ impl Checkpoint {
     }
 }
 
-/// Encodes a checkpoint of a group's state after the last applied entry.
+/// Encodes a checkpoint of a group's state after the last applied entry, all at once.
 pub fn encode<P: Page>(log: &Log<P>, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
-    let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
-    let (partitions, members) = (&log.partitions, log.replica.group_members());
-    Content { applied, partitions, unapplied, stores: &log.stores, members, catalog }.encode(level)
+    Content::of(log, catalog).encode(level)
 }
 
-impl Content<'_> {
-    fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+/// Fills in the version and the checksum.
+fn seal(mut out: Vec<u8>, version: u32) -> Vec<u8> {
+    out[8..12].copy_from_slice(&version.to_le_bytes());
+    let crc = checksum(&out[8..]);
+    out[4..8].copy_from_slice(&crc.to_le_bytes());
+    out
+}
+
+impl<'a> Content<'a> {
+    fn of<P: Page>(log: &'a Log<P>, catalog: Option<&'a Catalog>) -> Content<'a> {
+        let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
+        let (partitions, members) = (&log.partitions, log.replica.group_members());
+        Content { applied, partitions, unapplied, stores: &log.stores, members, catalog }
+    }
+
+    fn header(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend([0; 8]);
         out.extend(self.applied.crc.to_le_bytes());
         out.extend(self.applied.index.0.to_le_bytes());
         out.extend(self.applied.term.0.to_le_bytes());
         out.extend(self.applied.end.0.to_le_bytes());
+        out
+    }
+
+    fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+        let mut out = self.header();
         // A queue proves the level, of which this node's catalog may not know yet.
         let version = match level >= SECTIONS_FROM || !self.stores.queues.is_empty() {
             true => sections::encode(self, &mut out),
             false => untagged::encode(self, &mut out),
         };
-        out[8..12].copy_from_slice(&version.to_le_bytes());
-        let crc = checksum(&out[8..]);
-        out[4..8].copy_from_slice(&crc.to_le_bytes());
-        out
+        seal(out, version)
     }
 
     fn encode_partitions(&self, out: &mut Vec<u8>) {
-        out.extend((self.partitions.iter().count() as u64).to_le_bytes());
+        out.extend((self.partitions.len() as u64).to_le_bytes());
         for partition in self.partitions.iter() {
             partition.encode(self.unapplied.get(&partition.key).copied().unwrap_or(0), out);
         }
@@ -153,6 +169,11 @@ fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let at = out.len() + 8;
     out.extend([0; 8]);
     write(out);
+    end_sized(out, at);
+}
+
+/// Writes the length of the bytes from `at` on in front of them.
+fn end_sized(out: &mut [u8], at: usize) {
     let length = (out.len() - at) as u64;
     out[at - 8..at].copy_from_slice(&length.to_le_bytes());
 }

@@ -9,6 +9,22 @@ use hutong_protocol::model::position::{Chain, Position};
 /// distance.
 const PUT_OFF_PART: u64 = 8;
 
+/// A checkpoint that is being encoded.
+#[derive(Clone, Debug)]
+pub(super) struct Draft {
+    pub applied: Chain,
+    /// The bytes so far, once all partitions are among them.
+    pub out: Vec<u8>,
+    /// Where the bytes of the unfinished section begin.
+    pub section_at: usize,
+    pub next_slot: usize,
+    /// What lies between the partitions and the first consumer group, and where in that the bytes
+    /// of their section begin.
+    pub middle: (Vec<u8>, usize),
+    /// The sections behind the consumer groups.
+    pub tail: Vec<u8>,
+}
+
 /// The state of a group's checkpoints.
 #[derive(Clone, Debug, Default)]
 pub struct CheckpointState {
@@ -21,7 +37,9 @@ pub struct CheckpointState {
     /// How many bytes of the journal lie between two checkpoints.
     distance: u64,
     /// A checkpoint that isn't written yet, and the entry that must be on disk first.
-    taken: Option<(Chain, Bytes)>,
+    pub(super) taken: Option<(Chain, Bytes)>,
+    /// One that isn't even encoded yet.
+    pub(super) draft: Option<Box<Draft>>,
     writing: bool,
     failed: bool,
 }
@@ -55,9 +73,9 @@ impl CheckpointState {
         polled
     }
 
-    /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
-    pub(crate) fn drop_taken(&mut self) {
-        self.taken = None;
+    /// Whether a checkpoint is being encoded.
+    pub fn has_steps(&self) -> bool {
+        self.draft.is_some()
     }
 
     /// Makes a checkpoint due as soon as this position has been applied, however little the journal
@@ -74,7 +92,7 @@ impl CheckpointState {
 
     /// Whether a checkpoint is being written or will be.
     pub(crate) fn is_writing(&self) -> bool {
-        self.writing || self.taken.is_some()
+        self.writing || self.taken.is_some() || self.has_steps()
     }
 
     /// Whether the last checkpoint couldn't be written. A shutdown doesn't wait for another one

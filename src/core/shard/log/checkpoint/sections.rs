@@ -10,7 +10,7 @@ use hutong_protocol::model::codec::Reader;
 pub(super) const VERSION: u32 = 5;
 
 // Each checkpoint has the first two. The tags of replicated states are those of `StateKind`.
-const PARTITIONS: u32 = 1;
+pub(super) const PARTITIONS: u32 = 1;
 const MEMBERS: u32 = 2;
 const CATALOG: u32 = 3;
 const PARTITION_TRANSACTIONS: u32 = 4;
@@ -18,6 +18,13 @@ const PARTITION_TRANSACTIONS: u32 = 4;
 /// Appends the body, and returns its version. An empty store has no section.
 pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
     put(out, PARTITIONS, |out| content.encode_partitions(out));
+    encode_middle(content, out);
+    encode_stores(content, &StateKind::ALL, out);
+    VERSION
+}
+
+/// Appends the sections between the partitions and the stores.
+pub(super) fn encode_middle(content: &Content<'_>, out: &mut Vec<u8>) {
     put(out, MEMBERS, |out| content.members.encode(out));
     if let Some(catalog) = content.catalog {
         put(out, CATALOG, |out| catalog.encode(out));
@@ -25,10 +32,18 @@ pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
     if content.with_transactions().next().is_some() {
         put(out, PARTITION_TRANSACTIONS, |out| content.encode_partition_transactions(out));
     }
-    for kind in StateKind::ALL.into_iter().filter(|kind| !content.stores.of(*kind).is_empty()) {
+}
+
+pub(super) fn encode_stores(content: &Content<'_>, kinds: &[StateKind], out: &mut Vec<u8>) {
+    for &kind in kinds.iter().filter(|kind| !content.stores.of(**kind).is_empty()) {
         put(out, kind as u32, |out| content.stores.of(kind).encode(out));
     }
-    VERSION
+}
+
+/// Begins a section that `end_sized` ends. Returns where its bytes begin.
+pub(super) fn begin(out: &mut Vec<u8>, tag: u32) -> usize {
+    put(out, tag, |_| {});
+    out.len()
 }
 
 fn put(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {

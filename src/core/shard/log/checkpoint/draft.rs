@@ -1,0 +1,84 @@
+//! Encodes a large checkpoint in steps, while entries are appended and applied.
+//!
+//! Only partitions and consumer groups take steps. One that is about to change is encoded first, so
+//! the checkpoint has the state of a single moment. The order of partitions doesn't matter.
+
+use super::schedule::Draft;
+use super::{Content, SECTIONS_FROM, end_sized, seal, sections};
+use crate::coordinator::store;
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::shard::log::Log;
+use crate::shard::log::partitions::{PartitionSlot, PartitionsDraft};
+use crate::shard::log::states::StateKind;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// Room that is set aside, since a large vector takes long to grow. Unused pages cost no memory.
+const PARTITION_BYTES: usize = 384;
+const ITEM_BYTES: usize = 192;
+
+impl<P: Page> Log<P> {
+    /// Takes a checkpoint after the last applied entry. One with more items than a step has is left
+    /// to `step_checkpoint`, unless the cluster's level asks for the untagged body.
+    pub(crate) fn take_checkpoint(
+        &mut self,
+        catalog: Option<&Catalog>,
+        level: FeatureLevel,
+        step_items: usize,
+    ) {
+        self.settled.on_checkpoint_taken();
+        let (content, applied) = (Content::of(self, catalog), self.applied());
+        let (groups, count) = (&self.stores.consumer_groups, self.partitions.len());
+        let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
+        if level < SECTIONS_FROM || count + items <= step_items {
+            let bytes = content.encode(level);
+            return self.checkpoint.take(applied, bytes.into());
+        }
+        let (mut out, mut middle, mut tail) = (content.header(), (Vec::new(), 0), Vec::new());
+        let [first, later @ ..] = StateKind::ALL;
+        sections::encode_middle(&content, &mut middle.0);
+        sections::encode_stores(&content, &later, &mut tail);
+        let (unapplied, is_missing) = (content.unapplied, vec![true; self.partitions.slot_count()]);
+        self.stores.draft = (!groups.is_empty()).then(|| {
+            middle.1 = sections::begin(&mut middle.0, first as u32);
+            store::Draft::begin(groups, &mut middle.0)
+        });
+        out.reserve(count * PARTITION_BYTES + items * ITEM_BYTES + middle.0.len() + tail.len());
+        let section_at = sections::begin(&mut out, sections::PARTITIONS);
+        out.extend((count as u64).to_le_bytes());
+        self.partitions.draft = Some(Box::new(PartitionsDraft { out, is_missing, unapplied }));
+        let draft = Draft { applied, out: Vec::new(), section_at, next_slot: 0, middle, tail };
+        self.checkpoint.draft = Some(Box::new(draft));
+    }
+
+    /// Encodes more of the checkpoint that was taken.
+    pub(crate) fn step_checkpoint(&mut self, items: usize) {
+        let Some(draft) = &mut self.checkpoint.draft else { return };
+        if self.partitions.draft.is_some() {
+            let slots = draft.next_slot..draft.next_slot + items;
+            draft.next_slot = slots.end;
+            slots.for_each(|slot| self.partitions.add_to_draft(PartitionSlot(slot as u32)));
+            let whole = self.partitions.draft.take_if(|it| draft.next_slot >= it.is_missing.len());
+            if let Some(whole) = whole {
+                draft.out = whole.out;
+                end_sized(&mut draft.out, draft.section_at);
+                draft.section_at = draft.out.len() + draft.middle.1;
+                draft.out.append(&mut draft.middle.0);
+            }
+        } else if let Some(groups) = &mut self.stores.draft {
+            if groups.step(&self.stores.consumer_groups, items, &mut draft.out) {
+                end_sized(&mut draft.out, draft.section_at);
+                self.stores.draft = None;
+            }
+        } else if let Some(mut draft) = self.checkpoint.draft.take() {
+            draft.out.append(&mut draft.tail);
+            self.checkpoint.take(draft.applied, seal(draft.out, sections::VERSION).into());
+        }
+    }
+
+    /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
+    pub(crate) fn drop_checkpoint(&mut self) {
+        (self.partitions.draft, self.stores.draft) = (None, None);
+        (self.checkpoint.draft, self.checkpoint.taken) = (None, None);
+    }
+}
