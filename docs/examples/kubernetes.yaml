@@ -56,7 +56,8 @@ metadata:
     app.kubernetes.io/instance: "hutong"
 ---
 # Source: hutong/templates/nodes.yaml
-# Pods read the list when they start, so growing restarts none of them.
+# A container reads these when it starts. So growing restarts no pod. And the job of a failed upgrade, which Helm leaves
+# behind, can't apply its old file over a newer one.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -66,7 +67,8 @@ metadata:
     app.kubernetes.io/name: hutong
     app.kubernetes.io/instance: "hutong"
 data:
-  peers: 0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092
+  PEERS: 0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092
+  WANTED_FILE: apply-61c05ab9
 ---
 # Source: hutong/templates/secrets.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -164,14 +166,12 @@ spec:
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          envFrom: [{configMapRef: {name: hutong }}]
           env:
             - name: NODE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
-            - name: PEERS
-              valueFrom:
-                configMapKeyRef: {name: hutong, key: peers}
-            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
             - name: HUTONG_PASSWORD
@@ -272,13 +272,15 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: hutong-setup-c8e70919
+  name: hutong-setup-27f54dca
   namespace: "hutong"
   labels:
     app.kubernetes.io/name: hutong
     app.kubernetes.io/instance: "hutong"
 spec:
   backoffLimit: 4
+  # A mistake in the file doesn't pass with time.
+  podFailurePolicy: {rules: [{action: FailJob, onExitCodes: {operator: In, values: [2]}}]}
   template:
     metadata:
       labels:
@@ -303,8 +305,9 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          envFrom: [{configMapRef: {name: hutong, optional: true}}]
           env:
-            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
             - name: HUTONG_PASSWORD
@@ -315,14 +318,15 @@ spec:
             - {name: tls, mountPath: /etc/hutong/tls}
       initContainers:
         - name: cluster
-          args: ["cluster","grow","0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092","--wait=86400"]
+          args: ["cluster","grow","$(PEERS)","--wait=86400"]
           image: "localhost/hutong"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          envFrom: [{configMapRef: {name: hutong, optional: true}}]
           env:
-            - {name: HUTONG_BOOTSTRAP, value: "hutong.hutong.svc:9092"}
+            - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
             - name: HUTONG_PASSWORD

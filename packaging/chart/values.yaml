@@ -35,7 +35,7 @@ secrets:
   tls: ""
   # The same for the nodes among themselves. Its CA must sign nothing else.
   peer: ""
-  # The `password` of the super user admin. It only counts for a new cluster.
+  # The `password` of the super user admin. Jobs log in with it, so change it in the cluster first, and then here.
   admin: ""
 
 # Copies on one machine would fail together. Turn this off to try the chart on one.

@@ -62,6 +62,12 @@ test_page() {
     echo one | as_alice -P -t shop.orders
     prints one as_alice -C -t shop.orders -e -q
     refused 'authorization failed' as_alice -C -t verify -e
+    step "an outdated job, as a failed upgrade leaves it, changes nothing"
+    helm template hutong packaging/chart --show-only templates/setup.yaml --set 'apply.delete={topics}' \
+        --set-literal 'apply.file=[topics.old]' | kubectl create --filename - --output name >outdated
+    kubectl wait --for condition=Failed "$(grep job outdated)" --timeout 240s
+    says "/work/apply-" kubectl logs -l job-name --all-containers
+    in_pod topic describe shop.orders >/dev/null
     step "page: five nodes, and then four"
     as_written 3
     has_nodes 5

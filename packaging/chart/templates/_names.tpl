@@ -22,6 +22,10 @@
 {{- end }}
 {{- end }}
 
+{{- define "hutong.applyFile" -}}
+apply-{{ toJson .Values.apply | sha256sum | trunc 8 }}
+{{- end }}
+
 {{/* Takes a list: the context, and tls, peer or admin. */}}
 {{- define "hutong.secret" -}}
 {{ get (first .).Values.secrets (last .) | default (print (include "hutong.name" (first .)) "-" (last .)) }}

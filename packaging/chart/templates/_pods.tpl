@@ -18,9 +18,9 @@ terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
-{{/* With these variables, commands work as the admin. */}}
+{{/* With these variables, commands work as the admin. They ask the first pod first, since the last may be removed. */}}
 {{- define "hutong.login" -}}
-- {name: HUTONG_BOOTSTRAP, value: "{{ include "hutong.domain" . }}:9092"}
+- {name: HUTONG_BOOTSTRAP, value: "{{ include "hutong.name" . }}-0.{{ include "hutong.domain" . }}:9092,{{ include "hutong.domain" . }}:9092"}
 {{- if not .Values.open }}
 - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
 - {name: HUTONG_USER, value: admin}
@@ -57,6 +57,7 @@ resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
     - name: {{ first . }}
       args: {{ toJson . }}
       {{- include "hutong.jobContainer" $root | nindent 6 }}
+      envFrom: [{configMapRef: {name: {{ include "hutong.name" $root }}, optional: true}}]
       env:
         {{- include "hutong.login" $root | nindent 8 }}
       volumeMounts:

@@ -3,12 +3,14 @@
 {{- $outside := .Values.outside.domain }}
 {{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
-# Pods read the list when they start, so growing restarts none of them.
+# A container reads these when it starts. So growing restarts no pod. And the job of a failed upgrade, which Helm leaves
+# behind, can't apply its old file over a newer one.
 apiVersion: v1
 kind: ConfigMap
 {{ include "hutong.metadata" (list . "") }}
 data:
-  peers: {{ include "hutong.peers" . }}
+  PEERS: {{ include "hutong.peers" . }}
+  WANTED_FILE: {{ include "hutong.applyFile" . }}
 ---
 apiVersion: v1
 kind: Service
@@ -73,13 +75,11 @@ spec:
       containers:
         - name: hutong
           {{- include "hutong.container" . | nindent 10 }}
+          envFrom: [{configMapRef: {name: {{ $name }} }}]
           env:
             - name: NODE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
-            - name: PEERS
-              valueFrom:
-                configMapKeyRef: {name: {{ $name }}, key: peers}
             {{- with .Values.zoneLabel }}
             - name: ZONE
               valueFrom:
@@ -114,6 +114,7 @@ spec:
             - --rack=$(ZONE)
             {{- end }}
             {{- range $option, $value := .Values.serve }}
+            {{- if kindIs "invalid" $value }}{{ continue }}{{ end }}
             {{- /* Only JSON writes a large number without an exponent. */}}
             - {{ print "--" $option "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
