@@ -1,8 +1,9 @@
-"""Prints the licences of the crates that are linked into hutong. Run it in the sources' folder."""
+"""Prints the licences of the crates that are linked into the packages that its arguments name."""
 
 import json
 import re
 import subprocess
+import sys
 from collections import defaultdict
 from pathlib import Path
 from typing import Any
@@ -16,7 +17,8 @@ def output(command: str) -> str:
 
 def linked_crates() -> list[dict[str, Any]]:
     # The metadata alone would also have what only tests, macros and other programs need.
-    tree = output("cargo tree --locked --package hutong --edges normal,no-proc-macro --prefix none")
+    packages = " ".join(f"--package {it}" for it in sys.argv[1:] or ["hutong"])
+    tree = output(f"cargo tree --locked {packages} --edges normal,no-proc-macro --prefix none")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     host = output("rustc --print host-tuple")
     metadata = output(f"cargo metadata --locked --format-version 1 --filter-platform {host}")

@@ -143,6 +143,15 @@ test_tar() {
     install_tar
 }
 
+test_tools() {
+    step "tools: a load, and its latencies"
+    boot
+    on 'apt-get install -y /packages/1/*.deb' >/dev/null
+    on 'tar -xf /packages/2/hutong-tools-*.tar.gz --strip-components 1 -C /usr/local'
+    on 'hutong-load produce --in-flight 1 --warmup 0s --duration 2s --hlog /tmp/run.hlog' >/dev/null
+    says 99 on 'hutong-hist show /tmp/run.hlog --tag produce'
+}
+
 test_static() {
     step "static: the binary is static, and loads no module of the host to look up a name"
     install_tar

@@ -12,7 +12,7 @@ both := build-program build-tests
 $(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions && \
     cp target/dist/hutong-instructions "$(CURDIR)")
 $(call step,build-program,build-core,HUTONG_BIN= packaging/build tar && cp target/dist/hutong "$(HUTONG_BIN)")
-$(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load "$(CURDIR)")
+$(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load target/debug/hutong-hist "$(CURDIR)")
 $(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp target/sim/hutong-sim $(sim))
 $(call step,build-$(BEFORE),,tests/upgrade --build $(BEFORE))
 $(call step,build-first-command,,tests/first_command)
@@ -31,7 +31,9 @@ script = $(call step,$1,build-program,$2)
 each = $(foreach client,$3,$(call script,$1-$(client),$2 --only $(client)))
 
 $(call script,packages,tests/packages deb rpm tar image static)
-$(call script,packages-examples,tests/packages settings mirror compose kubernetes)
+$(call script,packages-examples,tests/packages settings mirror compose testcontainers)
+$(foreach part,page life,$(call step,kubernetes-$(part),$(both),tests/kubernetes/run $(part)))
+$(call step,packages-tools,$(both),tests/packages tools)
 $(call script,browser,tests/browser/run)
 $(call script,released,tests/released/open)
 $(call step,upgrade-$(BEFORE),$(both) build-$(BEFORE),tests/upgrade $(BEFORE))
@@ -65,6 +67,7 @@ $(call step,chaos-records,$(both),HUTONG_CHAOS_SECONDS=300 $(process) whatever_h
 $(call step,chaos-transactions,$(both),tests/transactions_under_faults)
 $(call step,chaos-queue,$(both),tests/transactions_under_faults --queue)
 $(call step,chaos-ordered-queue,$(both),tests/transactions_under_faults --ordered)
+$(call step,soak,$(both),tests/soak)
 $(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
 
 # --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.
@@ -84,6 +87,8 @@ $(call seeds,queues-transactions,2,--queues --transactions)
 $(call seeds,racks,3,--racks)
 $(call seeds,racks-6-nodes,1,--racks --nodes 6)
 $(call seeds,racks-transactions,1,--racks --transactions)
+$(call seeds,small-steps,2,--small-steps)
+$(call seeds,small-steps-transactions,1,--small-steps --transactions)
 $(call seeds,mirror,3,--mirror)
 $(call seeds,mirror-queues,1,--mirror --queues)
 
