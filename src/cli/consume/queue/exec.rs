@@ -42,12 +42,15 @@ impl Exec<'_> {
         for (name, value) in task.fields {
             command.env(format!("HUTONG_{}", name.to_uppercase()), value);
         }
+        let (guard, left) = (self.guard.clone(), lease.left());
         // SAFETY: these calls are async-signal-safe, and allocate nothing.
         unsafe {
-            command.pre_exec(|| {
+            command.pre_exec(move || {
                 // In a mere process group, a command that reads the terminal would stop for ever.
-                setsid()?;
-                // The guard doesn't know the command yet.
+                let group = setsid()?;
+                // The worker may be stopped before it could tell the guard.
+                guard.send(group, Some(left))?;
+                // The guard may be killed with the worker.
                 set_pdeathsig(Signal::SIGKILL)?;
                 // This process blocks Ctrl-C in all threads but one, which a command inherits.
                 Ok(SigSet::empty().thread_set_mask()?)

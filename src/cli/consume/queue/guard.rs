@@ -6,6 +6,7 @@ use std::io::{self, PipeWriter, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -18,7 +19,8 @@ pub const NAME: &str = "hutong-guard";
 
 /// The worker's end of the pipe to its guard. A message has a process group, and the milliseconds
 /// for which that may still run. Zero takes the group off the list.
-pub struct Guard(PipeWriter);
+#[derive(Clone)]
+pub struct Guard(Arc<PipeWriter>);
 
 impl Guard {
     pub fn start() -> Result<Guard> {
@@ -27,15 +29,20 @@ impl Guard {
         command.arg0(NAME).process_group(0);
         command.stdin(messages).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().context("can't start the guard of --exec, which needs /proc")?;
-        Ok(Guard(pipe))
+        Ok(Guard(Arc::new(pipe)))
     }
 
     /// Has a process group killed after this time, or at the worker's end. `None` takes that back.
     pub fn limit(&self, group: Pid, time: Option<Duration>) -> Result<()> {
+        let sent = self.send(group, time);
+        sent.with_context(|| format!("the process {NAME} was killed: start the worker again"))
+    }
+
+    /// The same with nothing but a write, so that a new process can do it before its `exec`.
+    pub fn send(&self, group: Pid, time: Option<Duration>) -> io::Result<()> {
         let ms = time.map_or(0, |time| (time.as_millis() + 1).min(i32::MAX as u128) as i32);
         let message = [group.as_raw(), ms].map(i32::to_ne_bytes);
-        let sent = (&self.0).write_all(message.as_flattened());
-        sent.with_context(|| format!("the process {NAME} was killed: start the worker again"))
+        (&*self.0).write_all(message.as_flattened())
     }
 }
 
