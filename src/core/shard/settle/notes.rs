@@ -29,7 +29,7 @@ pub(super) struct Unsettled {
     /// The journal was committed and on disk up to here when the review began.
     pub limit: Position,
     /// Whether a checkpoint would let tombstones go.
-    pub awaits_checkpoint: bool,
+    pub merits_checkpoint: bool,
     /// The partitions of a pass over a whole segment, and those that must not wait for one.
     pub all: Vec<Settler>,
     pub early: Vec<Settler>,

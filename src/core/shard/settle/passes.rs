@@ -156,7 +156,7 @@ impl<P: Page> Settle<'_, P> {
         let (log, segment_bytes) = (&self.group.log, self.config.segment_bytes);
         let limit = log.applied().end.min(log.journal.flush_position());
         let (oldest, limit, is_awaited) = match &notes {
-            Some(it) => (it.oldest, it.limit, it.awaits_checkpoint),
+            Some(it) => (it.oldest, it.limit, it.merits_checkpoint),
             None => {
                 (self.oldest(self.slots()), limit, self.tombstones_await_checkpoint(self.slots()))
             }

@@ -67,7 +67,7 @@ impl<P: Page> Settle<'_, P> {
         log.settled.forget_aborted(&mut log.partitions, slots.clone());
         if let Some(found) = &mut review.unsettled {
             found.oldest = found.oldest.min(self.oldest(slots.clone()));
-            found.awaits_checkpoint |= self.tombstones_await_checkpoint(slots.clone());
+            found.merits_checkpoint |= self.tombstones_await_checkpoint(slots.clone());
             if !self.is_running(Lane::Settle) {
                 found.all.extend(self.settlers(slots.clone(), true));
                 found.early.extend(self.settlers(slots.clone(), false));
