@@ -86,7 +86,7 @@ families! {
         "CPU time of the shard's thread."
     TURN "hutong_turn_seconds" Durations ["shard"]
         "Turns of the shard: from its beginning to the last answer handed over."
-    LONGEST_TURN "hutong_longest_turn_seconds" Gauge ["shard"]
+    LONGEST_TURN "hutong_longest_turn_time_seconds" Gauge ["shard"]
         "The longest turn of the last one or two minutes. Elections begin at 0.3."
 
     CONNECTIONS "hutong_connections" Gauge ["shard"]

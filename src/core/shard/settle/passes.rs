@@ -281,7 +281,8 @@ impl<P: Page> Settle<'_, P> {
         }
         prune(&mut passes.waiting, &log.partitions);
         passes.unsettled.prune(&log.partitions);
-        if log.is_current() {
+        // A review takes many turns, and its last step ends the first look.
+        if log.is_current() && slots.end >= log.partitions.slot_count() {
             passes.first_look.get_or_insert(now.time);
         }
         let (mut due, mut with_deadline) = (Vec::new(), None);
