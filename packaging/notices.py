@@ -1,4 +1,4 @@
-"""Prints the licences of the crates that are linked into the packages that its arguments name."""
+"""notices.py TARGET [PACKAGE]...: prints the licences of the crates that are linked into these."""
 
 import json
 import re
@@ -15,13 +15,13 @@ def output(command: str) -> str:
     return subprocess.check_output(command.split(), encoding="utf-8")
 
 
-def linked_crates() -> list[dict[str, Any]]:
+def linked_crates(target: str, names: list[str]) -> list[dict[str, Any]]:
     # The metadata alone would also have what only tests, macros and other programs need.
-    packages = " ".join(f"--package {it}" for it in sys.argv[1:] or ["hutong"])
-    tree = output(f"cargo tree --locked {packages} --edges normal,no-proc-macro --prefix none")
+    packages = " ".join(f"--package {it}" for it in names)
+    options = f"--target {target} --edges normal,no-proc-macro --prefix none"
+    tree = output(f"cargo tree --locked {packages} {options}")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
-    host = output("rustc --print host-tuple")
-    metadata = output(f"cargo metadata --locked --format-version 1 --filter-platform {host}")
+    metadata = output(f"cargo metadata --locked --format-version 1 --filter-platform {target}")
     crates = json.loads(metadata)["packages"]
     return [it for it in crates if it["source"] and (it["name"], f"v{it['version']}") in linked]
 
@@ -36,7 +36,7 @@ def notices(crate: dict[str, Any]) -> list[str]:
 def main() -> None:
     crates_of: dict[str, set[str]] = defaultdict(set)
     print("The program contains these crates. The licence files that they come with follow.\n")
-    for crate in linked_crates():
+    for crate in linked_crates(sys.argv[1], sys.argv[2:] or ["hutong"]):
         name = f"{crate['name']} {crate['version']}"
         texts = notices(crate)
         authors = ", ".join(crate["authors"])

@@ -17,6 +17,7 @@ $(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp targe
 $(call step,build-$(BEFORE),,tests/upgrade --build $(BEFORE))
 $(call step,build-first-command,,tests/first_command)
 $(call step,build-oldest-rust,,tests/oldest_rust)
+$(call step,build-packages-arm64,,tests/packages arm64)
 $(call step,build-benches,build-tests,$(test) --bench "*")
 # Its features make Cargo build the core and the node again, which needn't be fast for that.
 glommio := -p hutong-meet --features glommio $(foreach it,core node,--config profile.dev.package.hutong-$(it).opt-level=0)
