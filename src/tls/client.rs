@@ -106,6 +106,11 @@ impl ClientTls {
         ClientTls::of(config, self.servers.clone())
     }
 
+    /// The settings, for a library that makes its connections itself.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.config.clone()
+    }
+
     /// Begins a handshake with a host, whose name must be in its certificate.
     pub fn begin(&self, host: &str) -> io::Result<Negotiation> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())

@@ -1,0 +1,69 @@
+//! How a request fails, and the limits of time and size that make it fail.
+
+use std::ops::Range;
+use std::time::Duration;
+
+/// The time for a request without a payload, with its retries.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+/// A transfer that is slower than this counts as hung.
+const BYTES_A_SECOND_MIN: u64 = 500_000;
+const GET_BYTES_MAX: u64 = 1 << 30;
+const PART_CHARS_MAX: usize = 300;
+
+/// Why a request failed: one line with the address, the cause and the cure, and without a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The store says that this object isn't there, or it ends before the range does.
+    #[error("{0}")]
+    Missing(String),
+    /// An operator must change something: keys, rights, the bucket, its region or the CA.
+    #[error("{0}")]
+    Refused(String),
+    /// The store is unreachable, slow or failing. That may pass.
+    #[error("{0}")]
+    Away(String),
+}
+
+impl Failure {
+    pub(crate) fn absent() -> Failure {
+        Failure::Missing("there is no such object".into())
+    }
+
+    pub(crate) fn too_short() -> Failure {
+        Failure::Missing("the object ends before the wanted bytes do".into())
+    }
+
+    /// Puts a subject first, and makes one bounded line of both.
+    pub(crate) fn after(mut self, subject: &str) -> Failure {
+        let (Failure::Missing(why) | Failure::Refused(why) | Failure::Away(why)) = &mut self;
+        let line = format!("{subject:.PART_CHARS_MAX$}: {why:.PART_CHARS_MAX$}");
+        *why = line.replace(char::is_control, " ");
+        self
+    }
+}
+
+/// The time for a request that moves so many bytes.
+pub fn patience_for(bytes: usize) -> Duration {
+    PATIENCE + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN)
+}
+
+/// Gives up work that takes too long.
+pub async fn within<T>(
+    patience: Duration,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(patience, work).await.unwrap_or_else(|_| {
+        let why = format!("no answer within {patience:.0?}: check the store and the network");
+        Err(Failure::Away(why))
+    })
+}
+
+/// How many bytes a read of an object of this size must return.
+pub fn length_to_read(range: Option<Range<u64>>, size: u64) -> Result<usize, Failure> {
+    let range = range.unwrap_or(0..size);
+    match range.end - range.start {
+        _ if range.end > size => Err(Failure::too_short()),
+        length @ ..=GET_BYTES_MAX => Ok(length as usize),
+        _ => Err(Failure::Refused("it has more than 1GiB: check that it is Hutong's".into())),
+    }
+}

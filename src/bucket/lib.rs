@@ -1,0 +1,321 @@
+//! Puts, gets, lists and deletes the objects of a bucket. Only this crate names `object_store`
+//! and tokio.
+//!
+//! An [`address`] names a [`directory`] or a store in a [`cloud`]. The library signs requests with
+//! the [`credentials`] of one source, and [`transport`] sends them. Each request has a deadline,
+//! and its [`failure`] tells an absent object from a store that refuses or is away.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod cloud;
+mod credentials;
+mod directory;
+mod failure;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use bytes::Bytes;
+use nix::sys::signal::SigSet;
+use tokio::runtime::{Builder, Runtime};
+use tracing::Dispatch;
+use tracing::instrument::WithSubscriber;
+
+pub use address::{Address, Options};
+use address::{Place, check_name};
+use cloud::Cloud;
+use credentials::Variables;
+use directory::Directory;
+pub use failure::Failure;
+use failure::within;
+
+/// An open bucket. Names are relative to the prefix of its address.
+#[derive(Clone)]
+pub struct Bucket(Arc<Shared>);
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Relative to the prefix, and not to the listed folder.
+    pub name: String,
+    pub bytes: u64,
+    /// Since 1970, by the bucket's clock.
+    pub modified_ms: i64,
+}
+
+/// The finished calls of one kind. Retries and further pages of a listing don't count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub requests: u64,
+    /// Without [`Failure::Missing`], which is the answer of a working store.
+    pub failures: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Verb {
+    Put,
+    Get,
+    List,
+    Delete,
+}
+
+const VERBS: [&str; 4] = ["put", "get", "list", "delete"];
+
+enum Store {
+    Directory(Directory),
+    Cloud(Box<Cloud>),
+}
+
+struct Shared {
+    address: Address,
+    store: Store,
+    counts: Mutex<[Counts; 4]>,
+    /// Only `drop` takes it.
+    runtime: Option<Runtime>,
+}
+
+impl Bucket {
+    /// Starts the bucket's threads, which may run on the caller's CPUs. It sends no request, so
+    /// absent keys or a missing directory only show in [`Bucket::probe`].
+    ///
+    /// # Errors
+    /// The CA's file is unusable, or no thread can start.
+    pub fn open(address: &Address) -> Result<Bucket, String> {
+        Bucket::open_with(address, Variables::of_process())
+    }
+
+    fn open_with(address: &Address, variables: Variables) -> Result<Bucket, String> {
+        let store = match &address.0 {
+            Place::Directory(root) => Store::Directory(Directory::new(root)),
+            Place::Cloud(remote) => Store::Cloud(Box::new(Cloud::new(remote, variables)?)),
+        };
+        let runtime = Builder::new_multi_thread()
+            // One goes on while the other hashes a large object.
+            .worker_threads(2)
+            .max_blocking_threads(directory::THREADS_MAX)
+            .thread_name("bucket")
+            // A SIGTERM that came here would end the process without its orderly stop.
+            .on_thread_start(|| _ = SigSet::all().thread_block())
+            .enable_all()
+            .build()
+            .map_err(|error| format!("can't start the threads for {address}: {error}"))?;
+        let (address, runtime) = (address.clone(), Some(runtime));
+        Ok(Bucket(Arc::new(Shared { address, store, counts: Mutex::default(), runtime })))
+    }
+
+    /// Stores an object durably. There is one attempt, since some stores lose a good object when a
+    /// second PUT breaks off. After a failure, the object may still appear.
+    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
+        self.wait(self.0.clone().put(name.into(), bytes))
+    }
+
+    /// Reads an object or exactly this range of it, up to 1 GiB.
+    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
+        self.wait(self.0.clone().get(name.into(), range))
+    }
+
+    /// All objects in and below a folder, sorted by name. The folder "" has all.
+    pub fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
+        self.wait(self.0.clone().list(folder.trim_end_matches('/').into()))
+    }
+
+    /// Deletes an object, if it is there.
+    pub fn delete(&self, name: &str) -> Result<(), Failure> {
+        self.wait(self.0.clone().delete(name.into()))
+    }
+
+    /// Like [`Bucket::put`], without waiting. The bucket's threads run `done`: don't block there.
+    pub fn put_then(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    ) {
+        self.start_put(name, bytes, Box::new(done));
+    }
+
+    /// Like [`Bucket::get`], without waiting. The bucket's threads run `done`: don't block there.
+    pub fn get_then(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+        done: impl FnOnce(Result<Bytes, Failure>) + Send + 'static,
+    ) {
+        self.start_get(name, range, Box::new(done));
+    }
+
+    // These two aren't generic, so that a caller's crate doesn't compile the requests again.
+    fn start_put(&self, name: &str, bytes: Bytes, done: Done<()>) {
+        self.start(self.0.clone().put(name.into(), bytes), done);
+    }
+
+    fn start_get(&self, name: &str, range: Option<Range<u64>>, done: Done<Bytes>) {
+        self.start(self.0.clone().get(name.into(), range), done);
+    }
+
+    /// Tries each kind of request on a small object. `patience` is for all four together.
+    pub fn probe(&self, patience: Duration) -> Result<(), Failure> {
+        let (shared, name) = (self.0.clone(), format!("probes/{}", random_name()));
+        self.wait(async move {
+            let mut verb = Verb::Put;
+            let tried = within(patience, async { Ok(shared.probe(&name, &mut verb).await) }).await;
+            tried.unwrap_or_else(|late| shared.finish(verb, &name, 0, Err(late)))
+        })
+    }
+
+    /// The counts for "put", "get", "list" and "delete".
+    pub fn counts(&self) -> [(&'static str, Counts); 4] {
+        let counts = *self.0.counts.lock().expect("counting doesn't panic");
+        std::array::from_fn(|at| (VERBS[at], counts[at]))
+    }
+
+    fn start<T: 'static>(&self, work: impl Work<T>, done: Done<T>) {
+        // The library would log each retry.
+        let work = work.with_subscriber(Dispatch::none());
+        let task: futures_lite::future::Boxed<()> = Box::pin(async move { done(work.await) });
+        self.0.runtime.as_ref().expect("the bucket is open").spawn(task);
+    }
+
+    fn wait<T: Send + 'static>(&self, work: impl Work<T>) -> Result<T, Failure> {
+        let (sender, receiver) = mpsc::channel();
+        self.start(work, Box::new(move |result| _ = sender.send(result)));
+        receiver.recv().expect("each request ends")
+    }
+}
+
+type Done<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
+
+trait Work<T>: Future<Output = Result<T, Failure>> + Send + 'static {}
+impl<T, F: Future<Output = Result<T, Failure>> + Send + 'static> Work<T> for F {}
+
+impl Shared {
+    async fn put(self: Arc<Self>, name: String, bytes: Bytes) -> Result<(), Failure> {
+        let length = bytes.len();
+        let result = match (check_name(&name), &self.store) {
+            (Err(why), _) => Err(Failure::Refused(why)),
+            (_, Store::Directory(it)) => it.put(name.clone(), bytes).await,
+            (_, Store::Cloud(it)) => it.put(&name, bytes).await,
+        };
+        self.finish(Verb::Put, &name, length, result)
+    }
+
+    async fn get(
+        self: Arc<Self>,
+        name: String,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, Failure> {
+        // HTTP can't ask for no bytes.
+        if range.as_ref().is_some_and(Range::is_empty) {
+            return Ok(Bytes::new());
+        }
+        let result = match (check_name(&name), &self.store) {
+            (Err(why), _) => Err(Failure::Refused(why)),
+            (_, Store::Directory(it)) => it.get(name.clone(), range).await,
+            (_, Store::Cloud(it)) => it.get(&name, range).await,
+        };
+        self.finish(Verb::Get, &name, result.as_ref().map_or(0, Bytes::len), result)
+    }
+
+    async fn list(self: Arc<Self>, folder: String) -> Result<Vec<Listed>, Failure> {
+        let result = match (check_name(&folder), &self.store) {
+            (Err(why), _) if !folder.is_empty() => Err(Failure::Refused(why)),
+            (_, Store::Directory(it)) => it.list(&folder).await,
+            (_, Store::Cloud(it)) => it.list(&folder).await,
+        };
+        let mut listed = self.finish(Verb::List, &folder, 0, result)?;
+        listed.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(listed)
+    }
+
+    async fn delete(self: Arc<Self>, name: String) -> Result<(), Failure> {
+        let result = match (check_name(&name), &self.store) {
+            (Err(why), _) => Err(Failure::Refused(why)),
+            (_, Store::Directory(it)) => it.delete(name.clone()).await,
+            (_, Store::Cloud(it)) => it.delete(&name).await,
+        };
+        match self.finish(Verb::Delete, &name, 0, result) {
+            Err(Failure::Missing(_)) => Ok(()),
+            other => other,
+        }
+    }
+
+    /// `verb` is kept at the request that is under way.
+    async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), Failure> {
+        let lost = |verb| {
+            let why = "the store doesn't show what was just put there: check --bucket-endpoint";
+            Err(self.named(verb, name, Failure::Refused(why.into())))
+        };
+        self.clone().put(name.into(), Bytes::from_static(b"hutong")).await?;
+        let read = async {
+            *verb = Verb::Get;
+            match self.clone().get(name.into(), Some(2..5)).await {
+                Ok(bytes) if bytes == "ton" => {}
+                Ok(_) | Err(Failure::Missing(_)) => return lost(Verb::Get),
+                Err(failure) => return Err(failure),
+            }
+            *verb = Verb::List;
+            let listed = self.clone().list("probes".into()).await?;
+            if listed.iter().any(|it| it.name == name) { Ok(()) } else { lost(Verb::List) }
+        };
+        let read = read.await;
+        *verb = Verb::Delete;
+        read.and(self.clone().delete(name.into()).await)
+    }
+
+    /// Counts a request, and names it in its failure.
+    fn finish<T>(
+        &self,
+        verb: Verb,
+        name: &str,
+        bytes: usize,
+        result: Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let result = result.map_err(|failure| self.named(verb, name, failure));
+        let counts = &mut self.counts.lock().expect("counting doesn't panic")[verb as usize];
+        counts.requests += 1;
+        match result {
+            Ok(_) => counts.bytes += bytes as u64,
+            Err(Failure::Missing(_)) => {}
+            Err(_) => counts.failures += 1,
+        }
+        result
+    }
+
+    fn named(&self, verb: Verb, name: &str, failure: Failure) -> Failure {
+        failure.after(&format!("can't {} {}/{name}", VERBS[verb as usize], self.address))
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // The last owner may be one of these threads, and another may hang on a dead share.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0.address)
+    }
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bucket({self})")
+    }
+}
+
+fn random_name() -> String {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system has random numbers");
+    format!("{:032x}", u128::from_le_bytes(bytes))
+}

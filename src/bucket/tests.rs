@@ -1,0 +1,220 @@
+//! Tests with a directory, and with a mock of a store on loopback.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
+use std::time::SystemTime;
+
+use super::credentials::Setup;
+use super::*;
+
+const KEYS: &str = "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=SECRET\nAWS_SESSION_TOKEN=SECRET\n\
+                    AZURE_STORAGE_CONNECTION_STRING='AccountName=a;SharedAccessSignature=s=SECRET'";
+
+fn parse(text: &str) -> Result<Address, String> {
+    Address::parse(text, &Options::default())
+}
+
+fn open(text: &str, env: &str) -> Bucket {
+    Bucket::open_with(&parse(text).unwrap(), Variables::of_text("env", env, None)).unwrap()
+}
+
+#[track_caller]
+fn fails<T: fmt::Debug>(result: Result<T, Failure>, kind: &str, words: &str) {
+    let text = format!("{:?}", result.unwrap_err());
+    assert!(text.starts_with(kind) && text.contains(words), "{text}");
+    assert!(!text.contains("SECRET") && !text.contains('<'), "{text}");
+}
+
+/// Starts a server that answers by a request's number. Returns its URL, and the heads of requests.
+fn mock(
+    answer: impl Fn(usize) -> (u16, String) + Send + 'static,
+) -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (sender, heads) = mpsc::channel();
+    std::thread::spawn(move || {
+        for (number, socket) in listener.incoming().enumerate() {
+            let (mut socket, mut head) = (BufReader::new(socket.unwrap()), String::new());
+            while socket.read_line(&mut head).unwrap() > 2 {}
+            let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+            socket.read_exact(&mut vec![0; length.map_or(0, |it| it.parse().unwrap())]).unwrap();
+            let _ = sender.send(head);
+            let (status, body) = answer(number);
+            let head = format!("connection: close\r\netag: 1\r\ncontent-length: {}", body.len());
+            let _ = write!(socket.get_mut(), "HTTP/1.1 {status} X\r\n{head}\r\n\r\n{body}");
+        }
+    });
+    (url, heads)
+}
+
+#[test]
+fn an_address_is_checked_and_no_secret_in_it_is_repeated() {
+    assert_eq!(parse(" S3://b/x/y/?region=r").unwrap().to_string(), "s3://b/x/y");
+    let options = Options { endpoint: Some("ftp://x".into()), ..Options::default() };
+    for (text, is_ok) in [("az://b", false), ("az://b?endpoint=", true), ("file:///b", true)] {
+        assert_eq!(Address::parse(text, &options).is_ok(), is_ok, "{text}");
+    }
+    assert_eq!(address::endpoint("Host:9/").unwrap(), "https://host:9");
+    assert!(parse("file://b").is_err());
+    for rest in
+        ["", "b/..", "a:SECRET@b", "b?SECRET", "b?endpoint=SECRET@h", "b?credentials=SECRET"]
+    {
+        assert!(!parse(&format!("s3://{rest}")).unwrap_err().contains("SECRET"));
+    }
+}
+
+#[test]
+fn a_directory_is_a_private_bucket_whose_root_is_never_made() {
+    let parent = tempfile::tempdir().unwrap();
+    let root = parent.path().join("root");
+    let bucket = open(&format!("file://{}", root.display()), "");
+    fails(bucket.put("a/b", Bytes::new()), "Refused", "mount");
+    fails(bucket.get("a/b", None), "Refused", "mount");
+    fails(bucket.list("a"), "Refused", "mount");
+    fails(bucket.delete("a/b"), "Refused", "mount");
+    fs::create_dir(&root).unwrap();
+    let [old, new] = ["old", "new"].map(|it| root.join(format!(".hutong-partial-{it}")));
+    fs::File::create(&old).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    fs::File::create(&new).unwrap();
+    bucket.probe(Duration::from_secs(240)).unwrap();
+    assert!(!old.exists() && new.exists() && !root.join("probes").exists());
+    for name in ["ab", "a/b/c"] {
+        bucket.put(name, "12345".into()).unwrap();
+    }
+    let names = |it| Vec::from_iter(bucket.list(it).unwrap().into_iter().map(|it| it.name));
+    assert_eq!(["", "a/", "x"].map(|it| names(it).join(" ")), ["a/b/c ab", "a/b/c", ""]);
+    assert_eq!(["a", "ab"].map(|it| root.join(it).metadata().unwrap().mode() & 0o77), [0, 0]);
+    fails(bucket.get("ab", Some(4..6)), "Missing", "ends before");
+    fails(bucket.get("x", None), "Missing", "root/x");
+    fails(bucket.get("../x", None), "Refused", "'..'");
+    fs::File::create(root.join("large")).unwrap().set_len((1 << 30) + 1).unwrap();
+    fails(bucket.get("large", None), "Refused", "1GiB");
+    bucket.delete("x").unwrap();
+    assert_eq!(bucket.counts()[0], ("put", Counts { requests: 4, failures: 1, bytes: 16 }));
+    let (sender, read) = mpsc::channel();
+    bucket.get_then("ab", Some(1..3), move |it| sender.send(it).unwrap());
+    drop(bucket);
+    assert_eq!(read.recv().unwrap().unwrap(), "23");
+}
+
+#[test]
+fn only_an_absent_object_is_missing() {
+    for (status, code, kind, words) in [
+        (404, "NoSuchKey", "Missing", "://b/p/x"),
+        (416, "InvalidRange", "Missing", "ends before"),
+        (404, "NoSuchBucket", "Refused", "create the bucket"),
+        (404, "", "Refused", "--bucket-endpoint"),
+        (403, "AccessDenied", "Refused", "check the keys"),
+        (301, "PermanentRedirect", "Refused", "--bucket-region far-1"),
+    ] {
+        let body = format!("<Code>{code}</Code><Region>far-1</Region><Token>SECRET</Token>");
+        let (url, heads) = mock(move |_| (status, body.clone()));
+        for scheme in ["s3", "az"] {
+            let bucket = open(&format!("{scheme}://b/p?endpoint={url}"), KEYS);
+            fails(bucket.get("x", None), kind, words);
+            fails(bucket.list(""), "Refused", "can't list");
+            assert_eq!(bucket.delete("x").is_ok(), kind == "Missing");
+            assert!(heads.try_iter().nth(2).unwrap().starts_with("DELETE /b/p/x"));
+        }
+    }
+}
+
+#[test]
+fn google_tells_an_absent_object_too() {
+    let key = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    let text = r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
+    fs::write(&key, text).unwrap();
+    let (url, _) = mock(|_| (404, "<Code>NoSuchKey</Code>".into()));
+    let env = format!("GOOGLE_APPLICATION_CREDENTIALS={}", key.display());
+    let bucket = open(&format!("gs://a-b_c.d?endpoint={url}"), &env);
+    fails(bucket.get("x", None), "Missing", "gs://a-b_c.d/x");
+    fs::write(&key, "\"SECRET\"").unwrap();
+    fails(bucket.get("x", None), "Refused", "service account");
+}
+
+#[test]
+fn a_get_is_repeated_and_a_put_is_not() {
+    let (url, heads) = mock(|number| (if number < 2 { 503 } else { 200 }, "yes".into()));
+    let bucket = open(&format!("s3://b?endpoint={url}"), KEYS);
+    fails(bucket.put("x", "1".into()), "Away", "503");
+    assert_eq!(heads.try_iter().count(), 1);
+    assert_eq!(bucket.get("x", None).unwrap(), "yes");
+}
+
+#[test]
+fn a_store_that_hangs_or_is_down_is_away() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let bucket = open(&format!("s3://b?endpoint=http://{}", silent.local_addr().unwrap()), KEYS);
+    fails(bucket.probe(Duration::from_millis(50)), "Away", "can't put s3://b/probes/");
+    std::thread::spawn(move || silent.incoming().for_each(drop));
+    fails(bucket.put("x", "1".into()), "Away", "can't be reached");
+}
+
+#[test]
+fn a_file_of_keys_is_read_anew_in_each_form() {
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    let (url, heads) = mock(|_| (200, String::new()));
+    let bucket = open(&format!("s3://b?endpoint={url}&credentials=file:{}", file.display()), KEYS);
+    fails(bucket.delete("x"), "Refused", "has no AWS_ACCESS_KEY_ID");
+    let texts = [
+        "\u{feff}[default]\r\naws_access_key_id = k0 # new\r\naws_secret_access_key = s\r\n\
+         [other]\r\naws_access_key_id = no\r\n",
+        "# keys\nexport AWS_ACCESS_KEY_ID=\"k1\"\nexport AWS_SECRET_ACCESS_KEY='s'",
+        "\u{feff}Access key ID,Secret access key\r\nk2,s\r\n",
+        "[only]\naws_access_key_id=k3\naws_secret_access_key=s",
+    ];
+    for (number, text) in texts.iter().enumerate() {
+        fs::write(&file, text).unwrap();
+        bucket.delete("x").unwrap();
+        assert!(heads.recv().unwrap().contains(&format!("Credential=k{number}/")), "{text}");
+    }
+}
+
+#[test]
+fn keys_that_expire_are_renewed_with_the_newest_token() {
+    let xml = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>k#</AccessKeyId>\
+               <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>\
+               2001-01-01T00:00:00Z</Expiration></Credentials>\
+               </AssumeRoleWithWebIdentityResult></R>";
+    let json = r#"{"AccessKeyId":"k#","SecretAccessKey":"s","Token":"t",
+                   "Expiration":"2001-01-01T00:00:00Z"}"#;
+    for (source, keys) in [("web-identity", xml), ("container", json)] {
+        let token = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let (issuer, asked) = mock(move |number| match number {
+            ..2 => (200, keys.replace('#', &number.to_string())),
+            _ => (404, "<Code>NoSuchKey</Code>".into()),
+        });
+        let (url, heads) = mock(|_| (200, String::new()));
+        let env = format!(
+            "{KEYS}\nAWS_ROLE_ARN=r\nAWS_WEB_IDENTITY_TOKEN_FILE={0}\nAWS_ENDPOINT_URL_STS={issuer}
+             AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={0}
+             AWS_CONTAINER_CREDENTIALS_FULL_URI={issuer}",
+            token.display()
+        );
+        let bucket = open(&format!("s3://b?endpoint={url}&credentials={source}"), &env);
+        for number in 0..2 {
+            fs::write(&token, format!("SECRET{number}")).unwrap();
+            bucket.delete("x").unwrap();
+            assert!(asked.recv().unwrap().contains(&format!("SECRET{number}")));
+            assert!(heads.recv().unwrap().contains(&format!("Credential=k{number}/")));
+        }
+        fails(bucket.get("x", None), "Refused", "asked for credentials");
+        fails(bucket.put("x", Bytes::new()), "Refused", "asked for credentials");
+    }
+}
+
+/// It stops before any request, so it asks no metadata address even when it fails.
+#[test]
+fn a_source_without_credentials_makes_no_client() {
+    let sources = ["env", "file:/dev/null", "web-identity", "container"];
+    for (scheme, count) in [("s3", 4), ("gs", 2), ("az", 4)] {
+        for source in &sources[..count] {
+            let text = format!("{scheme}://b?credentials={source}");
+            let Place::Cloud(remote) = parse(&text).unwrap().0 else { panic!("{text}") };
+            let env = Variables::of_text("env", "AZURE_STORAGE_ACCOUNT=a\nAWS_ROLE_ARN=r", None);
+            assert!(Setup { remote, env, tls: None }.client("").is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Sends the library's requests with Hutong's TLS, and judges the answers.
+//!
+//! A bad answer becomes a [`Failure`] here, since the library takes each 404 for a missing object,
+//! and its messages quote whole answers, in which stores repeat tokens.
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures_lite::StreamExt;
+use http_body_util::BodyExt;
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, USER_AGENT};
+use hyper::{Method, StatusCode, Uri};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
+use hyper_util::client::legacy::{Client, ResponseFuture};
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+
+use hutong_tls::client::{ClientSettings, ClientTls};
+
+use super::failure::{Failure, PATIENCE, patience_for, within};
+
+const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+/// Some stores close an idle connection after 5 s. A PUT that met this moment would fail.
+const IDLE_MAX: Duration = Duration::from_secs(4);
+const ERROR_BYTES_MAX: usize = 16 << 10;
+
+/// Sends requests to one server, and keeps the connections.
+type Route = Arc<dyn Fn(HttpRequest) -> ResponseFuture + Send + Sync>;
+
+#[derive(Clone)]
+pub struct Transport {
+    /// The bucket's URL. Any request that isn't for it asks for credentials.
+    pub url: String,
+    /// From `--bucket-ca`, and only for the bucket's server.
+    tls: Option<ClientTls>,
+    routes: Arc<Mutex<HashMap<String, Route>>>,
+}
+
+impl Transport {
+    pub fn new(url: String, tls: Option<ClientTls>) -> Transport {
+        Transport { url, tls, routes: Arc::default() }
+    }
+
+    /// Sends a request once. It follows no redirect, which could lead to a host that nobody named.
+    pub async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let uri = request.uri().clone();
+        let host = uri.authority().map_or("", |it| it.as_str());
+        // The library escapes the name of a Google bucket.
+        let url = uri.to_string().replace("%2D", "-").replace("%2E", ".").replace("%5F", "_");
+        let is_store = url.starts_with(&self.url);
+        let server = if is_store { host.into() } else { format!("{host}, asked for credentials,") };
+        let (length, mut patience) = (request.body().content_length(), PATIENCE / 2);
+        if matches!(*request.method(), Method::PUT | Method::POST) {
+            request.headers_mut().insert(CONTENT_LENGTH, length.into());
+            patience = patience_for(length);
+        }
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("hutong"));
+        let sent = self.route(&uri, host)?(request);
+        let sent = async { sent.await.map_err(|error| unreached(&server, &error)) };
+        let mut response = within(patience, sent).await?.map(|body| {
+            let broken = |error| HttpError::new(HttpErrorKind::Interrupted, error);
+            HttpResponseBody::new(body.map_err(broken))
+        });
+        if !response.status().is_success() {
+            return Err(judge(&server, is_store, response).await);
+        }
+        // Some stores send a range with the status 200. The library checks that it is ours.
+        if response.headers().contains_key(CONTENT_RANGE) {
+            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        }
+        Ok(response)
+    }
+
+    fn route(&self, uri: &Uri, host: &str) -> Result<Route, Failure> {
+        let origin = format!("{}://{host}/", uri.scheme_str().unwrap_or_default());
+        let mut routes = self.routes.lock().expect("no holder panics");
+        if !routes.contains_key(&origin) {
+            let tls = self.tls.clone().filter(|_| self.url.starts_with(&origin));
+            let route = new_route(uri, tls).map_err(|why| Failure::Refused(why.into()))?;
+            routes.insert(origin.clone(), route);
+        }
+        Ok(routes[&origin].clone())
+    }
+}
+
+fn new_route(uri: &Uri, tls: Option<ClientTls>) -> Result<Route, &'static str> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_PATIENCE));
+    // A proxy could read plain text, and has another metadata address than this machine.
+    if uri.scheme_str() == Some("http") {
+        return Ok(route_by(tcp));
+    }
+    let system = || ClientTls::new(&ClientSettings { resumes: true, ..Default::default() }).ok();
+    let tls = tls.or_else(system);
+    let tls = tls.ok_or("this system trusts no CA: install ca-certificates, or say --bucket-ca")?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let Some(proxy) = Matcher::from_env().intercept(uri).filter(|_| !is_loopback) else {
+        return Ok(route_by(HttpsConnector::from((tcp, tls.config()))));
+    };
+    if proxy.uri().scheme_str() != Some("http") {
+        return Err("the proxy's address must begin with http://: change HTTPS_PROXY or NO_PROXY");
+    }
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+    if let Some(login) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(login.clone());
+    }
+    Ok(route_by(HttpsConnector::from((tunnel, tls.config()))))
+}
+
+fn route_by(connector: impl Connect + Clone + Send + Sync + 'static) -> Route {
+    let mut builder = Client::builder(TokioExecutor::new());
+    let client = builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector);
+    Arc::new(move |request: HttpRequest| client.request(request))
+}
+
+type Cause<'a> = &'a (dyn Error + 'static);
+
+/// An error and its causes, also those that an `io::Error` wraps.
+pub fn causes(error: Cause<'_>) -> impl Iterator<Item = Cause<'_>> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().map(|it| it as Cause<'_>),
+        None => error.source(),
+    })
+}
+
+fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> Failure {
+    let cause = causes(error).last().map(|it| it.to_string()).unwrap_or_default();
+    let mut kinds = causes(error).filter_map(|it| it.downcast_ref().map(io::Error::kind));
+    if !(error.is_connect() && kinds.any(|kind| kind == io::ErrorKind::InvalidData)) {
+        let cure = "check its address and the network";
+        return Failure::Away(format!("{server} can't be reached ({cause:.140}): {cure}"));
+    }
+    let cure = if cause.contains("certificate") {
+        "name its CA with --bucket-ca, and use a host that its certificate has"
+    } else {
+        "if it has no TLS, begin its address with http://"
+    };
+    Failure::Refused(format!("TLS with {server} failed ({cause:.140}): {cure}"))
+}
+
+/// What a bad answer means. Only its code and the bucket's region are quoted.
+async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure {
+    let (head, body) = response.into_parts();
+    let (mut body, mut text) = (body.bytes_stream(), String::new());
+    while text.len() < ERROR_BYTES_MAX {
+        match body.next().await {
+            Some(Ok(bytes)) => text += &String::from_utf8_lossy(&bytes),
+            Some(Err(_)) if text.is_empty() => {
+                return Failure::Away(format!("{server} broke its answer off: check the network"));
+            }
+            _ => break,
+        }
+    }
+    let field = |header: &str, tag: &str| {
+        let value = head.headers.get(header).and_then(|it| it.to_str().ok());
+        let value = value.or_else(|| text.split(tag).nth(1)?.split('<').next())?;
+        let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+        (is_plain && value.len() < 50).then_some(value)
+    };
+    let (status, code) = (head.status.as_u16(), field("x-ms-error-code", "<Code>").unwrap_or(""));
+    let says = format!("{server} answers {}", format!("{status} {code}").trim_end());
+    let cure = match (status, code) {
+        (408 | 429 | 500.., _)
+        | (_, "RequestTimeout" | "SlowDown" | "Throttling" | "OperationAborted")
+        | (_, "IncompleteBody" | "XAmzContentSHA256Mismatch" | "IDPCommunicationError") => {
+            return Failure::Away(format!("{says}: it is busy or failing, so try again later"));
+        }
+        _ if !is_store => "check the role or identity that --bucket-credentials stands for",
+        (404, "NoSuchKey" | "BlobNotFound") => return Failure::absent(),
+        (416, _) => return Failure::too_short(),
+        (404, _) => "create the bucket, or check its name and --bucket-endpoint",
+        (300..=399, _) | (_, "AuthorizationHeaderMalformed") => {
+            match field("x-amz-bucket-region", "<Region>") {
+                Some(region) => &format!("say --bucket-region {region}"),
+                None => "check --bucket-region and --bucket-endpoint",
+            }
+        }
+        (_, "RequestTimeTooSkewed") => "set this machine's clock",
+        (_, "ExpiredToken") => "renew the keys",
+        (_, "InvalidObjectState" | "BlobArchived") => "bring the object back from the archive",
+        (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken") => "check the keys",
+        (401 | 403, _) => "check the keys, and that they may put, get, list and delete there",
+        _ => "check --bucket-endpoint, --bucket-region and the keys",
+    };
+    Failure::Refused(format!("{says}: {cure}"))
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let may_repeat = request.method() != Method::PUT;
+        // The library repeats a request after the first kind, and never after the second.
+        self.send(request).await.map_err(|failure| match failure {
+            Failure::Away(_) if may_repeat => HttpError::new(HttpErrorKind::Request, failure),
+            _ => HttpError::new(HttpErrorKind::Unknown, failure),
+        })
+    }
+}
+
+impl object_store::client::HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
