@@ -22,6 +22,7 @@ $(call step,transactions,build,tests/interop/transactions --only confluent-kafka
 $(call step,clients,build,tests/interop/run --only kcat --only confluent-kafka --only java --only franz-go)
 $(call step,queues,build,tests/interop/queues --only java)
 $(call step,security,build,tests/interop/security --only confluent-kafka --mechanism SCRAM-SHA-512)
+$(call step,bucket,build,tests/bucket/run garage)
 $(call step,alerts,build,tests/alerts)
 $(call step,browser,build,tests/browser/run)
 $(call step,kill-and-compare,build,tests/kill_and_compare.sh)

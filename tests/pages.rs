@@ -103,6 +103,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::Transactions => "transactions",
         RunKind::Queues => "queues",
         RunKind::Padding => "padding",
+        RunKind::Packs => "packs",
         RunKind::Members => "members",
     };
     let run = Run {

@@ -251,6 +251,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
         step_items: hutong_protocol::limits::STEP_ITEMS,
+        bucket: Default::default(),
         first_settings: Default::default(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         auto_create_topics: true,

@@ -185,6 +185,10 @@ fn ask(
     Ok((found.entries(|led| led.committed), found.entries(|led| led.last)))
 }
 
+/// What is said of a copy with packed records.
+pub(super) const NEEDS_BUCKET: &str = "not all is in it: old records are in the cluster's bucket, \
+    until hutong.bucket.grace.ms after the cluster has deleted or repacked them\n";
+
 /// The text for the result.
 fn said(args: &BackupArgs, copied: &Copied) -> String {
     let to = args.to.display();
@@ -201,6 +205,9 @@ fn said(args: &BackupArgs, copied: &Copied) -> String {
         human_bytes(copied.bytes),
         plural(copied.groups, "journal"),
     );
+    if copied.alone.has_packs {
+        text.push_str(NEEDS_BUCKET);
+    }
     if !copied.missing.is_empty() {
         text.push_str(&format!(
             "not all is in it: other nodes alone have partitions of these topics, so copy these \

@@ -25,6 +25,7 @@
 //! - `doctor/`: `hutong doctor` checks the host, and changes nothing
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
+//! - `bucket`: `hutong bucket` shows who needs what in a bucket
 //! - `mirror/`: `hutong mirror` copies topics from another cluster
 //! - `patterns`: patterns for the names of topics
 //! - `man`: man pages
@@ -37,6 +38,7 @@ mod access_settings;
 mod acl;
 mod apply;
 mod backup;
+mod bucket;
 mod cert;
 mod cluster_cmd;
 mod consume;
@@ -125,6 +127,7 @@ enum Command {
     Export(apply::ExportArgs),
     Cert(cert::CertArgs),
     Backup(backup::BackupArgs),
+    Bucket(bucket::BucketArgs),
     Mirror(mirror::MirrorArgs),
     Top(top::TopArgs),
     Journal(journal::JournalArgs),
@@ -192,6 +195,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Export(args) => apply::export(&args),
         Command::Cert(args) => cert::run(&args),
         Command::Backup(args) => backup::run(&args),
+        Command::Bucket(args) => bucket::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Journal(args) => journal::run(&args),
         Command::Doctor(args) => doctor::run(&args),

@@ -16,9 +16,11 @@
 //! - `metrics/`, `counters`: report metrics, and count what the core can't see
 //! - `http/`: the server of the metrics and of the page
 //! - `backup/`: copies the data directory of a running node
+//! - `bucket/`: sends the shards' requests to a bucket, and deletes its garbage
 
 pub mod access;
 pub mod backup;
+pub mod bucket;
 pub mod config;
 pub mod counters;
 pub mod data_dir;

@@ -14,10 +14,13 @@ use crate::counters::Counters;
 use crate::os::channel;
 use hutong_core::dense::Report;
 use hutong_core::journal::source::GroupFiles;
+use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::boundary::ends::EndsPart;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::peers::pulse::Pulse;
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::bucket::BucketFacts;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_core::shard::report::numbers::{ShardNumbers, TransactionNumbers};
 use hutong_core::shard::report::pulse::Surroundings;
@@ -68,6 +71,7 @@ pub enum ShardMail {
         verdict: Verdict,
     },
     JobDone(Box<Report>),
+    Bucket(Box<BucketEvent>),
     /// Answer a question between two turns.
     Ask(Question),
     /// Stop: accept no more clients, and finish what is under way.
@@ -101,6 +105,10 @@ pub enum Question {
     Readiness(flume::Sender<Readiness>),
     /// See [`Shard::pulse`](hutong_core::shard::Shard::pulse).
     Pulse(flume::Sender<Pulse>),
+    /// See [`Shard::bucket_facts`](hutong_core::shard::Shard::bucket_facts).
+    Bucket(flume::Sender<Option<BucketFacts>>),
+    /// See [`Shard::tell_backup`](hutong_core::shard::Shard::tell_backup).
+    Backup(Visit, flume::Sender<Vec<u8>>),
     /// See [`Shard::surroundings`](hutong_core::shard::Shard::surroundings).
     Surroundings(flume::Sender<Option<Surroundings>>),
 }

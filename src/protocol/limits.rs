@@ -569,6 +569,7 @@ pub struct MemorySizes {
     pub settled_gather: usize,
     pub peer_unsent: usize,
     pub queues: QueueBounds,
+    pub packs: PackSizes,
     // For each group.
     pub unwritten: usize,
     /// Producers wait while a leader has this much that isn't committed, since its cache must keep
@@ -604,6 +605,7 @@ impl MemorySizes {
             stretch_bytes: QUEUE_STRETCH_BYTES,
             places: QUEUE_PLACES_MAX,
         },
+        packs: PackSizes { pack: 32 << 20, block: 256 << 10, index_lines: 4096, cache: 64 << 20 },
         unwritten: JOURNAL_UNWRITTEN_BYTES_MAX as usize,
         uncommitted: UNCOMMITTED_BYTES_MAX,
         peer_queue: PEER_QUEUE_BYTES_MAX,
@@ -613,6 +615,26 @@ impl MemorySizes {
         has_huge_pages: true,
     };
 }
+
+/// The sizes that only a node with a bucket needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PackSizes {
+    /// A pack is full at this size.
+    pub pack: usize,
+    /// A partition takes part in packs once this much of it waits.
+    pub block: usize,
+    /// An index is made when the newest packs have this many blocks.
+    pub index_lines: usize,
+    /// The packed blocks that a shard keeps for consumers, or is reading.
+    pub cache: usize,
+}
+
+/// How many packs a node makes and uploads at a time.
+pub const PACKS_IN_FLIGHT_MAX: usize = 4;
+
+/// How long a shard keeps its files for a backup that has fallen silent, and for how many backups.
+pub const PIN_MS_MAX: u32 = 120_000;
+pub const PINS_MAX: usize = 64;
 
 // How a young journal grows.
 

@@ -26,6 +26,7 @@ mod backup;
 mod bad_batches;
 mod bad_bytes;
 mod beside_a_hog;
+mod bucket;
 mod cli;
 mod cluster;
 mod cluster_backup;

@@ -8,13 +8,14 @@ use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::change::Cluster;
 use super::found::{Found, Led};
-use crate::cli::backup::LimitArgs;
+use crate::cli::backup::{LimitArgs, NEEDS_BUCKET};
+use crate::cli::bucket::StoreArgs;
 use crate::cli::complain;
 use crate::cli::output::{human_age, human_bytes, plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::Connection;
 use hutong_node::backup::Committed;
-use hutong_node::backup::cluster::{Contents, Order, back_up};
+use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
 use hutong_node::backup::restore::{self, HELD, Restored};
 use hutong_node::backup::stored::{Kind, Stored};
 use hutong_node::config::peers::{self, PeerList};
@@ -34,7 +35,7 @@ use hutong_protocol::model::text::printable;
                   Example:\n\n  hutong cluster backup /mnt/backup/shop --per-second 100MiB"
 )]
 pub struct BackupArgs {
-    /// The directory for the backups of this cluster
+    /// The directory for the backups of this cluster, or a bucket such as s3://NAME/PREFIX
     #[arg(value_name = "PLACE")]
     place: PathBuf,
     /// How many backups stay there, this one included
@@ -43,23 +44,37 @@ pub struct BackupArgs {
     keep: u16,
     #[command(flatten)]
     limits: LimitArgs,
+    /// The cluster's own bucket, if the place is another one. Its old records are copied, too
+    #[arg(long, value_name = "URL")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 // Names a backup that is to be read.
 #[derive(Debug, Args)]
 struct StoredArgs {
-    /// The place of the backups, for the newest one; one of the directories in it; or the copy of
-    /// a node
+    /// The place of the backups, for the newest one; one of the directories in it; the copy of a
+    /// node; or a bucket such as s3://NAME/PREFIX
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
     /// Do without the file 'checksums'. All records are still checked
     #[arg(long)]
     ignore_checksums_file: bool,
+    /// In a bucket, take the newest backup whose name begins like this, such as with its owner
+    #[arg(long = "backup", value_name = "NAME")]
+    name: Option<String>,
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 impl StoredArgs {
     fn open(&self) -> anyhow::Result<Stored> {
-        Stored::open(&self.backup, !self.ignore_checksums_file)
+        match (self.store.open_place(&self.backup)?, self.name.as_deref()) {
+            (Some(bucket), name) => Stored::open_in(bucket, name.unwrap_or_default()),
+            (None, None) => Stored::open(&self.backup, !self.ignore_checksums_file),
+            (None, Some(_)) => anyhow::bail!("--backup is for a bucket: name the directory itself"),
+        }
     }
 }
 
@@ -143,8 +158,12 @@ impl Cluster<'_> {
             timeout: self.timeout,
         };
         let mut shown = Progress::new();
-        let made =
-            back_up(&order, &mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
+        let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
+        let own = args.bucket.as_ref().map(|address| args.store.open(address)).transpose()?;
+        let made = match args.store.open_place(&args.place)? {
+            Some(place) => objects::back_up(&order, &place, own.as_ref(), &mut progress)?,
+            None => back_up(&order, &mut progress)?,
+        };
         drop(shown);
         made.damage.iter().for_each(|it| complain(&format!("{it}; the new backup is whole")));
         let (dir, read) = (made.dir.display(), human_bytes(made.read));
@@ -157,7 +176,8 @@ pub fn run_verify(args: &VerifyArgs) -> anyhow::Result<()> {
     let (stored, mut shown) = (args.stored.open()?, Progress::new());
     stored.verify(&mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
     drop(shown);
-    print(&format!("{}\nit is whole, and can be restored\n", described(&stored)))
+    let lack = if stored.in_bucket.is_none() && stored.has_packs()? { NEEDS_BUCKET } else { "" };
+    print(&format!("{}\nit is whole, and can be restored\n{lack}", described(&stored)))
 }
 
 /// `hutong cluster restore`.
@@ -180,7 +200,22 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
         plural(all, "journal"),
         plural(nodes.len(), "node"),
         of_retention(&stored, &restored)
-    ))
+    ))?;
+    if stored.has_packs()? {
+        print("old records stay in the bucket, so start the nodes with --bucket\n")?;
+        print("they weren't read: 'hutong cluster verify' on the bucket does that\n")?;
+    }
+    if (stored.in_bucket.is_some() || stored.has_packs()?) && !restored.holds_retention {
+        print(
+            "the age of records in the bucket wasn't checked: --hold-retention keeps them all\n",
+        )?;
+    }
+    let missing = stored.in_bucket.as_ref().map_or(Ok(Vec::new()), |it| it.missing_packs())?;
+    let Some(first) = missing.first() else { return Ok(()) };
+    anyhow::bail!(
+        "the node can start, but the bucket lacks {}, first {first}",
+        plural(missing.len(), "pack")
+    )
 }
 
 /// Says what has passed its retention, and what becomes of it.
@@ -219,7 +254,10 @@ fn described(stored: &Stored) -> String {
             format!("node {} of the cluster {}", it.node_id, printable(&it.cluster_id))
         }
     };
-    format!("{} has {what}", stored.dir.display())
+    match &stored.in_bucket {
+        Some(it) => format!("the backup {} in {} has {what}", it.name.text, it.bucket),
+        None => format!("{} has {what}", stored.dir.display()),
+    }
 }
 
 /// What a backup holds.

@@ -23,7 +23,9 @@ use clap::Args;
 
 use super::FoundBad;
 use super::output::print_as;
+use crate::cli::bucket::StoreArgs;
 use hutong_client::command_line::UsageError;
+use hutong_node::bucket::link::PROBE_TIMEOUT;
 use hutong_node::config::{ByteSize, Config, ContainerLimits, Io};
 use hutong_node::data_dir::read_facts;
 use hutong_node::os::executor::choose_io;
@@ -72,6 +74,11 @@ pub struct DoctorArgs {
     /// Check and measure for a node that is started with this --io
     #[arg(long, value_name = "HOW", env = "HUTONG_IO", default_value = "auto")]
     io: Io,
+    /// Only try the four requests that a node sends to this bucket
+    #[arg(long, value_name = "URL", conflicts_with = "writes")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    store: StoreArgs,
     /// Print JSON: one object, with an array of checks
     #[arg(long)]
     json: bool,
@@ -82,9 +89,15 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
     let Place { directory, there } = place(args.directory.as_deref())?;
     // A refusal is reported by the checks.
     let _ = choose_io(args.io);
-    let checks = match args.pace()? {
-        Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
-        None => examine(&there, args.io)?.into_iter().chain(security::checks(&directory)).collect(),
+    let checks = match (args.pace()?, &args.bucket) {
+        (_, Some(address)) => vec![match args.store.open(address)?.probe(PROBE_TIMEOUT) {
+            Ok(()) => Check::ok("bucket.requests", "PUT, GET, LIST and DELETE work"),
+            Err(why) => Check::bad("bucket.requests", "a request has failed", why.to_string()),
+        }],
+        (Some(pace), None) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
+        (None, None) => {
+            examine(&there, args.io)?.into_iter().chain(security::checks(&directory)).collect()
+        }
     };
     let json = || report::to_json(&directory, &checks);
     print_as(args.json, json, || report::to_text(&directory, &checks))?;

@@ -59,6 +59,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Queues => {
             json!({ "kind": "queues", "bytes": run.bytes, "records": queue_records(data) })
         }
+        RunKind::Packs => json!({ "kind": "packs", "bytes": run.bytes }),
         RunKind::Padding => json!({ "kind": "padding", "bytes": run.bytes }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({

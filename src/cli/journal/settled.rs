@@ -44,7 +44,10 @@ impl<'a> Settled<'a> {
     /// The offsets that neither the journal nor a block has.
     fn missing(&self) -> impl Iterator<Item = (PartitionKey, Range<Offset>)> {
         self.state.sorted_partitions().into_iter().flat_map(|it| {
-            let missing = self.manifest.missing(it.key, it.log_start()..it.journal_from());
+            let missing = self.manifest.missing(
+                it.key,
+                it.log_start().max(self.state.packs.end(it.key))..it.journal_from(),
+            );
             missing.into_iter().map(move |offsets| (it.key, offsets))
         })
     }

@@ -8,11 +8,13 @@ use std::time::Duration;
 use hutong_core::journal::recovery::Recovered;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Catalog;
+use hutong_core::packs;
 use hutong_core::partition::Partition;
 use hutong_core::replica::vote::{Vote, VoteFile};
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::log::entry::{AppendedEntry, ControlItem};
 use hutong_core::shard::log::partitions::Partitions;
+use hutong_core::shard::log::states::StateKind;
 use hutong_core::shard::start::loss::{Loss, loss_of};
 use hutong_core::shard::start::open::replay_group;
 use hutong_node::data_dir::{DataDir, group_dir};
@@ -33,6 +35,7 @@ pub struct GroupState {
     /// `None` if there is no checkpoint yet.
     pub checkpoint: Option<Result<CheckpointFacts, String>>,
     pub partitions: Partitions,
+    pub packs: packs::Store,
     /// Where the journal ends, or why the node wouldn't start with it.
     pub recovered: Result<Recovered, String>,
     /// The part of its files that the node once had.
@@ -94,13 +97,26 @@ impl Stopped {
             false => replay_group(self.node(), segment_bytes, &files, &mut self.source()),
         };
         let loss = replayed.as_ref().ok().and_then(|found| loss_of(&files, found));
-        let (recovered, (catalog, partitions, entries)) = match replayed {
-            Ok(found) => (Ok(found.recovered), (found.catalog, found.partitions, found.entries)),
+        let (recovered, (catalog, partitions, packs, entries)) = match replayed {
+            Ok(found) => (
+                Ok(found.recovered),
+                (found.catalog, found.partitions, found.stores.packs, found.entries),
+            ),
             Err(problem) => (Err(problem), Default::default()),
         };
         let vote = VoteFile::decode(&files.vote).map(|file| file.vote);
         let checkpoint = self.checkpoint(&files);
-        Ok(GroupState { files, vote, checkpoint, partitions, recovered, loss, entries, catalog })
+        Ok(GroupState {
+            files,
+            vote,
+            checkpoint,
+            packs,
+            partitions,
+            recovered,
+            loss,
+            entries,
+            catalog,
+        })
     }
 
     fn checkpoint(&self, files: &GroupFiles) -> Option<Result<CheckpointFacts, String>> {
@@ -118,7 +134,13 @@ impl GroupState {
     fn apply_rest(&mut self, catalog: Option<&Catalog>) {
         for entry in std::mem::take(&mut self.entries) {
             for item in entry.control {
-                if let ControlItem::LogStart { partition, offset, .. } = item
+                if let ControlItem::State(it) = &item
+                    && it.kind == StateKind::Packs
+                {
+                    packs::Record::decode_all(&it.batch.records)
+                        .flatten()
+                        .for_each(|it| _ = self.packs.apply(&it));
+                } else if let ControlItem::LogStart { partition, offset, .. } = item
                     && let Some(partition) = self.partitions.by_key_mut(partition)
                 {
                     partition.commit(partition.log_end());

@@ -133,7 +133,7 @@ impl Followed {
             return Some(RECORD_BATCH_BYTES_MAX.to_string());
         }
         if name == "remote.storage.enable" && value == "true" {
-            self.note(topic, name, "all records will be on local disks, also those of the bucket");
+            self.note(topic, name, "without --bucket, all records will be on local disks");
         }
         (is_own && name != MIRROR_SOURCE).then(|| value.to_owned())
     }

@@ -236,6 +236,13 @@ impl Manifest {
         }
     }
 
+    /// Forgets a partition's blocks of these offsets.
+    pub(crate) fn forget(&mut self, key: PartitionKey, offsets: Range<Offset>) {
+        if let Some(row) = self.rows.get_mut(&key) {
+            row.replace(offsets, std::iter::empty(), &mut self.files);
+        }
+    }
+
     /// How many partitions it lists.
     pub(crate) fn row_count(&self) -> usize {
         self.rows.len()

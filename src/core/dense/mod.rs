@@ -22,6 +22,7 @@
 //! - `jobs/settle`: sorts a stretch of the journal into files
 //! - `jobs/rewrite`, `jobs/key_map`, `jobs/outcomes`: merge and compact, without the records of
 //!   aborted transactions
+//! - `jobs/pack`: makes a file in memory, for a bucket
 //! - `jobs/copy`, `jobs/check`: copy blocks between nodes, and search a file for damage
 
 pub mod block;
@@ -34,7 +35,7 @@ pub mod outline;
 mod reader;
 pub mod remains;
 pub mod storage;
-mod writer;
+pub mod writer;
 
 pub use block::Block;
 pub use cleaned::Cleaned;

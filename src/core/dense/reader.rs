@@ -98,6 +98,24 @@ impl BlockReader {
         bytes.map(|bytes| &bytes[block.batches(bytes)]).ok_or(Stop::Rotten(key, block))
     }
 
+    /// The same, in memory of their own. A scattered block needs no copy for that.
+    pub fn take(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: RaftGroupId,
+        key: PartitionKey,
+        block: Block,
+    ) -> Result<Vec<u8>, Stop> {
+        let Some(gathered) = self.gathered.remove(&block.place()) else {
+            return self.read(storage, group, key, block).map(<[u8]>::to_vec);
+        };
+        let mut bytes = gathered.ok_or(Stop::Rotten(key, block))?;
+        let batches = block.batches(&bytes);
+        bytes.truncate(batches.end);
+        bytes.drain(..batches.start);
+        Ok(bytes)
+    }
+
     /// The extent of a block, if it can be read and is intact.
     fn extent(
         &mut self,

@@ -19,13 +19,20 @@ pub struct Writer {
     /// The block that more batches may join. It is the end of `buffer`.
     open: Option<(PartitionKey, Block)>,
     buffer: Vec<u8>,
+    /// Whether the whole file stays in `buffer`.
+    is_in_memory: bool,
 }
 
 impl Writer {
     /// Writes to a file that was just created.
     pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> Writer {
         let directory = Directory::new(file, class, Vec::new());
-        Writer { group, directory, open: None, buffer: Vec::new() }
+        Writer { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
+    }
+
+    /// Writes about this many bytes to memory instead.
+    pub fn in_memory(self, bytes: usize) -> Writer {
+        Writer { buffer: Vec::with_capacity(bytes), is_in_memory: true, ..self }
     }
 
     pub fn file(&self) -> DenseId {
@@ -82,11 +89,24 @@ impl Writer {
 
     /// Ends the open block.
     pub fn cut(&mut self, storage: &mut dyn Storage) -> Result<(), IoFailure> {
-        let Some((key, block)) = self.open.take() else { return Ok(()) };
+        self.seal();
+        let is_due = self.buffer.len() >= DENSE_BLOCK_BYTES / 2 && !self.is_in_memory;
+        if is_due { self.write(storage) } else { Ok(()) }
+    }
+
+    /// Adds the batches of a block to a file in memory, as a block of their own.
+    pub fn add_block(&mut self, key: PartitionKey, block: Block, batches: &[u8]) {
+        let (file, at, bytes) = (self.file(), self.bytes(), batches.len() as u32);
+        self.open = Some((key, Block { file, at, bytes, ..block }));
+        self.buffer.extend_from_slice(batches);
+        self.seal();
+    }
+
+    fn seal(&mut self) {
+        let Some((key, block)) = self.open.take() else { return };
         let seal = block.seal(key, &self.buffer[self.buffer.len() - block.bytes as usize..]);
         self.buffer.extend(seal);
         self.directory.blocks.push((key, block));
-        if self.buffer.len() >= DENSE_BLOCK_BYTES / 2 { self.write(storage) } else { Ok(()) }
     }
 
     fn write(&mut self, storage: &mut dyn Storage) -> Result<(), IoFailure> {
@@ -97,6 +117,19 @@ impl Writer {
         Ok(())
     }
 
+    fn end(&mut self, cleaned: Vec<(PartitionKey, Cleaned)>) {
+        self.seal();
+        self.directory.cleaned = cleaned;
+        self.buffer.resize(align_up(self.buffer.len()), 0);
+        self.buffer.extend(self.directory.encode(self.group));
+    }
+
+    /// Ends a file in memory.
+    pub fn into_bytes(mut self, cleaned: Vec<(PartitionKey, Cleaned)>) -> (Directory, Vec<u8>) {
+        self.end(cleaned);
+        (Directory { file_bytes: self.buffer.len() as u64, ..self.directory }, self.buffer)
+    }
+
     /// Puts the file on disk.
     pub fn finish(
         &mut self,
@@ -104,9 +137,7 @@ impl Writer {
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Result<Directory, IoFailure> {
         self.cut(storage)?;
-        self.directory.cleaned = cleaned;
-        self.buffer.resize(align_up(self.buffer.len()), 0);
-        self.buffer.extend(self.directory.encode(self.group));
+        self.end(cleaned);
         self.write(storage)?;
         storage.finish(self.group, self.file())?;
         Ok(self.directory.clone())

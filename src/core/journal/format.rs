@@ -118,6 +118,8 @@ pub enum RunKind {
     Queues,
     /// Zeros, so that the next run begins with a disk block.
     Padding,
+    /// Records about the packs in a bucket.
+    Packs,
 }
 
 impl RunKind {
@@ -131,6 +133,7 @@ impl RunKind {
             RunKind::Transactions => 6,
             RunKind::Queues => 7,
             RunKind::Padding => 8,
+            RunKind::Packs => 9,
         }
     }
 
@@ -144,6 +147,7 @@ impl RunKind {
             RunKind::Transactions,
             RunKind::Queues,
             RunKind::Padding,
+            RunKind::Packs,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)

@@ -22,6 +22,7 @@ use super::topic_settings::{
 };
 use super::transaction_config::{NO_TRANSACTIONS, TRANSACTION_SETTINGS};
 use super::without_effect::{self, ALL_KEPT_FROM, COMPRESSION_TYPE};
+use crate::metadata::bucket_config::{BUCKET_SETTINGS, TIERING_DEFAULTS};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The changes that a client has asked for, after the translation.
@@ -97,6 +98,10 @@ impl Asked {
                 FETCH_SESSION_SLOTS => ALL_KEPT_FROM,
                 JOURNALS_PER_NODE => FeatureLevel::SHARED_DISKS,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
+                _ if without_effect::of_brokers(name).is_some() => FeatureLevel::FIRST,
+                _ if find(&[BUCKET_SETTINGS, TIERING_DEFAULTS], name).is_ok() => {
+                    FeatureLevel::BUCKETS
+                }
                 _ => FeatureLevel::FIRST,
             };
             if level < needed && is_set {

@@ -16,6 +16,7 @@ use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
 use super::without_effect::{ALL_KEPT_FROM, OF_BROKERS};
+use crate::metadata::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
     TOPIC_PARTITIONS_MAX,
@@ -70,6 +71,8 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
             FETCH_SETTINGS,
             HOLD_SETTINGS,
             DISK_SETTINGS,
+            TIERING_DEFAULTS,
+            BUCKET_SETTINGS,
             OF_BROKERS,
         ],
     }
@@ -238,6 +241,7 @@ pub struct BrokerConfig {
     pub auto_create_topics: Option<bool>,
     /// `hutong.retention.hold`
     pub holds_retention: bool,
+    pub bucket: BucketConfig,
     /// The settings of consumer groups.
     pub consumer_groups: ConsumerGroupConfig,
     /// The settings of transactions.
@@ -264,6 +268,7 @@ impl BrokerConfig {
             if let Some(name) = stands_for(name) {
                 config.topic_defaults.insert(name, setting.stored(text));
             }
+            config.bucket.set(name, value);
             match (name.as_str(), value) {
                 (NUM_PARTITIONS, Value::Number(count)) => {
                     config.num_partitions = i32::try_from(count).ok();

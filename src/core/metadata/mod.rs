@@ -26,6 +26,7 @@
 //! - `setting`: the type of a setting. It checks the values that are set
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
 //! - `transaction_config`: the settings of transactions, and the level that they need
+//! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
 //! - `group_config`: the settings of single consumer groups
 //! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
@@ -43,6 +44,7 @@ pub mod access;
 mod apply;
 mod asked;
 pub mod broker_config;
+mod bucket_config;
 mod catalog;
 mod codec;
 pub mod command;
@@ -69,6 +71,7 @@ mod tests;
 
 pub use asked::Asked;
 pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
+pub use bucket_config::{BucketConfig, Tiering};
 pub use catalog::{Catalog, PartitionPlacement, Topic};
 pub use command::Command;
 pub use error::CatalogError;

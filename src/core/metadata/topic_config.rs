@@ -19,6 +19,7 @@ use super::topic_settings::{
     TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
+use crate::metadata::bucket_config::Tiering;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ack_level::AckLevel;
@@ -147,6 +148,7 @@ pub struct TopicConfig {
     pub takes_letters: bool,
     /// Whether it is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
+    pub tiering: Tiering,
     /// The topic's own settings, with their values as they were written.
     pub raw: BTreeMap<String, String>,
 }
@@ -173,6 +175,7 @@ impl Default for TopicConfig {
             has_queue_headers: false,
             takes_letters: false,
             is_mirror: false,
+            tiering: Tiering::default(),
             raw: BTreeMap::new(),
         }
     }
@@ -204,6 +207,8 @@ impl TopicConfig {
         let policy = all.value(&config.raw, CLEANUP_POLICY).unwrap_or(DELETE);
         let has = |wanted| list_items(policy).any(|item| item == wanted);
         config.compaction = has(COMPACT).then(|| Compaction::read(&config.raw, all));
+        config.tiering.is_on &= !has(COMPACT);
+        config.tiering.deletes_on_disable &= !has(COMPACT);
         config.is_only_compacted = has(COMPACT) && !has(DELETE);
         // A source may serve records long after their retention. Its mirror moves the log start.
         if !has(DELETE) || config.is_mirror {
@@ -234,6 +239,23 @@ impl TopicConfig {
         }
         let raw = change_settings(settings, &current, changes, replace_all)?;
         TopicConfig::from_map(&raw, all)
+    }
+
+    /// Refuses new settings that would leave the topic's records in a bucket behind.
+    pub(crate) fn check_tiering(&self, next: &TopicConfig) -> Result<(), ConfigError> {
+        let why = match next.tiering {
+            _ if !self.tiering.is_on => return Ok(()),
+            _ if next.compaction.is_some() => {
+                "A topic with remote.storage.enable can't be compacted: copy its records to a new \
+                 topic"
+            }
+            Tiering { is_on: false, deletes_on_disable: false, .. } => {
+                "Turning remote.storage.enable off deletes records in the bucket: allow that with \
+                 remote.log.delete.on.disable=true, or keep them with remote.log.copy.disable=true"
+            }
+            _ => return Ok(()),
+        };
+        Err(ConfigError(why.into()))
     }
 
     /// The topic that this one is a copy of.
@@ -289,8 +311,8 @@ impl TopicConfig {
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
-            // The other settings belong to the cleanup policy, or have no effect.
-            _ => {}
+            // The other settings belong to the bucket or the cleanup policy, or have no effect.
+            (name, value) => self.tiering.set(name, value),
         }
         Ok(())
     }

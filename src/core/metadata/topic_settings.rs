@@ -6,6 +6,7 @@
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
+use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
@@ -59,6 +60,7 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
         }
         _ => &[
             OF_COMPACTION,
+            TIERING_SETTINGS,
             KEPT_WITHOUT_EFFECT,
             OF_LEVEL_3,
             OF_LEVEL_4,
@@ -224,13 +226,13 @@ pub(super) fn stands_for(name: &str) -> Option<&'static str> {
         "log.cleaner.max.compaction.lag.ms" => MAX_LAG_MS,
         "log.roll.ms" => SEGMENT_MS,
         "log.segment.bytes" => SEGMENT_BYTES,
-        _ => return None,
+        _ => TIERING_SETTINGS[TIERING_DEFAULTS.iter().position(|it| it.name == name)?].name,
     })
 }
 
 /// The broker setting that sets the default of this topic setting.
 pub fn default_of_all(topic_setting: &str) -> Option<&'static str> {
-    let mut names = FOR_ALL_TOPICS.iter().map(|setting| setting.name);
+    let mut names = FOR_ALL_TOPICS.iter().chain(TIERING_DEFAULTS).map(|setting| setting.name);
     names.find(|name| stands_for(name) == Some(topic_setting))
 }
 

@@ -40,8 +40,8 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
 /// The other topic settings among them.
 pub(super) const KEPT_LATER: &[Setting] = &[
     DECOMPRESSED_MAX,
-    number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, LOCAL),
-    number("remote.copy.lag.bytes", Long, -1, -1..=i64::MAX, LOCAL),
+    number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, PACKED),
+    number("remote.copy.lag.bytes", Long, -1, -1..=i64::MAX, PACKED),
     setting(
         TAKES_LETTERS,
         Boolean,
@@ -82,8 +82,9 @@ const COMPRESSED_BY_PRODUCERS: &str =
     "Accepted for compatibility, without effect: batches stay as their producer compressed them.";
 const UNTHROTTLED: &str =
     "Accepted for compatibility, without effect: nodes find the pace of copying themselves.";
-const LOCAL: &str = "Accepted for compatibility, without effect: all records are on the \
-     disks of the nodes, for as long as retention.ms and retention.bytes say.";
+const LOCAL: &str =
+    "Accepted for compatibility, without effect: a bucket needs level 4 of the cluster.";
+const PACKED: &str = "Accepted for compatibility, without effect: see hutong.bucket.pack.ms.";
 
 /// The broker settings among them: those that Kafka can change at runtime, and those of its
 /// transaction coordinator. They have no defaults here, so only those that are set are described.

@@ -182,6 +182,11 @@ impl Partition {
         self.epochs.first().map(|epoch| epoch.term)
     }
 
+    /// The leader epoch of the record at an offset.
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<Term> {
+        self.epochs.iter().rfind(|epoch| epoch.offset <= offset).map(|epoch| epoch.term)
+    }
+
     /// Where an epoch ended, as Kafka's OffsetForLeaderEpoch asks. That is the beginning of the
     /// next epoch with records, or the log end. Also returns the largest epoch up to `asked` that
     /// has records, or `asked` itself if none has.

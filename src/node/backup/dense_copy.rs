@@ -113,6 +113,25 @@ impl DenseCopy {
         Ok(())
     }
 
+    /// Hands the files that are held to another kind of copy, which returns their damaged blocks.
+    pub(super) fn finish_by(
+        &mut self,
+        mut copy: impl FnMut(&Original<'_>, Identity) -> Result<Vec<(PartitionKey, Block)>>,
+    ) -> Result<()> {
+        for (id, file) in std::mem::take(&mut self.held) {
+            let identity @ [_, bytes, _] = self.wanted[&id];
+            match copy(
+                &Original { group: self.group, id, from: &*self.from, file: &*file, bytes },
+                identity,
+            ) {
+                // The check of the whole copy tells whether it was needed.
+                Err(_) if self.open(id)?.is_none() => self.remove(id)?,
+                rotten => drop(self.rotten.insert(id, rotten?)),
+            }
+        }
+        Ok(())
+    }
+
     /// The damaged blocks of the copy.
     pub(crate) fn rotten(&self) -> Vec<(PartitionKey, Block)> {
         self.rotten.values().flatten().copied().collect()

@@ -17,6 +17,7 @@
 //!
 //! `cluster/` copies all groups of a cluster over the network, with the same parts. `stored` is a
 //! complete backup of either kind, `checksums` lists its files, and `verify` and `restore` read it.
+//! `parts` uploads the files of a backup to a bucket, and `in_bucket` reads them there.
 
 mod checksums;
 pub mod cluster;
@@ -25,8 +26,10 @@ mod dense_file;
 #[cfg(test)]
 mod dense_tests;
 pub mod first_start;
+mod in_bucket;
 mod journal_copy;
 mod live_source;
+mod parts;
 pub mod restore;
 mod segment_writer;
 pub(crate) mod source;
@@ -40,10 +43,10 @@ mod whole;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail};
 
+use crate::bucket::claims::now_ms;
 use crate::data_dir::{
     DirFacts, GONE, NEW_COPY, group_dir, known_nodes, names_in, random, read_facts, read_if_there,
     vote_copies,
@@ -413,9 +416,4 @@ impl Backup {
         }
         Ok(alone)
     }
-}
-
-/// The time in milliseconds since 1970.
-fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }

@@ -69,8 +69,11 @@ impl Stored {
         let is_own = |group: &RaftGroupId| layout.holders(*group).contains(&order.node);
         let own = Vec::from_iter(all.iter().copied().filter(is_own));
         let (mut target, mut pace) = (Target::at(order.to)?, Pace::new(None, progress));
-        self.verify_groups(&own, &mut pace)?;
+        if self.in_bucket.is_none() {
+            self.verify_groups(&own, &mut pace)?;
+        }
         for &group in &own {
+            self.in_bucket.iter().try_for_each(|it| it.fetch_group(group, &target, &mut pace))?;
             let mut checkpoint = self.copy_group(group, order.node, &first, &target, &mut pace)?;
             let version = checkpoint.members.version + 1;
             checkpoint.members =
@@ -81,8 +84,8 @@ impl Stored {
         vote_copies::renew(target.path(), own.iter().copied()).map_err(|it| target.failed(&it))?;
         let mut expired = Expired::default();
         for &group in &all {
-            let files = group_files(&self.dir, group)?;
-            let manifest = Manifest::open(&files, &mut DirSource::new(&self.dir));
+            let dir = if own.contains(&group) { target.path() } else { &self.dir };
+            let manifest = Manifest::open(&group_files(dir, group)?, &mut DirSource::new(dir));
             expired.add(&self.checkpoint(group)?, manifest, catalog, now_ms());
         }
         let (nodes, segment_bytes) = (order.nodes.to_vec(), self.segment_bytes);

@@ -8,6 +8,7 @@ use anyhow::{Error, Result, anyhow, bail, ensure};
 
 use super::checksums::{CHECKSUMS, Checksums, unreadable};
 use super::cluster::place::{self, CONTENTS, Contents};
+use super::in_bucket::InBucket;
 use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
@@ -30,6 +31,8 @@ pub struct Stored {
     pub level: FeatureLevel,
     pub(super) segment_bytes: u64,
     pub(super) sums: Option<Checksums>,
+    /// If it lies in a bucket, `dir` only has its small files.
+    pub in_bucket: Option<InBucket>,
 }
 
 /// Which command has made a backup.
@@ -62,6 +65,32 @@ impl Stored {
         }
     }
 
+    /// Opens the newest backup in a bucket whose name begins like this.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn open_in(bucket: hutong_bucket::Bucket, wanted: &str) -> Result<Stored> {
+        let found = InBucket::find(bucket, wanted)?;
+        let (scratch, dir) = (&found.scratch, found.scratch.path().to_path_buf());
+        found.download(
+            scratch,
+            |_, name| matches!(name, "checkpoint" | "vote"),
+            &mut Pace::new(None, &mut |_| ()),
+        )?;
+        scratch.write(&dir, CONTENTS, &serde_json::to_vec(&found.claim.contents)?)?;
+        Ok(Stored { in_bucket: Some(found), ..Stored::with(&dir, None)? })
+    }
+
+    /// Whether some of its records are in packs.
+    ///
+    /// # Errors
+    /// A sentence: a checkpoint is damaged.
+    pub fn has_packs(&self) -> Result<bool> {
+        self.groups()?
+            .into_iter()
+            .try_fold(false, |has, group| Ok(has || self.checkpoint(group)?.has_packs()))
+    }
+
     /// Opens the backup in a directory, with this list of its files.
     pub(super) fn with(dir: &Path, sums: Option<Checksums>) -> Result<Stored> {
         let faults = sums.as_ref().map(|it| it.check(dir, "", &mut Pace::new(None, &mut |_| ())));
@@ -89,7 +118,7 @@ impl Stored {
         let can_be = (SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&segment_bytes)
             && segment_bytes.is_multiple_of(ENTRY_ALIGN_BYTES as u64);
         ensure!(can_be, damaged(dir, "its JSON file has a segment_bytes that can't be"));
-        Ok(Stored { dir: dir.to_path_buf(), kind, level, segment_bytes, sums })
+        Ok(Stored { dir: dir.to_path_buf(), kind, level, segment_bytes, sums, in_bucket: None })
     }
 
     /// What it holds, if it is the backup of a cluster.

@@ -101,6 +101,11 @@ impl Target {
         Ok(Target { path, is_new, is_whole: false, room })
     }
 
+    /// Leaves a node on the same disk the room that it needs.
+    pub(super) fn spare(&mut self, data_dir: &Path, segment_bytes: u64) {
+        self.room.kept = room_of_node(data_dir, segment_bytes);
+    }
+
     /// Its absolute path.
     pub fn path(&self) -> &Path {
         &self.path

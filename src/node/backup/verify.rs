@@ -51,7 +51,11 @@ impl Stored {
     /// # Errors
     /// A sentence that names the damaged files.
     pub fn verify(&self, progress: &mut dyn FnMut(u64)) -> Result<()> {
-        self.verify_groups(&self.groups()?, &mut Pace::new(None, progress))
+        let (groups, mut pace) = (self.groups()?, Pace::new(None, progress));
+        match &self.in_bucket {
+            Some(found) => found.verify(&mut pace),
+            None => self.verify_groups(&groups, &mut pace),
+        }
     }
 
     pub(super) fn verify_groups(&self, groups: &[RaftGroupId], pace: &mut Pace<'_>) -> Result<()> {

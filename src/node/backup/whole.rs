@@ -75,7 +75,8 @@ pub(super) fn check_group(
     for partition in checkpoint.partitions.iter() {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         let name = format!("{}-{number}", topic.name);
-        let settled = partition.log_start()..partition.journal_from();
+        let settled = partition.log_start().max(checkpoint.stores.packs.end(partition.key))
+            ..partition.journal_from();
         check(&manifest, partition.key, &name, settled, partition.log_end())
             .map_err(|why| format!("group {}: {why}", files.group))?;
     }

@@ -48,7 +48,14 @@ impl ContainerLimits {
     /// The smallest memory limit into which a node with one shard fits.
     pub fn least_memory() -> u64 {
         let (journal_cache, compaction) = (None, None);
-        let one = Demand { shards: 1, groups: 1, is_alone: true, journal_cache, compaction };
+        let one = Demand {
+            shards: 1,
+            groups: 1,
+            has_bucket: false,
+            is_alone: true,
+            journal_cache,
+            compaction,
+        };
         one.least_limit() as u64
     }
 
@@ -110,8 +117,14 @@ impl Config {
             return Ok(line.or_else(|| is_stored.then(stored)));
         };
         let Given { journal_cache, compaction, .. } = self.given;
-        let demand =
-            Demand { shards: self.shards.into(), groups, is_alone, journal_cache, compaction };
+        let demand = Demand {
+            shards: self.shards.into(),
+            has_bucket: self.bucket.is_some(),
+            groups,
+            is_alone,
+            journal_cache,
+            compaction,
+        };
         let shares = demand.within(limit as usize);
         self.journal_cache_bytes = shares.journal_cache;
         self.settling.compaction_keys = shares.compaction / COMPACTION_KEY_BYTES;

@@ -10,6 +10,7 @@ use hutong_protocol::limits::{
     JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
     READ_CHUNKS_KEPT,
 };
+use hutong_protocol::limits::{PACKS_IN_FLIGHT_MAX, PackSizes};
 
 pub(super) const MIB: usize = 1 << 20;
 /// The smallest journal cache. It must have room for the entries that are being written.
@@ -30,6 +31,7 @@ pub(super) struct Demand {
     pub shards: usize,
     pub groups: usize,
     pub is_alone: bool,
+    pub has_bucket: bool,
     /// The sizes that options have set.
     pub journal_cache: Option<usize>,
     pub compaction: Option<usize>,
@@ -96,6 +98,11 @@ impl Demand {
                 unwritten: part(usual.unwritten, 8),
                 peer_queue: part(usual.peer_queue, 8),
                 settle: part(usual.settle, 4),
+                packs: PackSizes {
+                    pack: part(usual.packs.pack, 4),
+                    cache: part(usual.packs.cache, 8),
+                    ..usual.packs
+                },
                 has_huge_pages: percent >= 50,
                 ..usual
             },
@@ -118,7 +125,12 @@ impl Demand {
             of_group += sizes.peer_queue;
         }
         // Beside a copy, two other lanes each gather blocks in a quarter of its memory.
-        let jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
+        let mut jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
+        if self.has_bucket {
+            // Besides the uploads, there are the blocks of the next pack, and a part of a backup.
+            jobs += (PACKS_IN_FLIGHT_MAX + 2) * sizes.packs.pack;
+            of_shard += sizes.packs.cache + sizes.packs.pack;
+        }
         (NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group).div_ceil(3) * 4
     }
 }

@@ -108,6 +108,7 @@ pub struct Config {
     /// `None` means the size in the data directory, or the default if that is new.
     pub segment_bytes: Option<u64>,
     pub settling: Settling,
+    pub bucket: Option<hutong_bucket::Address>,
     pub journal_cache_bytes: usize,
     pub memory: MemorySizes,
     /// They take effect by `Config::with_shards` and `Config::fit_memory`.
@@ -170,7 +171,7 @@ impl Config {
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
         let (settling, disk_limits) = (Settling::new(&raw)?, DiskLimits::new(&raw)?);
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
-        let page = PageConfig::new(&raw)?;
+        let (page, bucket) = (PageConfig::new(&raw)?, settling::bucket(&raw)?);
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
         let options = ListenerOptions {
@@ -200,6 +201,7 @@ impl Config {
             cluster_level: cluster_level(raw.cluster_level)?,
             cpus,
             segment_bytes: segment_bytes(raw.segment_bytes)?,
+            bucket,
             settling,
             disk_limits,
             journal_cache_bytes: journal_cache_bytes(raw.journal_cache)?,
@@ -215,13 +217,7 @@ impl Config {
             auto_create_topics: raw.no_auto_create_topics != Some(true),
             default_partitions: default_partitions(raw.default_partitions)?,
             initial_rebalance_delay_ms: rebalance_delay(raw.group_initial_rebalance_delay_ms)?,
-            connections_max: within(
-                "--connections-max",
-                raw.connections_max,
-                CONNECTIONS_MAX_DEFAULT,
-                1,
-                1_000_000,
-            )?,
+            connections_max: connections_max(raw.connections_max)?,
             first_settings: first_settings::checked(raw.first_settings)?,
             connections_max_idle: max_idle(raw.connections_max_idle_ms)?,
             metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
@@ -299,6 +295,10 @@ fn data_dir_default(ephemeral: bool) -> PathBuf {
 
 fn rebalance_delay(ms: Option<u32>) -> Result<u32, ConfigError> {
     within("--group-initial-rebalance-delay-ms", ms, REBALANCE_DELAY_MS_DEFAULT, 0, i32::MAX as u32)
+}
+
+fn connections_max(count: Option<u32>) -> Result<u32, ConfigError> {
+    within("--connections-max", count, CONNECTIONS_MAX_DEFAULT, 1, 1_000_000)
 }
 
 fn default_partitions(count: Option<i32>) -> Result<i32, ConfigError> {

@@ -180,6 +180,28 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub disk_iops: Option<u32>,
 
+    /// The bucket for old records and backups, the same for all nodes: s3://NAME/PREFIX, gs://…,
+    /// az://…, or file:///PATH of a shared directory [default: none]
+    #[arg(long, value_name = "URL")]
+    pub bucket: Option<String>,
+
+    /// The server of that bucket, such as https://s3.example.org [default: that of its cloud]
+    #[arg(long, value_name = "URL")]
+    pub bucket_endpoint: Option<String>,
+
+    /// Its region [default: $AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME")]
+    pub bucket_region: Option<String>,
+
+    /// The CA of that server, as PEM [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    pub bucket_ca: Option<PathBuf>,
+
+    /// Where its keys come from: env, file:PATH, web-identity, container or instance. Only the last
+    /// two ask a metadata address [default: env]
+    #[arg(long, value_name = "SOURCE")]
+    pub bucket_credentials: Option<String>,
+
     /// Without effect since disk buffers take what they need
     #[arg(long, value_name = "SIZE", hide = true)]
     pub io_memory: Option<ByteSize>,
@@ -333,17 +355,21 @@ pub enum Io {
 }
 
 impl RawConfig {
+    /// Whether these settings override all of `below` about listeners, and about what clients are
+    /// told, which depends on the listeners.
+    fn decides_listeners(&self, below: &RawConfig) -> (bool, bool) {
+        let listens = self.listen.is_some() || self.listeners.is_some();
+        let is_other_list = self.listeners.is_some() != below.listeners.is_some();
+        let advertises = self.advertise.is_some() || self.advertised_listeners.is_some();
+        (listens, advertises || listens && is_other_list)
+    }
+
     /// These settings, completed by those of `below` where they are unset.
     pub(super) fn over(self, below: RawConfig) -> RawConfig {
         // An option about CPUs overrides the file's settings about them, whichever of the two it
         // is.
         let placed = self.cpus.is_some() || self.no_pin.is_some();
-        // The same goes for options about listeners. What clients are told depends on them.
-        let listens = self.listen.is_some() || self.listeners.is_some();
-        let is_other_list = self.listeners.is_some() != below.listeners.is_some();
-        let advertises = self.advertise.is_some()
-            || self.advertised_listeners.is_some()
-            || listens && is_other_list;
+        let (listens, advertises) = self.decides_listeners(&below);
         let decides_page = self.page.is_some() || self.no_page.is_some();
         RawConfig {
             dev: self.dev.or(below.dev),
@@ -377,6 +403,11 @@ impl RawConfig {
             disk_throughput: self.disk_throughput.or(below.disk_throughput),
             disk_iops: self.disk_iops.or(below.disk_iops),
             scrub_per_second: self.scrub_per_second.or(below.scrub_per_second),
+            bucket: self.bucket.or(below.bucket),
+            bucket_endpoint: self.bucket_endpoint.or(below.bucket_endpoint),
+            bucket_region: self.bucket_region.or(below.bucket_region),
+            bucket_ca: self.bucket_ca.or(below.bucket_ca),
+            bucket_credentials: self.bucket_credentials.or(below.bucket_credentials),
             io_memory: self.io_memory.or(below.io_memory),
             io: self.io.or(below.io),
             journal_sync: self.journal_sync.or(below.journal_sync),

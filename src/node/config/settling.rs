@@ -3,6 +3,7 @@
 use super::byte_size::ByteSize;
 use super::checks::{ConfigError, within};
 use super::options::RawConfig;
+use hutong_bucket::{Address, Options};
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, JOURNAL_BYTES_DEFAULT,
 };
@@ -18,6 +19,26 @@ pub struct Settling {
     pub journal_bytes: u64,
     /// How many keys one round of compaction can know. A node does one round at a time.
     pub compaction_keys: usize,
+}
+
+/// The bucket that the options name.
+pub(super) fn bucket(raw: &RawConfig) -> Result<Option<Address>, ConfigError> {
+    let RawConfig {
+        bucket_endpoint: endpoint,
+        bucket_region: region,
+        bucket_ca: ca,
+        bucket_credentials: credentials,
+        ..
+    } = raw.clone();
+    let has_more = ca.is_some() || [&endpoint, &region, &credentials].iter().any(|it| it.is_some());
+    if has_more && raw.bucket.is_none() {
+        return Err(ConfigError(
+            "an option about a bucket is given: name it with --bucket.".into(),
+        ));
+    }
+    let options = Options { endpoint, region, ca, credentials };
+    let address = raw.bucket.as_ref().map(|text| Address::parse(text, &options)).transpose();
+    address.map_err(|why| ConfigError(format!("--bucket can't be used: {why}.")))
 }
 
 impl Settling {

@@ -20,8 +20,10 @@ use super::dense_files::DenseFiles;
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::clock::Clock;
 use crate::os::{channel, host};
+use hutong_core::dense::jobs::Done;
 use hutong_core::dense::jobs::Task;
 use hutong_core::dense::{Job, Lane};
+use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
 /// A thread that has settled nothing for this long frees its memory.
@@ -29,6 +31,9 @@ const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// How many steps urgent settling does for each step of another lane. Otherwise the lanes get equal
 /// turns, so that compaction keeps up with what is settled.
 const SETTLE_WEIGHT: u64 = 4;
+
+/// How often the thread looks whether an upload has made room for the next pack.
+const UPLOAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// A job, and the mailbox for its report.
 type Waiting = (Box<Job>, Mailbox);
@@ -107,6 +112,8 @@ fn work(
         is_awaited.store(is_urgent, Ordering::Relaxed);
         let until = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
             Instant::now() + IDLE_AFTER
+        } else if !lanes.0.iter().any(Queue::has_work) && !files.has_removed() {
+            Instant::now() + UPLOAD_PAUSE
         } else if is_urgent {
             Instant::now()
         } else {
@@ -140,19 +147,41 @@ struct Queue {
     jobs: VecDeque<Waiting>,
     /// How many steps were done since its last one began.
     waited: u64,
+    /// Each pack that is still in memory has a handle of this.
+    packs: Arc<()>,
+}
+
+/// The bytes of a pack, which count until its upload is over.
+struct CountedPack {
+    bytes: bytes::Bytes,
+    _count: Arc<()>,
+}
+
+impl AsRef<[u8]> for CountedPack {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Queue {
-    /// An urgent job also hurries those that it has to wait for.
+    /// Whether it can do a step. The thread never waits for the network, so a pack waits here.
+    fn has_work(&self) -> bool {
+        !self.jobs.is_empty() && Arc::strong_count(&self.packs) <= PACKS_IN_FLIGHT_MAX
+    }
+
+    /// An urgent job also hurries those that it has to wait for. In spare time alone, packs would
+    /// never keep up with producers.
     fn is_urgent(&self) -> bool {
-        self.jobs.iter().any(|(job, _)| job.is_urgent)
+        self.has_work()
+            && self.jobs.iter().any(|(job, _)| job.is_urgent || job.lane() == Lane::Pack)
     }
 
     /// The user that the next step counts as.
     fn user(&self) -> DiskUser {
         match self.jobs.front().map(|(job, _)| &job.task) {
             Some(Task::Give(_) | Task::Store(_)) => DiskUser::Replicas,
-            _ if self.is_urgent() => DiskUser::Urgent,
+            _ if self.jobs.iter().any(|(job, _)| job.is_urgent) => DiskUser::Urgent,
+            Some(Task::Pack(_)) => DiskUser::Bucket,
             Some(Task::Check(_)) => DiskUser::Scrub,
             _ => DiskUser::Copies,
         }
@@ -160,7 +189,13 @@ impl Queue {
 
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
         let Some((job, report_to)) = self.jobs.front_mut() else { return };
-        let Some(report) = job.step(files, clock.now().wallclock) else { return };
+        let Some(mut report) = job.step(files, clock.now().wallclock) else { return };
+        if let Ok(Done::Packed(_, bytes)) = &mut report.outcome {
+            *bytes = bytes::Bytes::from_owner(CountedPack {
+                bytes: bytes.clone(),
+                _count: self.packs.clone(),
+            });
+        }
         let is_last = report.is_last();
         // A shard that has stopped needs no report.
         let _ = report_to.unbounded_send(ShardMail::JobDone(Box::new(report)));
@@ -173,7 +208,7 @@ impl Queue {
 
 /// A queue for each [`Lane`].
 #[derive(Default)]
-struct Lanes([Queue; 3]);
+struct Lanes([Queue; 4]);
 
 impl Lanes {
     fn add(&mut self, waiting: Waiting) {
@@ -195,7 +230,7 @@ impl Lanes {
             |lane| if is_urgent && lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
         let lanes = self.0.iter_mut().enumerate();
         let (_, queue) = lanes
-            .filter(|(_, queue)| !queue.jobs.is_empty() && (!only_urgent || queue.is_urgent()))
+            .filter(|(_, queue)| queue.has_work() && (!only_urgent || queue.is_urgent()))
             .min_by_key(|(lane, queue)| Reverse(queue.waited * weight(*lane)))?;
         queue.waited = 0;
         Some(queue)

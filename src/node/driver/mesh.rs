@@ -72,6 +72,7 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
                 Input::LoginChecked { connection, verdict }
             }
             ShardMail::JobDone(report) => Input::JobDone(report),
+            ShardMail::Bucket(event) => Input::Bucket(event),
             ShardMail::Shutdown => {
                 io.stop_accepting();
                 Input::Shutdown

@@ -39,6 +39,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::backup::source::answer;
+use crate::bucket::requests;
 use crate::disk::budget::{Claim, DiskUser};
 use crate::disk::journal_files::FileKey;
 use crate::disk::journal_page::JournalPage;
@@ -207,6 +208,7 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
             io.helper.dense.remove(group, file);
         }
         Output::RunJob(job) => io.helper.dense.run(job, io.mailbox()),
+        Output::Bucket(it) => requests::send(io.bucket.borrow().as_ref(), *it, io.mailbox()),
         Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {

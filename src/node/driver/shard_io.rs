@@ -86,6 +86,7 @@ pub struct ShardIo {
     pub syncs: SyncQueue,
     pub helper: FileHelper,
     pub post: Post,
+    pub bucket: RefCell<Option<hutong_bucket::Bucket>>,
     /// When the last turn had finished all its outputs.
     turn_end: Cell<Time>,
     /// Questions of the metrics that wait for an answer.
@@ -131,6 +132,7 @@ impl ShardIo {
             syncs: SyncQueue::default(),
             helper,
             post: Post::new(shard, mailboxes),
+            bucket: RefCell::default(),
             turn_end: Cell::new(Time(0)),
             questions: RefCell::default(),
             connections_made: Cell::new(0),
@@ -265,6 +267,8 @@ impl ShardIo {
                 Question::Ends(group, from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
+                Question::Bucket(reply) => _ = reply.try_send(shard.bucket_facts()),
+                Question::Backup(visit, reply) => _ = reply.try_send(shard.tell_backup(&visit)),
                 Question::Readiness(reply) => {
                     let _ = reply.try_send(shard.readiness());
                 }

@@ -239,6 +239,7 @@ impl Core for EchoCore {
             | Input::FromShard { .. }
             | Input::DirectoryMarked { .. }
             | Input::DiskMeasured { .. }
+            | Input::Bucket(_)
             | Input::FilesRead { .. } => {}
         }
     }

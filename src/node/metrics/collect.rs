@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::families::{self, Family};
 use super::lag::ConsumerGroups;
 use super::{NodeFacts, security};
+use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
 use crate::os::process;
@@ -124,6 +125,7 @@ pub fn page(
     let mut page = Page::default();
     node(&mut page, facts);
     security::of_node(&mut page, &facts.security);
+    facts.bucket.iter().for_each(|it| bucket(&mut page, it));
     for (number, report) in reports.iter().enumerate() {
         let shard = number.to_string();
         page.number(families::SHARD_UP, [&shard], report.is_some());
@@ -140,6 +142,9 @@ pub fn page(
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
             dense_files(&mut page, &shard, group);
+            if facts.bucket.is_some() {
+                packs(&mut page, &shard, group);
+            }
         }
         for (group, numbers) in &report.transactions {
             of_transactions(&mut page, [&shard, &group.0.to_string()], numbers);
@@ -323,6 +328,26 @@ fn dense_files(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::PULLED, labels, settled.pulled_bytes);
     page.number(families::DENSE_DAMAGED, labels, settled.damaged);
     page.number(families::MISSING, labels, settled.missing);
+}
+
+fn packs(page: &mut Page, shard: &str, group: &GroupNumbers) {
+    let labels = [shard, &group.group.to_string()];
+    page.number(families::UNPACKED, labels, group.settled.unpacked_bytes);
+    page.number(families::PACK_DELAY, labels, Duration::from_millis(group.settled.pack_delay_ms));
+    page.number(families::LOST_OBJECTS, labels, group.lost_objects);
+}
+
+fn bucket(page: &mut Page, it: &NodeBucket) {
+    for (request, counts) in it.bucket.counts() {
+        page.number(families::BUCKET_REQUESTS, [request], counts.requests);
+        page.number(families::BUCKET_FAILURES, [request], counts.failures);
+        page.number(families::BUCKET_BYTES, [request], counts.bytes);
+    }
+    let health = *it.health();
+    page.number(families::BUCKET_READY, [], health.is_ready);
+    if let Some(ms) = health.backed_up_at_ms {
+        page.number(families::BUCKET_BACKUP, [], Duration::from_millis(ms.unsigned_abs()));
+    }
 }
 
 fn of_transactions(page: &mut Page, labels: [&str; 2], numbers: &TransactionNumbers) {

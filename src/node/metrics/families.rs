@@ -273,6 +273,25 @@ families! {
     MISSING "hutong_group_missing_ranges" Gauge ["shard", "group"]
         "Ranges of offsets that this node lacks now, and must get from another one."
 
+    BUCKET_READY "hutong_bucket_ready" Gauge []
+        "Whether the bucket answers, and has a claim of this cluster."
+    BUCKET_REQUESTS "hutong_bucket_requests_total" Counter ["request"]
+        "Requests to the bucket: `put`, `get`, `list` and `delete`."
+    BUCKET_FAILURES "hutong_bucket_failures_total" Counter ["request"]
+        "Those that were refused, or got no answer."
+    BUCKET_BYTES "hutong_bucket_bytes_total" Counter ["request"]
+        "The bytes of their objects."
+    BUCKET_BACKUP "hutong_bucket_backup_time_seconds" Gauge []
+        "When the newest backup in the bucket was made, or 0. It is absent if backups are off."
+    UNPACKED "hutong_group_unpacked_bytes" Gauge ["shard", "group"]
+        "On the leader, settled records of tiered topics that aren't in the bucket yet."
+    PACK_DELAY "hutong_group_pack_delay_time_seconds" Gauge ["shard", "group"]
+        "How long ago the first of them should have gone there."
+    LOST_OBJECTS "hutong_group_lost_objects" Gauge ["shard", "group"]
+        "Objects in the bucket that were found missing or damaged in the last half hour."
+    TOPIC_PACKED "hutong_topic_bucket_bytes" Gauge ["topic"]
+        "Records in the bucket, of the partitions that this node leads."
+
     TRANSACTIONAL_IDS "hutong_transactional_ids" Gauge ["shard", "group"]
         "Transactional ids whose coordinator is this group."
     TRANSACTIONS_OPEN "hutong_transactions_open" Gauge ["shard", "group"]

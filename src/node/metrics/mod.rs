@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 
 use crate::access::NodeSecurity;
+use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskBudget;
 use crate::http::{self, Answer, Request, Response, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
@@ -54,6 +55,7 @@ pub struct NodeFacts {
     pub shards: Vec<Mailbox>,
     pub security: NodeSecurity,
     pub disk: Arc<DiskBudget>,
+    pub bucket: Option<NodeBucket>,
 }
 
 /// Binds the address that `--metrics` names. Returns the socket and the address.

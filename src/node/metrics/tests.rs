@@ -11,7 +11,8 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
-    let facts = NodeFacts { node: 7, data_dir, shards, security, disk: Arc::default() };
+    let facts =
+        NodeFacts { node: 7, data_dir, shards, security, disk: Arc::default(), bucket: None };
     let scraped = Scraped {
         consumers: LastSeen::default(),
         topics: Topics::default(),

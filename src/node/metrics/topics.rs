@@ -41,6 +41,9 @@ impl Topics {
         for (topic, size) in &self.largest {
             page.number(families::TOPIC_BYTES, [topic], size.bytes);
             page.number(families::TOPIC_SETTLED, [topic], size.settled_bytes);
+            if size.packed_bytes > 0 {
+                page.number(families::TOPIC_PACKED, [topic], size.packed_bytes);
+            }
             if !size.waiting.is_empty() {
                 let ratio = size.dirty_bytes as f64 / size.settled_bytes.max(1) as f64;
                 page.number(families::TOPIC_DIRTY, [topic], ratio);

@@ -17,6 +17,8 @@ use super::repair_at_start::{AtStart, repair_at_start};
 use super::{founding, join, journals_in_use};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
+use crate::bucket::link::NodeBucket;
+use crate::bucket::upkeep;
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
 use crate::config::{ByteSize, Config, CpuPlacement, Timings};
@@ -41,6 +43,7 @@ use crate::os::{channel, host, program};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::boundary::bucket::BucketState;
 use hutong_core::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
 use hutong_protocol::model::ids::{CATALOG_SHARD, ListenerId, NodeId, ShardId, shard_of_group};
@@ -77,6 +80,7 @@ struct ShardStart {
     mail: channel::Receiver<ShardMail>,
     mailboxes: Vec<Mailbox>,
     helper: FileHelper,
+    bucket: Option<hutong_bucket::Bucket>,
     security: NodeSecurity,
     news: flume::Sender<News>,
     /// Disconnected when the node must stop, for a shard that isn't open yet.
@@ -111,6 +115,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     };
     // A mistake in these files must not leave a new data directory behind.
     let security = NodeSecurity::start(&with_stored_shards(&asked))?;
+    let bucket = NodeBucket::open(&asked, matches!(read_facts(&asked.data_dir), Ok(None)))?;
     let (news, inbox) = flume::unbounded();
     start_signals(signals, news.clone(), security.clone())?;
     let keep_waiting = || {
@@ -148,8 +153,9 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
-    let facts =
-        start_shards(config, dir, bound_sockets, durability, &security, &news, &until_dropped)?;
+    let links = (&security, bucket);
+    let facts = start_shards(config, dir, bound_sockets, durability, links, &news, &until_dropped)?;
+    upkeep::start(&facts, config)?;
     let mailboxes = facts.shards.clone();
     if let Some((listener, address)) = metrics {
         metrics::start(listener, facts.clone())?;
@@ -267,7 +273,7 @@ fn start_shards(
     dir: &DataDir,
     bound_sockets: Vec<BoundSockets>,
     durability: Durability,
-    security: &NodeSecurity,
+    (security, bucket): (&NodeSecurity, Option<NodeBucket>),
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<NodeFacts> {
@@ -297,6 +303,7 @@ fn start_shards(
             mail,
             mailboxes: mailboxes.clone(),
             helper: helper.clone(),
+            bucket: bucket.as_ref().map(|it| it.bucket.clone()),
             security: security.clone(),
             news: news.clone(),
             running: running.clone(),
@@ -304,7 +311,7 @@ fn start_shards(
         start_shard(&config.cpus, start)?;
     }
     let (node, data_dir, security) = (config.node_id.0, dir.path().to_path_buf(), security.clone());
-    Ok(NodeFacts { node, data_dir, shards: mailboxes, security, disk: helper.budget })
+    Ok(NodeFacts { node, data_dir, shards: mailboxes, security, disk: helper.budget, bucket })
 }
 
 fn start_shard(cpus: &CpuPlacement, start: ShardStart) -> Result<()> {
@@ -341,6 +348,7 @@ async fn run_shard(mut start: ShardStart) {
         start.mailboxes,
     );
     io.timings.set(start.timings);
+    io.bucket.replace(start.bucket);
     io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
     // Connections are accepted before the shard can serve. It may need other nodes to become able
@@ -412,6 +420,7 @@ fn shard_config(
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
         step_items: hutong_protocol::limits::STEP_ITEMS,
+        bucket: if config.bucket.is_some() { BucketState::Unproven } else { BucketState::None },
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         retention_interval: config.timings.retention,

@@ -42,6 +42,9 @@ impl FeatureLevel {
     pub const SHARED_DISKS: FeatureLevel = FeatureLevel(4);
     /// The first level at which backups list their files with checksums, and retention can be held.
     pub const SAFE_RESTORES: FeatureLevel = FeatureLevel(4);
+    /// The first level with records and backups in a bucket.
+    pub const BUCKETS: FeatureLevel = FeatureLevel(4);
+
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(4);
 

@@ -22,6 +22,19 @@ pub struct Parcel {
     pub batches: Bytes,
 }
 
+impl Parcel {
+    /// Says that these offsets are in the bucket, and so are all before them that still exist.
+    pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
+        let (purged, dropped) = (Offset(i64::MAX), Offset(0));
+        Parcel { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
+    }
+
+    /// Whether it says that.
+    pub fn is_packed(&self) -> bool {
+        *self == Parcel::packed(self.key, self.offsets.clone())
+    }
+}
+
 /// The task that fills parcels.
 #[derive(Debug)]
 pub struct Give {

@@ -6,6 +6,7 @@ pub mod erase;
 pub mod keep;
 pub mod key_map;
 pub mod outcomes;
+pub mod pack;
 pub mod rewrite;
 pub mod settle;
 
@@ -37,6 +38,7 @@ pub enum Lane {
     Settle,
     Rewrite,
     Answer,
+    Pack,
 }
 
 /// A job on the files of one group.
@@ -59,6 +61,7 @@ pub enum Task {
     Erase(erase::Erase),
     Give(copy::Give),
     Store(copy::Store),
+    Pack(pack::Pack),
 }
 
 /// The result of a job, or of one of its pieces.
@@ -96,6 +99,8 @@ pub enum Done {
     Erased(erase::Erased),
     Given(copy::Given),
     Stored,
+    /// A pack, with its bytes.
+    Packed(Directory, bytes::Bytes),
 }
 
 /// Why a job has failed.
@@ -131,7 +136,9 @@ enum Progress {
 impl Job {
     /// A job that hasn't begun. It gathers scattered blocks in `memory_bytes`.
     pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
-        let reader = BlockReader::new(memory_bytes);
+        // A pack keeps all its blocks in memory anyway.
+        let reader =
+            BlockReader::new(if let Task::Pack(it) = &task { it.bytes } else { memory_bytes });
         Job {
             group,
             is_urgent,
@@ -146,6 +153,7 @@ impl Job {
             Task::Settle(_) | Task::Keep(_) => Lane::Settle,
             Task::Rewrite(_) | Task::Check(_) | Task::Erase(_) | Task::Store(_) => Lane::Rewrite,
             Task::Give(_) => Lane::Answer,
+            Task::Pack(_) => Lane::Pack,
         }
     }
 
@@ -162,6 +170,7 @@ impl Job {
                 Task::Erase(task) => Ok(task.advance(self.group, storage)),
                 Task::Give(task) => Ok(task.advance(job_files, storage)),
                 Task::Store(task) => task.advance(job_files, storage),
+                Task::Pack(task) => task.advance(job_files, storage),
             };
             match progress {
                 Ok(Progress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),

@@ -145,12 +145,7 @@ impl Rewrite {
         // A block that was partly clean would count as dirty.
         let turns_dirty = source.round.is_none()
             && source.cleaned.as_ref().is_some_and(|it| it.until() == block.first);
-        let period = |timestamp: i64| timestamp / source.period_ms.max(1);
-        let stays_apart = |open: Block| {
-            period(open.max_timestamp) < period(block.max_timestamp)
-                || u64::from(open.bytes) + batches.len() as u64 > source.joined_bytes_max
-        };
-        if turns_dirty || (!batches.is_empty() && writer.open_block().is_some_and(stays_apart)) {
+        if turns_dirty || source.stays_apart(writer.open_block(), &block, batches) {
             writer.cut(storage)?;
         }
         writer.add(storage, source.key, block.first..block.next, batches, block.max_timestamp)?;
@@ -239,6 +234,15 @@ impl Rewrite {
 }
 
 impl Source {
+    /// Whether these batches of a block must not join the open one.
+    pub(super) fn stays_apart(&self, open: Option<Block>, block: &Block, batches: &[u8]) -> bool {
+        let period = |timestamp: i64| timestamp / self.period_ms.max(1);
+        open.filter(|_| !batches.is_empty()).is_some_and(|open| {
+            period(open.max_timestamp) < period(block.max_timestamp)
+                || u64::from(open.bytes) + batches.len() as u64 > self.joined_bytes_max
+        })
+    }
+
     /// Appends what stays of the next batches to `kept`.
     fn sift(
         &mut self,

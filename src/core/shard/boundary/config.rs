@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::shard::boundary::access::AccessConfig;
+use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::endpoints::Endpoints;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{NodeId, ShardId};
@@ -58,6 +59,8 @@ pub struct ShardConfig {
     pub compaction_keys: usize,
     /// How many items one step of upkeep goes through. Only tests have fewer than `STEP_ITEMS`.
     pub step_items: usize,
+    /// It changes while the shard runs.
+    pub bucket: BucketState,
     /// How many journal bytes are read per second to look for damage. 0 turns that off.
     pub scrub_bytes_per_second: u64,
     /// The number of journal bytes between two checkpoints of a group.
@@ -132,6 +135,7 @@ pub(crate) mod tests {
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
             step_items: hutong_protocol::limits::STEP_ITEMS,
+            bucket: Default::default(),
             scrub_bytes_per_second: 0,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             retention_interval: RETENTION_INTERVAL,

@@ -13,6 +13,8 @@ pub enum DiskUser {
     Readers,
     /// Jobs that a deadline, a full disk or a long journal has made urgent.
     Urgent,
+    /// Reads of the records that go to the bucket.
+    Bucket,
     Backups,
     /// Settling, compaction, and the zeros of new segments.
     Copies,
@@ -21,12 +23,13 @@ pub enum DiskUser {
 
 impl DiskUser {
     /// All users in their order, with their names in metrics.
-    pub const ALL: [(DiskUser, &str); 8] = [
+    pub const ALL: [(DiskUser, &str); 9] = [
         (DiskUser::Journals, "journals"),
         (DiskUser::Repairs, "repairs"),
         (DiskUser::Replicas, "replicas"),
         (DiskUser::Readers, "readers"),
         (DiskUser::Urgent, "urgent"),
+        (DiskUser::Bucket, "bucket"),
         (DiskUser::Backups, "backups"),
         (DiskUser::Copies, "copies"),
         (DiskUser::Scrub, "scrub"),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::dense::Report;
 use crate::journal::source::GroupFiles;
+use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
 pub use hutong_protocol::model::failure::IoFailure;
@@ -52,6 +53,8 @@ pub enum Input<P> {
     DenseRead { read: u64, result: Result<P, IoFailure> },
     /// `Output::RunJob` is done.
     JobDone(Box<Report>),
+    /// `Output::Bucket` is done, or there is news of the bucket.
+    Bucket(Box<BucketEvent>),
     /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
     VoteWritten { group: RaftGroupId, result: Result<(), IoFailure> },
     /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it

@@ -3,6 +3,7 @@
 //! - `input`: every event that can happen to a shard
 //! - `output`: every action that a shard can ask for
 //! - `message`: the messages between the shards of a node
+//! - `bucket`: the requests to a bucket, and their results
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
 //! - `request_ids`: identify the client, node or shard that waits for an answer
@@ -12,6 +13,7 @@
 //! - `disk_user`: the kinds of work that share the disk
 
 pub mod access;
+pub mod bucket;
 pub mod config;
 pub mod disk_user;
 pub mod endpoints;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::dense::{Job, Lane};
+use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::files::FileQuestion;
@@ -67,6 +68,8 @@ pub enum Output<P> {
     /// of its pieces, in their order, and a last one, unless the node stops. A group has one job of
     /// each lane at a time.
     RunJob(Box<Job>),
+    /// Send a request to the bucket, away from the shard's thread.
+    Bucket(Box<BucketRequest>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
     HurryJob { group: RaftGroupId, lane: Lane },
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one

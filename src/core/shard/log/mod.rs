@@ -19,6 +19,7 @@
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
+//! - `packed`: the group's records in the bucket, as this member knows them
 //! - `write_throttle`: slows producers while the journal is far beyond its size
 //! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
 //!   is deleted for its age
@@ -63,6 +64,7 @@ pub mod entry;
 pub mod erasures;
 pub mod marker;
 pub mod outcome;
+pub mod packed;
 pub mod partitions;
 pub mod pending_responses;
 pub mod replay;
@@ -403,6 +405,7 @@ impl<P: Page> Log<P> {
         let end = applied.end;
         self.partitions = partitions;
         self.stores = stores;
+        self.settled.packed.list = None;
         self.leaders.resign();
         self.checkpoint = CheckpointState::new(end);
         self.progress = Progress { append: end, flush: end, received: end, commit: end };
@@ -479,6 +482,10 @@ impl<P: Page> Log<P> {
                         partition.trim(offset);
                     }
                     event(LogEvent::LogStart { partition, request });
+                }
+                ControlItem::State(decided) if decided.kind == states::StateKind::Packs => {
+                    self.settled.packed.apply(&decided.batch.records, &mut self.stores.packs)?;
+                    self.settled.plan_now();
                 }
                 ControlItem::State(decided) => {
                     self.stores.apply(&decided)?;

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::journal::page::Page;
-use crate::metadata::Catalog;
+use crate::metadata::{Catalog, Tiering};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::queues::{self, QueueId};
@@ -199,7 +199,13 @@ fn moves<P: Page>(
             bytes: config.retention_bytes,
         };
         let finished = finished_until(partition, &log.stores.queues, catalog);
-        let offset = retained_from(partition, &log.settled, &retention).min(finished);
+        let mut offset = retained_from(partition, &log.settled, &retention);
+        if config.tiering.deletes_on_disable && !config.tiering.is_on && by_age {
+            let local =
+                retained_from(partition, &log.settled, &local_retention(&config.tiering, now));
+            offset = offset.max(local.min(log.settled.packed.end(partition.key)));
+        }
+        let offset = offset.min(finished);
         if config.drops_finished && finished > partition.log_start() {
             let (partition, offset) = (partition.key, finished);
             moves.push(ControlItem::LogStart { partition, offset, request: None });
@@ -211,6 +217,12 @@ fn moves<P: Page>(
         }
     }
     moves
+}
+
+/// What the disks keep of records that are in the bucket.
+pub(crate) fn local_retention(tiering: &Tiering, now: Now) -> Retention {
+    let timestamp = tiering.local_ms.map(|ms| now.wallclock.0.saturating_sub(ms));
+    Retention { timestamp, bytes: tiering.local_bytes }
 }
 
 /// The offset up to which a partition's queues let retention delete.

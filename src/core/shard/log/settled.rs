@@ -10,11 +10,13 @@ use crate::dense::{Block, Cleaned, Manifest};
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
+use crate::packs;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::output::Output;
 use crate::shard::log::Log;
 use crate::shard::log::erasures::Erasures;
+use crate::shard::log::packed::Packed;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::write_throttle::WriteThrottle;
 use hutong_protocol::model::ids::PartitionKey;
@@ -25,6 +27,9 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug, Default)]
 pub struct Settled {
     pub manifest: Manifest,
+    pub packed: Packed,
+    /// Until this time, the journal and all files stay for a backup.
+    pub pinned_until: Option<Time>,
     /// When the work on the files is planned next, besides with each check of retention.
     pub due: Option<Time>,
     /// Whether records may be missing or flawed. It saves a search through all blocks.
@@ -62,6 +67,10 @@ pub struct SettledMetrics {
     pub damaged: u64,
     /// How many ranges of offsets are missing now.
     pub missing: u64,
+    /// On the leader, the settled bytes that aren't in the bucket yet, and how long ago the first
+    /// of them should have gone there.
+    pub unpacked_bytes: u64,
+    pub pack_delay_ms: u64,
 }
 
 /// What the compaction of a partition waits for.
@@ -83,6 +92,8 @@ pub enum Waits {
     Space,
     /// Some of its records are missing or damaged.
     Repair,
+    /// Its oldest records are in the bucket, from a time when it wasn't compacted.
+    Bucket,
 }
 
 impl Waits {
@@ -97,6 +108,7 @@ impl Waits {
             Waits::Turn => "turn",
             Waits::Space => "space",
             Waits::Repair => "repair",
+            Waits::Bucket => "bucket",
         }
     }
 }
@@ -109,6 +121,8 @@ pub struct Kept {
     pub settled_bytes: u64,
     /// The settled bytes that no compaction has reached.
     pub dirty_bytes: u64,
+    /// On the leader, its batches in the bucket.
+    pub packed_bytes: u64,
     pub waits: Option<Waits>,
 }
 
@@ -121,7 +135,8 @@ impl Settled {
     }
 
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
-    pub(crate) fn adopt(&mut self, partitions: &Partitions) {
+    pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::Store) {
+        self.packed = Packed::new(packs);
         self.trim(partitions);
         (self.unsaved, self.saving, self.outlines) = Default::default();
         partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
@@ -170,12 +185,37 @@ impl Settled {
         }
     }
 
-    /// The offsets of a partition that neither the journal nor an intact block has.
+    /// The offsets of a partition that are in no journal, no intact block and no pack.
     pub fn missing(&self, partition: &Partition) -> Vec<Range<Offset>> {
-        let (key, start) = (partition.key, partition.log_start());
+        let key = partition.key;
+        let start = partition.log_start().max(self.packed.end(key));
         // Readers prefer blocks to the journal, so all of them must be intact.
         let covered = self.manifest.end(key).max(start);
         self.manifest.missing(key, start..covered.max(partition.journal_from()))
+    }
+
+    /// Whether an offset is in the bucket, and in no intact block on this disk.
+    #[inline]
+    pub(crate) fn is_only_packed(&self, key: PartitionKey, offset: Offset) -> bool {
+        offset < self.packed.end(key)
+            && self
+                .manifest
+                .find(key, offset)
+                .is_none_or(|block| self.manifest.flaw(block).is_some())
+    }
+
+    /// The offsets before `until` that only the journal has.
+    pub(crate) fn unsettled(&self, partition: &Partition, until: Offset) -> Vec<Range<Offset>> {
+        let from = partition.journal_from().max(self.packed.end(partition.key));
+        self.manifest.missing(partition.key, from..until)
+    }
+
+    /// The offset from which this disk has all records of a partition.
+    pub(crate) fn local_start(&self, partition: &Partition) -> Offset {
+        let (key, start) = (partition.key, partition.log_start());
+        let gaps =
+            self.manifest.missing(key, start..self.packed.end(key).min(partition.journal_from()));
+        gaps.last().map_or(start, |gap| gap.end)
     }
 
     /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
@@ -222,7 +262,10 @@ impl Settled {
 
     /// It is on disk.
     pub(crate) fn on_checkpoint_written(&mut self) {
-        if !self.saving.is_empty() || !self.unsaved.is_empty() {
+        if self.packed.on_checkpoint_written()
+            || !self.saving.is_empty()
+            || !self.unsaved.is_empty()
+        {
             self.plan_now();
         }
         self.saving.clear();
@@ -239,10 +282,21 @@ impl Settled {
         partition: &Partition,
         retention: &Retention,
     ) -> Option<Offset> {
-        let mut behind = self.manifest.bytes(partition.key);
-        let blocks = self.manifest.blocks_from(partition.key, Offset(0));
-        let mut next = partition.log_start();
-        behind += partition.journal_bytes_from(blocks.last()?.next);
+        let (key, packed_end) = (partition.key, self.packed.end(partition.key));
+        let blocks = self.manifest.blocks_from(key, packed_end);
+        let end = self.manifest.end(key).max(packed_end);
+        if end == Offset(0) {
+            return None;
+        }
+        let settled =
+            if packed_end == Offset(0) { self.manifest.bytes(key) } else { bytes_of(blocks) };
+        let mut behind = settled + partition.journal_bytes_from(end);
+        // A block across the packed end must not count twice.
+        let across = bytes_of(blocks.first().filter(|block| block.first < packed_end));
+        let mut next = self.packed.retained_from(partition, retention, behind - across);
+        if next < packed_end {
+            return Some(next);
+        }
         for block in blocks.iter().take_while(|block| block.next <= partition.high_watermark()) {
             behind -= u64::from(block.bytes);
             // An empty block says nothing about the age of missing records before it.
@@ -300,6 +354,14 @@ impl<P: Page> Log<P> {
             .map(Cleaned::until)
             .map_or(settled_bytes, |until| bytes_of(manifest.blocks_from(key, until)));
         let bytes = settled_bytes + partition.journal_bytes_from(manifest.end(key));
-        Kept { bytes, settled_bytes, dirty_bytes, waits: self.settled.waits.get(&key).copied() }
+        let list = self.settled.packed.list.as_ref().filter(|_| self.is_serving());
+        let packed_bytes = list.map_or(0, |list| list.bytes(key));
+        Kept {
+            bytes,
+            settled_bytes,
+            dirty_bytes,
+            packed_bytes,
+            waits: self.settled.waits.get(&key).copied(),
+        }
     }
 }

@@ -7,6 +7,7 @@
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
 use crate::journal::page::Page;
+use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
 use crate::shard::log::Log;
@@ -21,6 +22,7 @@ pub enum StateKind {
     ConsumerGroups = 16,
     Transactions = 17,
     Queues = 18,
+    Packs = 19,
 }
 
 /// The committed state of each kind.
@@ -29,6 +31,7 @@ pub struct Stores {
     pub consumer_groups: coordinator::Store,
     pub transactions: transactions::Store,
     pub queues: queues::Store,
+    pub packs: packs::Store,
     /// The consumer groups of the checkpoint that is being encoded.
     pub(super) draft: Option<coordinator::store::Draft>,
 }
@@ -111,8 +114,8 @@ impl Lead for queues::Leader {
 }
 
 impl StateKind {
-    pub(crate) const ALL: [StateKind; 3] =
-        [StateKind::ConsumerGroups, StateKind::Transactions, StateKind::Queues];
+    pub(crate) const ALL: [StateKind; 4] =
+        [StateKind::ConsumerGroups, StateKind::Transactions, StateKind::Queues, StateKind::Packs];
 
     /// The kind of the runs that hold its records.
     pub(crate) fn run(self) -> RunKind {
@@ -120,6 +123,7 @@ impl StateKind {
             StateKind::ConsumerGroups => RunKind::Coordinator,
             StateKind::Transactions => RunKind::Transactions,
             StateKind::Queues => RunKind::Queues,
+            StateKind::Packs => RunKind::Packs,
         }
     }
 
@@ -129,6 +133,7 @@ impl StateKind {
             StateKind::ConsumerGroups => "consumer groups",
             StateKind::Transactions => "transactions",
             StateKind::Queues => "queues",
+            StateKind::Packs => "packs",
         }
     }
 }
@@ -139,6 +144,7 @@ impl Stores {
             StateKind::ConsumerGroups => &self.consumer_groups,
             StateKind::Transactions => &self.transactions,
             StateKind::Queues => &self.queues,
+            StateKind::Packs => &self.packs,
         }
     }
 
@@ -147,6 +153,7 @@ impl Stores {
             StateKind::ConsumerGroups => &mut self.consumer_groups,
             StateKind::Transactions => &mut self.transactions,
             StateKind::Queues => &mut self.queues,
+            StateKind::Packs => &mut self.packs,
         }
     }
 
@@ -160,6 +167,8 @@ impl Stores {
             StateKind::ConsumerGroups => self.apply_consumer_groups(&batch.records),
             StateKind::Transactions => self.apply_transactions(&batch.records),
             StateKind::Queues => self.queues.apply_all(&batch.records),
+            StateKind::Packs => packs::Record::decode_all(&batch.records)
+                .try_for_each(|record| record.map(|it| _ = self.packs.apply(&it))),
         };
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
@@ -212,6 +221,8 @@ impl Leaders {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
             StateKind::Queues => self.queues.is_held_in(term),
+            // No client waits for these, and `settle` finds them in the store.
+            StateKind::Packs => false,
         }
     }
 }

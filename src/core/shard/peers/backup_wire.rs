@@ -1,9 +1,13 @@
 //! The bytes of the questions of `hutong cluster backup`, and of their answers. It asks a node for
 //! the files of a group, and all shards for a *cut*: their last committed entries.
 
+use crate::packs::Span;
 use crate::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
 use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
+use hutong_protocol::model::codec::{
+    DecodeError, Reader, put_list, put_option, read_all, read_list,
+};
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Term};
 
@@ -123,5 +127,44 @@ impl GroupCut {
             });
         }
         Ok(all)
+    }
+}
+
+/// What a leader says of its group's objects in the bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupPacks {
+    pub group: RaftGroupId,
+    /// The last entry, committed or not.
+    pub appended: LogIndex,
+    /// Only group 0 knows the cluster's owner.
+    pub owner: Option<u64>,
+    /// The number of the next object, and the objects that count.
+    pub next: u32,
+    pub spans: Vec<Span>,
+}
+
+impl GroupPacks {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.group.0.to_le_bytes());
+        out.extend(self.appended.0.to_le_bytes());
+        put_option(out, self.owner, |out, owner| out.extend(owner.to_le_bytes()));
+        out.extend(self.next.to_le_bytes());
+        put_list(out, &self.spans, |out, span| span.encode(out));
+    }
+
+    /// Reads the answer of a shard.
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupPacks>, DecodeError> {
+        let all = read_all(bytes, |it| {
+            let (group, appended) = (RaftGroupId(it.u32()?), LogIndex(it.u64()?));
+            let (owner, next) = (it.option(Reader::u64)?, it.u32()?);
+            Ok(GroupPacks {
+                group,
+                appended,
+                owner,
+                next,
+                spans: read_list(it, usize::MAX, Span::decode)?,
+            })
+        });
+        all.collect()
     }
 }

@@ -83,7 +83,7 @@ const FAREWELL: Duration = Duration::from_secs(10);
 
 /// The connections of this shard to shards of other nodes.
 pub struct Peers<P> {
-    hello: Hello,
+    pub(crate) hello: Hello,
     /// Whether this node's data directory couldn't be marked for a level.
     mark_fails: bool,
     /// The nodes of the cluster.

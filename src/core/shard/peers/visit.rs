@@ -42,6 +42,12 @@ const PULSE: u8 = 10;
 const BALANCE: u8 = 11;
 const FILES: u8 = 12;
 const CUT: u8 = 13;
+const PACKS: u8 = 14;
+const PIN: u8 = 15;
+const LOST: u8 = 16;
+
+/// The first version of the protocol with the requests about a bucket.
+const BUCKET_FROM: u16 = 10;
 
 /// The first version of the protocol with [`Change::Balance`], with the requests of a backup, and
 /// with the nodes' numbers of shards and racks in a layout.
@@ -66,6 +72,13 @@ pub enum Visit {
     /// Asks for the shard's [`GroupCut`](super::backup_wire::GroupCut)s. For so many milliseconds
     /// from now, the shard lets no client end a transaction.
     Cut { hold_ms: u32 },
+    /// Asks for the [`GroupPacks`](super::backup_wire::GroupPacks) of the groups that the shard
+    /// leads.
+    Packs,
+    /// For so many milliseconds from now, the shard keeps its journals and files for this backup.
+    Pin { backup: u64, ms: u32 },
+    /// Tells a group's leader that an object is missing in the bucket.
+    Lost { group: RaftGroupId, number: u32 },
     /// A request in another version of the protocol.
     Foreign { version: u16 },
 }
@@ -181,6 +194,7 @@ impl Visit {
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
+            Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => BUCKET_FROM,
             Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
             Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
             Visit::Change(Change::Balance { .. }) | Visit::Files { .. } | Visit::Cut { .. } => {
@@ -197,6 +211,17 @@ impl Visit {
         match self {
             Visit::Foreign { .. } => {}
             Visit::Pulse => out.push(PULSE),
+            Visit::Packs => out.push(PACKS),
+            Visit::Pin { backup, ms } => {
+                out.push(PIN);
+                out.extend(backup.to_le_bytes());
+                out.extend(ms.to_le_bytes());
+            }
+            Visit::Lost { group, number } => {
+                out.push(LOST);
+                out.extend(group.0.to_le_bytes());
+                out.extend(number.to_le_bytes());
+            }
             Visit::Join { cluster_id, node, level } => {
                 out.push(JOIN);
                 out.extend(node.0.to_le_bytes());
@@ -275,6 +300,13 @@ impl Visit {
                 question: FileQuestion::decode(&mut reader)?,
             },
             CUT if version >= BALANCE_FROM => Visit::Cut { hold_ms: reader.u32()? },
+            PACKS if version >= BUCKET_FROM => Visit::Packs,
+            PIN if version >= BUCKET_FROM => {
+                Visit::Pin { backup: reader.u64()?, ms: reader.u32()? }
+            }
+            LOST if version >= BUCKET_FROM => {
+                Visit::Lost { group: reader.group()?, number: reader.u32()? }
+            }
             ENDS => Visit::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
             _ => return Err(NotUnderstood),
         };
@@ -457,6 +489,9 @@ mod tests {
             Visit::Change(Change::Balance { epoch: 7 << 40 }),
             Visit::Ends { group: RaftGroupId(3), from: 4096 },
             Visit::Pulse,
+            Visit::Packs,
+            Visit::Pin { backup: 7, ms: 9 },
+            Visit::Lost { group: RaftGroupId(2), number: 3 },
             Visit::Cut { hold_ms: 7 },
             Visit::Files { group: RaftGroupId(3), question: FileQuestion::List },
             Visit::Files {

@@ -126,7 +126,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Frees the segments that no partition and no other member needs. Returns how many were freed.
     pub fn trim(&mut self) -> usize {
-        match self.is_filling() {
+        match self.is_filling() || self.log.settled.pinned_until.is_some() {
             true => 0,
             false => retention::trim(&mut self.log, self.snapshots.pin()),
         }

@@ -116,6 +116,8 @@ pub struct GroupNumbers {
     pub dense_bytes: u64,
     /// What the jobs on them have done.
     pub settled: SettledMetrics,
+    /// How many of its objects in the bucket were found missing or damaged.
+    pub lost_objects: usize,
 }
 
 impl<P: Page> Shard<P> {
@@ -213,6 +215,7 @@ impl<P: Page> RaftGroup<P> {
             dense_files: self.log.settled.manifest.file_count(),
             dense_bytes: self.log.settled.manifest.file_bytes(),
             settled: self.log.settled.metrics,
+            lost_objects: self.log.settled.packed.lost.len(),
         }
     }
 

@@ -40,6 +40,8 @@ pub struct TopicSize {
     pub settled_bytes: u64,
     /// The settled bytes that no compaction has reached.
     pub dirty_bytes: u64,
+    /// Their batches in the bucket, as far as this node leads them.
+    pub packed_bytes: u64,
     /// How many partitions wait for each thing. It is empty unless the topic is compacted.
     pub waiting: BTreeMap<&'static str, u64>,
 }
@@ -50,6 +52,7 @@ impl TopicSize {
         self.bytes += other.bytes;
         self.settled_bytes += other.settled_bytes;
         self.dirty_bytes += other.dirty_bytes;
+        self.packed_bytes += other.packed_bytes;
         for (what, partitions) in &other.waiting {
             *self.waiting.entry(what).or_default() += partitions;
         }
@@ -73,6 +76,7 @@ impl<P: Page> Shard<P> {
             sum.bytes += kept.bytes;
             sum.settled_bytes += kept.settled_bytes;
             sum.dirty_bytes += kept.dirty_bytes;
+            sum.packed_bytes += kept.packed_bytes;
             if topic.config.compaction.is_some() {
                 *sum.waiting.entry(kept.waits.map_or("nothing", Waits::name)).or_default() += 1;
             }

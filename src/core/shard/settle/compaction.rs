@@ -72,6 +72,10 @@ impl<P: Page> Settle<'_, P> {
     ) -> Result<Due, Option<Waits>> {
         let (key, end, settled) =
             (partition.key, partition.high_watermark(), &self.group.log.settled);
+        // A pack keeps its values, so their tombstones must stay.
+        if partition.log_start() < settled.packed.end(key) {
+            return Err(Some(Waits::Bucket));
+        }
         if !settled.may_lack && settled.manifest.is_clean(key) {
             return Err((partition.journal_from() < end).then_some(Waits::Settling));
         }

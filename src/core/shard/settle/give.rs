@@ -81,6 +81,12 @@ impl<P: Page> Settle<'_, P> {
             dropped: Offset(0),
             batches: Bytes::new(),
         };
+        // And that these are in the bucket.
+        let packed = Parcel::packed(
+            key,
+            start..self.group.log.stores.packs.end(key).clamp(start, offsets.end),
+        );
+        let start = packed.offsets.end;
         let purged = manifest.cleaned(key).map_or(Offset(0), Cleaned::purged);
         let dropped = manifest.cleaned(key).map_or(Offset(0), |cleaned| cleaned.dropped);
         let blocks = manifest.blocks_from(key, start).iter();
@@ -92,7 +98,10 @@ impl<P: Page> Settle<'_, P> {
                 let (offsets, batches) = (first..next, Bytes::new());
                 (Parcel { key, offsets, max_timestamp, purged, dropped, batches }, Some(block))
             });
-        [(deleted, None)].into_iter().chain(kept).filter(|(it, _)| !it.offsets.is_empty())
+        [(deleted, None), (packed, None)]
+            .into_iter()
+            .chain(kept)
+            .filter(|(it, _)| !it.offsets.is_empty())
     }
 
     pub(super) fn on_given(&mut self, Given { parcels, rotten }: Given) {

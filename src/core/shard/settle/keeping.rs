@@ -15,6 +15,7 @@ use crate::dense::{Block, Class};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::erasures::ERASING_FROM;
+use crate::shard::settle::bucket::leaves_soon;
 use crate::shard::settle::{COMPLAINT_PAUSE, Settle, settings};
 use hutong_protocol::limits::{KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES};
 use hutong_protocol::model::failure::IoFailure;
@@ -172,7 +173,12 @@ impl<P: Page> Settle<'_, P> {
         let (now, next) = (self.now.time, self.plan.keeping.next_thinning);
         let gives_way = now < if is_late { next + GIVING_WAY_MAX } else { next };
         let file = self.kept_to_thin_out().filter(|_| !gives_way || self.is_crowded());
-        let has_begun = file.is_some_and(|file| self.copy_blocks(&[file], is_worth_a_copy, false));
+        let (catalog, may_wait) = (self.catalog, self.owner().is_some() && !self.is_crowded());
+        let is_wanted = |key, block: &Block, file: &File| {
+            let leaves = may_wait && file.class == Class::Segment && leaves_soon(catalog, key);
+            !leaves && is_worth_a_copy(block, file)
+        };
+        let has_begun = file.is_some_and(|file| self.copy_blocks(&[file], is_wanted, false));
         if has_begun {
             (self.plan.keeping.thinning_since, self.plan.keeping.next_thinning) = (Some(now), now);
         }

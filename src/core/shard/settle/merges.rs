@@ -96,14 +96,14 @@ impl<P: Page> Settle<'_, P> {
     fn copy_file(&mut self, file: DenseId) -> bool {
         let frees_space =
             frees_over(FULL_DISK_PART, &self.group.log.settled.manifest.files()[&file]);
-        self.copy_blocks(&[file], |_, _| true, frees_space)
+        self.copy_blocks(&[file], |_, _, _| true, frees_space)
     }
 
     fn merge(&mut self, is_late: bool) -> bool {
         if let Some(file) = self.wasteful_file() {
             self.copy_file(file)
         } else if let Some(files) = self.thin_files() {
-            self.copy_blocks(&files, |_, _| true, false)
+            self.copy_blocks(&files, |_, _, _| true, false)
         } else {
             self.thin_out(is_late)
         }
@@ -114,7 +114,7 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn copy_blocks(
         &mut self,
         chosen: &[DenseId],
-        is_wanted: fn(&Block, &File) -> bool,
+        is_wanted: impl Fn(PartitionKey, &Block, &File) -> bool,
         frees_space: bool,
     ) -> bool {
         let manifest = &self.group.log.settled.manifest;
@@ -122,7 +122,7 @@ impl<P: Page> Settle<'_, P> {
         let mut class = Some(first.class).filter(|class| !class.is_kept());
         for (key, blocks) in manifest.partitions() {
             let blocks =
-                blocks.iter().filter(|it| chosen.contains(&it.file) && is_wanted(it, first));
+                blocks.iter().filter(|it| chosen.contains(&it.file) && is_wanted(key, it, first));
             let (blocks, own) = (Vec::from_iter(blocks.copied()), class_of(self.catalog, key));
             if !blocks.is_empty() && (own == *class.get_or_insert(own) || !first.class.is_kept()) {
                 sources.push(self.source(key, blocks));

@@ -10,6 +10,7 @@
 //! - `merges`: which files are merged or rewritten
 //! - `compaction`, `tombstones`: which partitions are compacted, and when their tombstones go
 //! - `erasing`: takes the values that compaction has removed off the disk
+//! - `bucket/`: moves records to the bucket, and frees the disk of them
 //! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
 //! - `damage`: damaged blocks, and the scrub of dense files
 //! - `room`: frees space for a snapshot that doesn't fit on the disk
@@ -37,6 +38,7 @@ use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time};
 
 mod ages;
+mod bucket;
 mod compaction;
 mod damage;
 mod erasing;
@@ -76,6 +78,7 @@ pub struct Plan {
     dead: Vec<DenseId>,
     next_complaint: Time,
     passes: passes::Passes,
+    bucket: bucket::Work,
     keeping: keeping::Keeping,
     /// The first record of each partition that no round has reached.
     dirty: ages::Ages,
@@ -94,6 +97,11 @@ impl Plan {
     /// Whether no job is under way.
     pub(crate) fn is_quiet(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// Whether it writes a pack anew.
+    pub(crate) fn is_repacking(&self) -> bool {
+        self.bucket.is_repacking()
     }
 
     /// Whether [`Settle::step`] has something to do.
@@ -130,6 +138,8 @@ pub struct Settle<'a, P> {
     pub config: &'a ShardConfig,
     /// How many groups share the shard's journal bytes and memory.
     pub group_count: usize,
+    /// Only one of them at a time writes a pack anew, since that takes the memory of the old one.
+    pub may_repack: bool,
     pub catalog: &'a Catalog,
     pub group: &'a mut RaftGroup<P>,
     pub plan: &'a mut Plan,
@@ -142,6 +152,7 @@ impl<P: Page> Settle<'_, P> {
     /// Removes what is no longer needed, and begins the jobs that are due.
     pub fn plan(&mut self) {
         self.group.log.settled.due = None;
+        self.check_pin();
         if self.group.following.is_closed() || !self.plan.reports.is_empty() {
             return;
         }
@@ -164,6 +175,9 @@ impl<P: Page> Settle<'_, P> {
             return;
         }
         self.group.log.follow_erasures(self.catalog, self.outputs);
+        let mut notes = notes::ForBucket::default();
+        self.look_for_bucket(slots.clone(), &mut notes);
+        self.plan_bucket(notes);
         self.erase_journal();
         self.settle(None);
         let ripe = self.group.log.settled.manifest.partitions();
@@ -209,11 +223,15 @@ impl<P: Page> Settle<'_, P> {
 
     fn remove_dead_files(&mut self) {
         self.plan.dead.extend(self.group.log.settled.manifest.take_dead());
+        if self.group.log.settled.pinned_until.is_some() {
+            return;
+        }
         if !self.plan.dead.is_empty() {
             self.on_room();
         }
-        let (group, Plan { dead, in_use, .. }) = (self.group.log.id, &mut *self.plan);
-        let unused = dead.extract_if(.., |file| !in_use.contains(file));
+        let (group, Plan { dead, in_use, bucket, .. }) = (self.group.log.id, &mut *self.plan);
+        let unused =
+            dead.extract_if(.., |file| !in_use.contains(file) && !bucket.in_use.contains(file));
         self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
     }
 

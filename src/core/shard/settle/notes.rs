@@ -1,5 +1,8 @@
 //! What a look at a group's partitions has found for its plan.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use crate::dense::jobs::rewrite::Round;
 use crate::dense::jobs::settle::Settler;
 use crate::shard::log::settled::Waits;
@@ -19,6 +22,28 @@ pub(super) struct Review {
     /// The most pressing rounds.
     pub due: Vec<Due>,
     pub waits: Vec<(PartitionKey, Waits)>,
+    pub bucket: ForBucket,
+}
+
+/// The leader's notes about the bucket.
+#[derive(Debug, Default)]
+pub(super) struct ForBucket {
+    /// The partitions that take part in the next packs, by the class of their retention.
+    pub classes: BTreeMap<Option<u32>, Unpacked>,
+    /// The settled bytes that aren't in the bucket, also those of the other partitions.
+    pub bytes: u64,
+    /// The partitions whose packed records are all deleted.
+    pub emptied: Vec<PartitionKey>,
+}
+
+/// Partitions that may share a pack.
+#[derive(Debug, Default)]
+pub(super) struct Unpacked {
+    pub keys: Vec<PartitionKey>,
+    /// Their bytes that aren't on their way yet.
+    pub bytes: u64,
+    /// The longest time that one has waited, since it takes part.
+    pub waited: Duration,
 }
 
 /// The notes for the next pass.

@@ -375,7 +375,7 @@ impl<P: Page> Settle<'_, P> {
         let Some(old) = partition.oldest_position().filter(|old| *old < next.entry) else {
             return false;
         };
-        if !log.settled.manifest.missing(key, partition.journal_from()..next.offset).is_empty() {
+        if !log.settled.unsettled(partition, next.offset).is_empty() {
             return false;
         }
         log.settled.released(key, old, partition.journal_from());

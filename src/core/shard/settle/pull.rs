@@ -197,8 +197,7 @@ impl<P: Page> Settle<'_, P> {
                 self.plan.pull.lost_entry = Some(lost);
                 let next = partition.index.landmark_behind(lost, partition.log_end());
                 let (key, end) = (partition.key, next.offset.min(partition.high_watermark()));
-                let missing =
-                    self.group.log.settled.manifest.missing(key, partition.journal_from()..end);
+                let missing = self.group.log.settled.unsettled(partition, end);
                 wanted.extend(missing.into_iter().map(|offsets| (key, offsets)));
                 places.extend((end == next.offset).then_some((key, next)));
             }
@@ -247,6 +246,10 @@ impl<P: Page> Settle<'_, P> {
     fn take_parcel(&mut self, visit: &mut Visit, mut parcel: Parcel) -> bool {
         let forgotten = self.forgotten(parcel.key).end;
         let (key, settled) = (parcel.key, &mut self.group.log.settled);
+        if parcel.is_packed() {
+            settled.packed.hear_of(key, parcel.offsets.end);
+            return true;
+        }
         let own = settled.manifest.cleaned(key).cloned().unwrap_or_default();
         let replacing = self.plan.pull.replacing.get(&key).copied().unwrap_or_default();
         let dropped = own.dropped.max(replacing).max(forgotten);

@@ -13,7 +13,7 @@ use hutong_protocol::model::failure::IoFailure;
 impl<P: Page> Settle<'_, P> {
     /// A job is over, or a piece of it.
     pub(crate) fn on_report(&mut self, report: Report) {
-        if report.lane == Lane::Answer {
+        if matches!(report.lane, Lane::Answer | Lane::Pack) {
             return self.finish(report);
         }
         // Other jobs change which records a pass must copy.
@@ -60,6 +60,7 @@ impl<P: Page> Settle<'_, P> {
                 self.plan.in_use.clear();
                 self.plan.keeping.thinning_since = None;
             }
+            Lane::Pack => self.plan.bucket.in_use.clear(),
             Lane::Answer => {}
         }
         if lane != Lane::Answer {
@@ -85,6 +86,8 @@ impl<P: Page> Settle<'_, P> {
             Ok(Done::Checked(checked)) => self.on_checked(&checked),
             Ok(Done::Erased(erased)) => self.on_erased(erased),
             Ok(Done::Given(given)) => self.on_given(given),
+            Ok(Done::Packed(directory, bytes)) => self.on_packed(directory, bytes),
+            Err(stop) if lane == Lane::Pack => self.on_unpacked(stop),
             Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
             Err(Stop::Io(failure)) => self.on_failure(lane, &failure),
         }

@@ -47,6 +47,7 @@ impl<P: Page> Settle<'_, P> {
             let slots = review.due.iter().filter_map(|due| log.partitions.slot(due.key));
             let slots = Vec::from_iter(slots.map(|slot| slot.0 as usize));
             self.remove_dead_files();
+            self.plan_bucket(review.bucket);
             self.ask_about_tombstones(review.ripe);
             let due = self.due_rounds(slots, &mut Vec::new());
             return self.plan_rewrites(due);
@@ -73,6 +74,7 @@ impl<P: Page> Settle<'_, P> {
                 found.early.extend(self.settlers(slots.clone(), false));
             }
         }
+        self.look_for_bucket(slots.clone(), &mut review.bucket);
         let partitions = self.group.log.partitions.within(slots.clone());
         review.ripe.extend(partitions.filter_map(|it| self.question(it.key)));
         review.due.extend(self.due_rounds(slots, &mut review.waits));

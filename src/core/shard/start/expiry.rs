@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::dense::Manifest;
 use crate::metadata::broker_config::RETENTION_HOLD;
 use crate::metadata::{Catalog, Command, ConfigChange};
+use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::packed::Packed;
 use crate::shard::log::retention::{finished_until, retained_from};
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::release::FeatureLevel;
@@ -31,6 +33,8 @@ impl Expired {
     pub fn add(&mut self, group: &Checkpoint, manifest: Manifest, catalog: &Catalog, now: i64) {
         let mut settled = Settled::default();
         settled.manifest = manifest;
+        settled.packed = Packed::new(&group.stores.packs);
+        settled.packed.list = Some(PackList::new(&group.stores.packs));
         for partition in group.partitions.iter() {
             let Some((topic, _)) = catalog.partition(partition.key) else { continue };
             let timestamp = topic.config.retention_ms.map(|ms| now.saturating_sub(ms));

@@ -28,6 +28,8 @@ pub(super) fn fence(
     let producer_id = groups.values().flat_map(producer_ids).filter(|id| *id < MADE_UP_FROM).max();
     catalog.pass(producer_id, groups.values().flat_map(partition_keys).max());
     groups.values_mut().for_each(|it| it.stores.queues.go_back_to(catalog.version));
+    // The original may still write to the bucket, under the same numbers.
+    groups.values_mut().for_each(|it| it.stores.packs.owner = None);
     let mut allocate = |count| match catalog.apply(&Command::AllocateProducerIds { count }) {
         Ok(Applied::ProducerIds { first, .. }) => Ok(first),
         Ok(other) => unreachable!("a block of producer ids is {other:?}"),
@@ -50,5 +52,9 @@ fn producer_ids(group: &Checkpoint) -> impl Iterator<Item = i64> {
 fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
     let consumers = group.stores.consumer_groups.groups();
     let of_offsets = consumers.flat_map(|(_, it)| it.offsets.keys().chain(it.staged.keys()));
-    group.partitions.iter().map(|partition| partition.key).chain(of_offsets.copied())
+    group
+        .partitions
+        .iter()
+        .map(|partition| partition.key)
+        .chain(of_offsets.chain(group.stores.packs.ends.keys()).copied())
 }

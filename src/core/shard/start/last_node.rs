@@ -67,6 +67,8 @@ pub struct Alone {
     pub emptied_coordinators: Vec<RaftGroupId>,
     /// Whether any partition has a record.
     pub has_records: bool,
+    /// Whether any has records in a bucket.
+    pub has_packs: bool,
     pub partitions: usize,
     pub consumer_groups: usize,
     pub users: usize,
@@ -192,6 +194,7 @@ impl LastNode<'_> {
         for (group, mut checkpoint) in settled.into_iter().filter(|(it, _)| all.contains(it)) {
             forget_unknown(&mut checkpoint, &catalog);
             alone.consumer_groups += checkpoint.stores.consumer_groups.groups().count();
+            alone.has_packs |= checkpoint.has_packs();
             alone.has_records |=
                 checkpoint.partitions.iter().any(|it| it.log_start() < it.log_end());
             if group == CATALOG_GROUP {

@@ -55,7 +55,7 @@ pub(crate) fn open_group<P: Page>(
         opened.notes.push((LogLevel::Info, line));
     }
     if !opened.group.is_filling() {
-        settled.adopt(&opened.group.log.partitions);
+        settled.adopt(&opened.group.log.partitions, &opened.group.log.stores.packs);
     }
     opened.group.log.settled = settled;
     Ok(opened)

@@ -63,6 +63,8 @@ impl Progress {
                 }
             }
             StateKind::Queues => return kept_of_queues(records),
+            // These may follow from a deletion. The copy has the blocks of the new packs anyway.
+            StateKind::Packs => {}
         }
         Ok(kept)
     }

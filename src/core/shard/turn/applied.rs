@@ -36,6 +36,7 @@ impl<P: Page> Shard<P> {
                     let raft_group = self.groups.at(index).log.id;
                     self.sharing(now).applied(raft_group, batch);
                 }
+                LogEvent::State { kind: StateKind::Packs, .. } => {}
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
                     self.shares.on_committed(partition);

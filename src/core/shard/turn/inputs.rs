@@ -38,6 +38,7 @@ impl<P: Page> Shard<P> {
                 ReadFor::Repair => self.repair().on_repair_read(read, result.ok(), now),
             },
             Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
+            Input::Bucket(event) => self.on_bucket(*event, now),
             Input::JobDone(report) => {
                 self.settle(report.group, now, |settle| settle.on_report(*report));
             }

@@ -13,6 +13,7 @@
 //! - `applied`: what changes in the shard when entries are applied
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
 //!   whole shard
+//! - `bucket`: the results of requests to the bucket, and news of it
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
 //! - `steps`: spreads large upkeep over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
@@ -32,6 +33,7 @@ use hutong_protocol::model::time::Now;
 
 pub mod access;
 mod applied;
+mod bucket;
 mod dispatch;
 mod first_settings;
 mod groups;
@@ -59,7 +61,7 @@ impl<P: Page> Shard<P> {
     /// Does one turn.
     pub fn advance(&mut self, now: Now) {
         // Disks and the other shards of this node have finished something, or have sent messages.
-        self.fetches.begin_turn(now.wallclock);
+        self.fetches.begin_turn(now);
         self.take_inputs();
         self.again = false;
         // This node may have lost a group, or have become its leader, since the last turn.
@@ -87,6 +89,7 @@ impl<P: Page> Shard<P> {
         self.apply_retention(now);
         // Records that stay leave the journals for dense files.
         self.plan_settling(now);
+        self.load_pack_lists(now);
         // Sessions follow changed users and ACLs, and logins that take too long end.
         self.tend_access(now);
         // A new layout may give this node groups. Changes of the catalog go to the node that leads

@@ -55,6 +55,7 @@ impl<P: Page> Shard<P> {
             allowed: self.allowed_on_files(now),
             config: &self.config,
             group_count: self.groups.len(),
+            may_repack: !self.settling.iter().any(|(id, plan)| *id != group && plan.is_repacking()),
             catalog: &self.control.catalog,
             group: self.groups.get_mut(group)?,
             plan: self.settling.entry(group).or_default(),

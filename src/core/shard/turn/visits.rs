@@ -10,10 +10,11 @@ use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
-use crate::shard::peers::backup_wire::GroupCut;
+use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use hutong_protocol::limits::{CUT_HOLD_MS_MAX, FILE_PARTS_IN_FLIGHT_MAX};
+use hutong_protocol::limits::{PIN_MS_MAX, PINS_MAX};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
@@ -26,18 +27,20 @@ pub(crate) struct Backups {
     file_reads: usize,
     /// Until when each backup holds the ends of transactions.
     holds: BTreeMap<ConnectionId, Time>,
+    /// Until when each keeps the journals and files.
+    pins: BTreeMap<u64, Time>,
 }
 
 impl<P: Page> Shard<P> {
     pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
-        self.on_behalf_of(reply.connection, now, |shard| shard.take_visit(visit, reply, now.time));
+        self.on_behalf_of(reply.connection, now, |shard| shard.take_visit(visit, reply, now));
     }
 
-    fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Time) {
+    fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
         let answer = match visit {
             Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
             Visit::Raise { to } => {
-                self.upgrade().raise_level(to, CommandWaiter::Visitor(reply), now);
+                self.upgrade().raise_level(to, CommandWaiter::Visitor(reply), now.time);
                 None
             }
             Visit::Ends { group, from } => {
@@ -45,7 +48,10 @@ impl<P: Page> Shard<P> {
                 Some(part.map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
-            Visit::Cut { hold_ms } => Some(Ok(self.cut(reply.connection, hold_ms, now))),
+            Visit::Cut { .. } | Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => {
+                self.obey_backup(&visit, reply.connection, now);
+                Some(Ok(self.tell_backup(&visit)))
+            }
             Visit::Files { .. } if self.backups.file_reads == FILE_PARTS_IN_FLIGHT_MAX => {
                 Some(Err("other backups read its files: try again when they are done".into()))
             }
@@ -99,16 +105,58 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// Tells a backup the last committed entries. While no transaction ends, the records of those
-    /// that have ended are in the committed entries of all groups, whenever these are asked for.
-    fn cut(&mut self, of: ConnectionId, hold_ms: u32, now: Time) -> Vec<u8> {
-        let holds = &mut self.backups.holds;
-        holds.insert(of, now.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
-        holds.retain(|_, until| now < *until);
-        self.transactions.held_until = holds.values().copied().max().unwrap_or_default();
+    /// Does what a backup or a collector asks for.
+    pub(super) fn obey_backup(&mut self, visit: &Visit, of: ConnectionId, now: Now) {
+        let Backups { holds, pins, .. } = &mut self.backups;
+        match *visit {
+            // While no transaction ends, the records of those that have ended are in the committed
+            // entries of all groups, whenever these are asked for.
+            Visit::Cut { hold_ms } => {
+                holds.insert(of, now.time.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
+                holds.retain(|_, until| now.time < *until);
+                self.transactions.held_until = holds.values().copied().max().unwrap_or_default();
+            }
+            Visit::Pin { backup, ms }
+                if pins.len() < PINS_MAX
+                    || pins.contains_key(&backup)
+                    || pins.values().any(|it| *it <= now.time) =>
+            {
+                pins.insert(backup, now.time.after_ms(ms.min(PIN_MS_MAX)));
+                pins.retain(|_, until| now.time < *until);
+                for group in self.groups.iter_mut() {
+                    group.log.settled.pinned_until = pins.values().copied().max();
+                    group.log.settled.plan_now();
+                }
+            }
+            Visit::Lost { group, number } => {
+                _ = self.settle(group, now, |it| it.on_lost(number, "is missing"))
+            }
+            _ => {}
+        }
+    }
+
+    /// The answer to it.
+    pub fn tell_backup(&self, visit: &Visit) -> Vec<u8> {
         let mut out = Vec::new();
-        self.group_cuts().for_each(|cut| cut.encode(&mut out));
+        match visit {
+            Visit::Cut { .. } => self.group_cuts().for_each(|cut| cut.encode(&mut out)),
+            Visit::Packs => self.group_packs().for_each(|packs| packs.encode(&mut out)),
+            _ => {}
+        }
         out
+    }
+
+    /// The objects of the groups that this shard leads.
+    pub fn group_packs(&self) -> impl Iterator<Item = GroupPacks> {
+        self.groups.iter().map(|group| &group.log).filter(|log| log.is_serving()).map(|log| {
+            GroupPacks {
+                group: log.id,
+                appended: log.last_entry().index,
+                owner: log.stores.packs.owner,
+                next: log.stores.packs.next,
+                spans: log.stores.packs.spans().collect(),
+            }
+        })
     }
 
     /// What a backup is told of each group.

@@ -3,15 +3,18 @@
 //! The checkpoints and the dense files of all groups come first. Then the leaders make a *cut*
 //! (`shard/peers/cut`), and each journal is copied up to exactly that entry.
 //!
-//! - `shards`: asks the cluster
+//! - `shards`, `own`: ask the cluster, and the shards of this process
+//! - `objects`: a backup into a bucket
 //! - `group`: copies one group
 //! - `place`: the directory with the backups
 //! - `earlier`: the last of them
 
 mod earlier;
 mod group;
+pub mod objects;
+pub(crate) mod own;
 pub(super) mod place;
-mod shards;
+pub(crate) mod shards;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -45,6 +48,9 @@ const ROUNDS_MAX: u32 = 10;
 /// The pause before that, which is longer than an election.
 const PAUSE: Duration = Duration::from_secs(1);
 
+const HAS_PACKS: &str = "old records of this cluster are in its bucket, and a plain directory \
+    can't hold these: name a bucket or file:///PATH as the place, and the cluster's with --bucket";
+
 /// How to make a backup.
 pub struct Order<'a> {
     pub place: &'a Path,
@@ -57,6 +63,15 @@ pub struct Order<'a> {
     pub brokers: &'a dyn Fn() -> Result<Vec<(String, u16)>>,
     /// Asks for the last entry of each leader.
     pub appended: &'a dyn Fn() -> Result<Indexes>,
+}
+
+impl Order<'_> {
+    fn survey(&self) -> Result<Survey> {
+        Survey::of((self.brokers)()?.into_iter().map(|(host, port)| {
+            let shard = Shard::open(&self.dialer, &host, port, self.timeout)?;
+            shard.check_level().map(|()| shard)
+        }))
+    }
 }
 
 /// A backup that is complete.
@@ -84,14 +99,14 @@ struct Backup<'a> {
 /// # Errors
 /// A sentence.
 pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made> {
-    let survey = || {
-        Survey::of((order.brokers)()?.into_iter().map(|(host, port)| {
-            let shard = Shard::open(&order.dialer, &host, port, order.timeout)?;
-            shard.check_level().map(|()| shard)
-        }))
-    };
+    let survey = || order.survey();
     let mut found = survey()?;
     let hello = found.leader(CATALOG_GROUP)?.0.hello().clone();
+    let may_pack = hello.levels.marked >= FeatureLevel::BUCKETS;
+    ensure!(
+        !may_pack || !found.claim().is_ok_and(|(_, it)| it.packs().next().is_some()),
+        HAS_PACKS
+    );
     let (place, mut damage) = (Place::open(order.place)?, Vec::new());
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut damage)?;
     let pace = Pace::new(order.limits.per_second, progress);
@@ -108,7 +123,9 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
         std::thread::sleep(PAUSE);
         found = survey()?;
     };
-    let contents = backup.finish(&hello, &counted, made_at_ms)?;
+    let (contents, has_packs) = backup.finish(&hello, &counted, made_at_ms)?;
+    ensure!(!has_packs, HAS_PACKS);
+    backup.keep(&contents)?;
     Ok(Made { dir: place.finish(order.keep)?, contents, read: backup.pace.read(), damage })
 }
 
@@ -211,7 +228,13 @@ impl Backup<'_> {
     }
 
     /// Checks the copies, and gives them the checkpoints and votes with which a cluster starts.
-    fn finish(&mut self, hello: &Hello, counted: &Progress, made_at_ms: i64) -> Result<Contents> {
+    /// Also returns whether records are in packs.
+    fn finish(
+        &mut self,
+        hello: &Hello,
+        counted: &Progress,
+        made_at_ms: i64,
+    ) -> Result<(Contents, bool)> {
         let (path, segment_bytes) = (self.target.path(), hello.segment_bytes);
         let groups = BTreeMap::from_iter(self.copies.iter().map(|(id, it)| (id.0, it.contents())));
         let files = self.copies.keys().map(|group| self.target.files(*group));
@@ -255,16 +278,20 @@ impl Backup<'_> {
             bytes: bytes.sum(),
             groups,
         };
+        Ok((contents, alone.has_packs))
+    }
+
+    /// Describes a backup in a directory, and keeps it.
+    fn keep(&mut self, contents: &Contents) -> Result<()> {
         let json =
-            serde_json::to_vec_pretty(&contents).context("can't write the contents as JSON")?;
-        self.target.write(path, CONTENTS, &json)?;
-        if hello.levels.marked >= FeatureLevel::SAFE_RESTORES {
+            serde_json::to_vec_pretty(contents).context("can't write the contents as JSON")?;
+        self.target.write(self.target.path(), CONTENTS, &json)?;
+        if FeatureLevel(contents.level) >= FeatureLevel::SAFE_RESTORES {
             let earlier = self.earlier.as_ref().map(|it| &it.stored);
             let sums = earlier.and_then(|it| Some((&*it.dir, it.sums.as_ref()?)));
             Checksums::write(&self.target, sums)?;
         }
-        self.target.keep()?;
-        Ok(contents)
+        self.target.keep()
     }
 }
 

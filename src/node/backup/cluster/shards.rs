@@ -8,10 +8,13 @@ use std::{fmt, io};
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
 
+use crate::backup::cluster::own::OwnShard;
 use crate::backup::source::{OpenFile, Source, without_time};
+use crate::bucket::claims::Claim;
 use crate::net::node_connection::{Dialer, NodeConnection};
+use hutong_core::metadata::layout::Layout;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
-use hutong_core::shard::peers::backup_wire::{self, GroupCut};
+use hutong_core::shard::peers::backup_wire::{self, GroupCut, GroupPacks};
 use hutong_core::shard::peers::cut::{Cut, Indexes, Shards, leaderless};
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::visit::{BALANCE_FROM, Visit};
@@ -23,16 +26,18 @@ const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wr
 
 /// A shard that has answered.
 #[derive(Clone)]
-pub(super) struct Shard(Rc<Link>);
+pub(crate) struct Shard(Rc<Link>);
 
 struct Link {
     dial: Box<dyn Fn() -> Result<NodeConnection>>,
     hello: Hello,
     connection: RefCell<Option<NodeConnection>>,
+    /// A shard of this process is asked without a connection.
+    own: Option<OwnShard>,
 }
 
 /// What each shard has said of each of its groups.
-pub(super) struct Survey(Vec<(Shard, Vec<GroupCut>)>);
+pub(crate) struct Survey(Vec<(Shard, Vec<GroupCut>)>);
 
 /// A file of another machine. Only a segment may change while it is read.
 struct FarFile {
@@ -49,7 +54,19 @@ impl Shard {
         let dial = Box::new(move || NodeConnection::open_by(&dialer, &host, port, "", timeout));
         let connection = dial()?;
         let hello = connection.hello.clone();
-        Ok(Shard(Rc::new(Link { dial, hello, connection: RefCell::new(Some(connection)) })))
+        Ok(Shard(Rc::new(Link {
+            dial,
+            hello,
+            connection: RefCell::new(Some(connection)),
+            own: None,
+        })))
+    }
+
+    /// A shard of this process.
+    pub fn own(shard: OwnShard) -> Result<Shard> {
+        let (dial, hello) =
+            (Box::new(|| Err(anyhow!("a node doesn't dial itself"))), shard.facts()?.hello);
+        Ok(Shard(Rc::new(Link { dial, hello, connection: RefCell::new(None), own: Some(shard) })))
     }
 
     pub fn hello(&self) -> &Hello {
@@ -82,7 +99,11 @@ impl Shard {
         Ok(answer)
     }
 
-    fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
+    pub fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
+        if let Some(own) = &self.0.own {
+            return own.visit(visit);
+        }
+
         self.with(|node| node.visit(visit.clone()))?.map_err(|why| anyhow!("{self}: {why}"))
     }
 
@@ -197,12 +218,50 @@ impl Survey {
         groups.iter().map(|group| Ok((*group, self.leader(*group)?.1))).collect()
     }
 
+    fn layout(&self) -> Result<Layout> {
+        let (controller, _) = self.leader(CATALOG_GROUP)?;
+        if let Some(own) = &controller.0.own {
+            return Ok(own.facts()?.layout);
+        }
+        let layout = wire::layout(&controller.with(|node| node.ask(&Request::Layout))?)?;
+        layout.with_context(|| format!("{controller} was just started: try again"))
+    }
+
     /// Asks which groups the cluster has.
     pub fn groups(&self) -> Result<Vec<RaftGroupId>> {
-        let (controller, _) = self.leader(CATALOG_GROUP)?;
-        let layout = wire::layout(&controller.with(|node| node.ask(&Request::Layout))?)?;
-        let layout = layout.with_context(|| format!("{controller} was just started: try again"))?;
+        let layout = self.layout()?;
         Ok(layout.group_ids().filter(|group| !layout.is_given_up(*group)).collect())
+    }
+
+    /// Asks the leaders about their objects in the bucket.
+    pub fn packs(&self) -> Result<BTreeMap<RaftGroupId, GroupPacks>> {
+        let mut all = BTreeMap::new();
+        for (shard, _) in self.0.iter().filter(|(_, groups)| groups.iter().any(|it| it.leads)) {
+            let is_leader = |it: &GroupPacks| {
+                self.leader(it.group).is_ok_and(|(leader, _)| Rc::ptr_eq(&leader.0, &shard.0))
+            };
+            let told = GroupPacks::decode_all(&shard.visit(&Visit::Packs)?)?;
+            all.extend(told.into_iter().filter(is_leader).map(|it| (it.group, it)));
+        }
+        Ok(all)
+    }
+
+    /// The cluster's owner, if it has one, and the claim to all that it has or may still add.
+    pub fn claim(&self) -> Result<(Option<u64>, Claim)> {
+        let (layout, packs) = (self.layout()?, self.packs()?);
+        let (mut claim, mut next) = (Claim::default(), BTreeMap::new());
+        for group in layout.group_ids() {
+            let told = packs.get(&group);
+            ensure!(
+                told.is_some() || layout.is_given_up(group),
+                "{}: {WHEN_WELL}",
+                leaderless(group)
+            );
+            claim.hold(group, told.iter().flat_map(|it| it.spans.clone()));
+            next.insert(group.0, told.map_or(u32::MAX, |it| it.next));
+        }
+        claim.next = Some(next);
+        Ok((packs.get(&CATALOG_GROUP).and_then(|it| it.owner), claim))
     }
 
     /// Asks where the journals of these groups are to end.

@@ -23,7 +23,9 @@ const AWAITED: usize = 4;
 fn weight(user: DiskUser) -> Option<usize> {
     match user {
         DiskUser::Journals | DiskUser::Repairs => None,
-        DiskUser::Replicas | DiskUser::Readers | DiskUser::Urgent => Some(AWAITED),
+        DiskUser::Replicas | DiskUser::Readers | DiskUser::Bucket | DiskUser::Urgent => {
+            Some(AWAITED)
+        }
         DiskUser::Backups | DiskUser::Copies | DiskUser::Scrub => Some(1),
     }
 }

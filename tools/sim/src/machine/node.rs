@@ -93,6 +93,8 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
     let own = NodeId(node as u32);
     let mut nodes = node_ids(plan);
     nodes.extend((node >= plan.nodes).then_some(own));
+    let packs = plan.bucket.map_or(MemorySizes::DEFAULT.packs, |it| it.sizes);
+    let interval = plan.bucket.map(|it| Duration::from_nanos(it.retention_interval));
     ShardConfig {
         node: own,
         shard,
@@ -110,15 +112,16 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,
         memory: match seed % 3 {
-            0 => MemorySizes { queues: TINY_QUEUES, ..MemorySizes::DEFAULT },
-            _ => MemorySizes::DEFAULT,
+            0 => MemorySizes { queues: TINY_QUEUES, packs, ..MemorySizes::DEFAULT },
+            _ => MemorySizes { packs, ..MemorySizes::DEFAULT },
         },
         journal_bytes: plan.settling.journal_bytes(node),
         compaction_keys: plan.settling.compaction_keys,
         step_items: plan.step_items,
+        bucket: Default::default(),
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         checkpoint_bytes: plan.checkpoint_bytes,
-        retention_interval: RETENTION_INTERVAL,
+        retention_interval: interval.unwrap_or(RETENTION_INTERVAL),
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

@@ -69,6 +69,7 @@ impl Cluster {
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
             step_items: hutong_protocol::limits::STEP_ITEMS,
+            bucket: Default::default(),
             first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             auto_create_topics: false,

@@ -23,9 +23,11 @@ use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
     GroupConfigs, Topic, TopicConfig, default_of_all,
 };
+use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::names::PeerSecurity;
 
 /// Kafka's numbers for the types of resources.
@@ -244,7 +246,13 @@ impl<P: Page> Admin<'_, P> {
             TOPIC => {
                 let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
                 let config = if replace_all { &blank } else { own };
-                Asked::of_topic(config, changes, self.control.catalog.for_all_topics())
+                let all = self.control.catalog.for_all_topics();
+                Asked::of_topic(config, changes, all).and_then(|asked| {
+                    if self.config.bucket != BucketState::None && level >= FeatureLevel::BUCKETS {
+                        own.check_tiering(&own.changed(&asked.changes, replace_all, all)?)?;
+                    }
+                    Ok(asked)
+                })
             }
             BROKER => {
                 self.check_broker(name)?;

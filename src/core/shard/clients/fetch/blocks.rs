@@ -20,10 +20,10 @@ pub struct BlockOf {
     pub block: Block,
 }
 
-type Place = (RaftGroupId, (DenseId, u64));
+pub(super) type Place = (RaftGroupId, (DenseId, u64));
 
 impl BlockOf {
-    fn place(&self) -> Place {
+    pub(super) fn place(&self) -> Place {
         (self.group, self.block.place())
     }
 }

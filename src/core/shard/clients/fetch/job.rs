@@ -29,6 +29,8 @@ pub struct Job<P> {
     pub progress: Progress<P>,
     /// Whether the request waits until more records are committed.
     pub parked: bool,
+    /// Until when it waits for the bucket.
+    pub cold_until: Option<Time>,
 }
 
 /// The kind of response that the records are read for.
@@ -152,7 +154,7 @@ impl<P: Page> FetchPartition<P> {
 impl<P: Page> Job<P> {
     /// A job that doesn't wait for records yet.
     pub fn new(purpose: Purpose, progress: Progress<P>) -> Job<P> {
-        Job { purpose, progress, parked: false }
+        Job { purpose, progress, parked: false, cold_until: None }
     }
 
     /// The job of a Fetch request, still without partitions.

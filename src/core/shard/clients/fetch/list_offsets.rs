@@ -27,6 +27,7 @@ use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::progress::{FetchPartition, readable_end};
 use crate::shard::clients::fetch::reader::Goal;
+use crate::shard::log::settled::Settled;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
 use hutong_protocol::kafka::{record_batch, records_end};
@@ -163,8 +164,7 @@ fn find<P: Page>(
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            let (manifest, term) = (&group.log.settled.manifest, group.log.replica.term());
-            find_in(partition, manifest, term, wanted.timestamp, end)
+            find_in(partition, &group.log.settled, group.log.replica.term(), wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
@@ -173,28 +173,34 @@ fn find<P: Page>(
 /// Looks for an offset up to `end` in a partition. `current` is the epoch of its leader.
 fn find_in(
     partition: &Partition,
-    manifest: &Manifest,
+    settled: &Settled,
     current: Term,
     timestamp: i64,
     end: Offset,
 ) -> Found {
+    let at = |offset| Found::Offset(offset, partition.epoch_at(offset).unwrap_or(current));
     match timestamp {
         LATEST => Found::Latest(end, current, partition.records_end()),
-        EARLIEST | EARLIEST_LOCAL => {
+        EARLIEST => {
             Found::Offset(partition.log_start(), partition.first_epoch().unwrap_or(current))
         }
-        LATEST_TIERED => Found::Nothing,
+        EARLIEST_LOCAL => at(settled.local_start(partition)),
+        LATEST_TIERED => match settled.packed.end(partition.key) {
+            packed if packed > partition.log_start() => at(Offset(packed.0 - 1)),
+            _ => Found::Nothing,
+        },
         LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
         LARGEST_TIMESTAMP => {
             // The last record mostly has the largest timestamp, so it is a good guess if nothing is
             // known.
             let last = Offset(partition.high_watermark().0 - 1);
-            let (largest, offset) = largest_known(partition, manifest).unwrap_or((i64::MIN, last));
+            let (largest, offset) =
+                largest_known(partition, &settled.manifest).unwrap_or((i64::MIN, last));
             let from = offset.max(partition.log_start());
             Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from..end)
         }
         timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
-        timestamp => match search_from(partition, manifest, timestamp) {
+        timestamp => match search_from(partition, settled, timestamp) {
             Some(offset) => {
                 let from = offset.max(partition.log_start());
                 Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from..end)
@@ -207,11 +213,11 @@ fn find_in(
 /// The offset from which to search for the first record with this timestamp or a later one.
 pub(crate) fn search_from(
     partition: &Partition,
-    manifest: &Manifest,
+    settled: &Settled,
     timestamp: i64,
 ) -> Option<Offset> {
-    let mut next = partition.log_start();
-    for block in manifest.blocks_from(partition.key, next) {
+    let mut next = settled.packed.search_from(partition.key, partition.log_start(), timestamp);
+    for block in settled.manifest.blocks_from(partition.key, next) {
         // The record may be among missing ones. Then the search ends with an error.
         if block.first > next || block.max_timestamp >= timestamp {
             return Some(next);

@@ -58,7 +58,7 @@ impl<P: Page> Fetches<P> {
         self.parked_parts += job.progress.parts.len();
         for (number, part) in job.progress.parts.iter_mut().enumerate() {
             part.reader = None;
-            part.lacks = None;
+            (part.lacks, part.is_cold) = (None, false);
             let parked = self.parked_on.entry(part.asked.key).or_default();
             join(parked, PartId { job: id, part: number });
         }
@@ -204,6 +204,9 @@ impl<P: Page> Fetches<P> {
     /// Continues the long polls that may have enough records now, and those whose deadline has
     /// passed.
     pub fn advance(&mut self, now: Time, context: &mut FetchContext<'_, P>) {
+        if self.cold.next_look.is_some_and(|due| due <= now) {
+            self.look_at_cold(now, context);
+        }
         let mut ready = std::mem::take(&mut self.ready);
         while let Some((deadline, id)) = self.deadlines.first().copied()
             && deadline <= now
@@ -235,9 +238,10 @@ impl<P: Page> Fetches<P> {
         }
     }
 
-    /// The next deadline of a long poll.
+    /// The next deadline of a long poll, or of a job that waits for the bucket.
     pub fn next_deadline(&self) -> Option<Time> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let first = self.deadlines.first().map(|(deadline, _)| *deadline);
+        self.cold.next_look.map_or(first, |look| Some(look.min(first.unwrap_or(look))))
     }
 }
 

@@ -11,6 +11,7 @@
 //! - `reader`: collects the batches of one partition
 //! - `behind`, `chunks`: parts that lag behind the cache go through chunks of the journal together
 //! - `settled`, `blocks`, `sweeps`: read records from dense files
+//! - `packed`, `pack_cache`: read records from the bucket
 //! - `sieve`: leaves aborted batches out for readers of committed records
 //!
 //! Answering decides which records are read, and when and how they are sent:
@@ -53,7 +54,7 @@ use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadId};
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::time::{Time, Wallclock};
+use hutong_protocol::model::time::{Now, Time};
 
 mod behind;
 pub mod blocks;
@@ -65,6 +66,8 @@ mod incremental;
 mod job;
 pub mod list_offsets;
 mod long_poll;
+mod pack_cache;
+mod packed;
 mod progress;
 mod racks;
 mod reader;
@@ -78,6 +81,7 @@ mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
 pub(crate) use for_queues::{Found, Read, ReadFor};
+pub(crate) use pack_cache::Trouble;
 pub(crate) use progress::readable_end;
 pub(crate) use reader::Piece;
 pub(crate) use response::Response;
@@ -104,6 +108,7 @@ pub(crate) struct Fetches<P> {
     found: Vec<(ReadFor, Result<Found<P>, ErrorCode>)>,
     /// The groups whose consumers were just sent to followers.
     sent_away: Vec<RaftGroupId>,
+    pub cold: packed::ColdJobs,
     session_cache: SessionCache,
     metrics: FetchMetrics,
 }
@@ -123,6 +128,7 @@ impl<P> Fetches<P> {
             stirred: Vec::new(),
             found: Vec::new(),
             sent_away: Vec::new(),
+            cold: Default::default(),
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
         }
@@ -132,8 +138,8 @@ impl<P> Fetches<P> {
 impl<P: Page> Fetches<P> {
     /// Begins a turn.
     #[inline]
-    pub(crate) fn begin_turn(&mut self, wallclock: Wallclock) {
-        self.source.wallclock = wallclock;
+    pub(crate) fn begin_turn(&mut self, now: Now) {
+        (self.source.wallclock, self.source.packs.now) = (now.wallclock, now.time);
     }
 
     /// Handles a Fetch request.
@@ -210,7 +216,9 @@ impl<P: Page> Fetches<P> {
     /// Continues a job until it is answered, or waits for more records or for the disk.
     fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_, P>) {
         let (is_crowded, progress) = (self.is_crowded(context.memory), &mut self.jobs[id].progress);
-        if self.source.read(id, progress, is_crowded, &mut context.for_reading()) {
+        if self.source.read(id, progress, is_crowded, &mut context.for_reading())
+            && !(progress.reads.has_packed && self.waits_for_bucket(id, now, context))
+        {
             self.finish(id, now, context);
         }
         self.read_ahead(context);

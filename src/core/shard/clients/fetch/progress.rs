@@ -50,6 +50,8 @@ pub struct Budget {
 pub(crate) struct Reads {
     /// How many parts wait for a block.
     pub waiting: usize,
+    /// Whether a part has come to records that are only in the bucket.
+    pub has_packed: bool,
     /// The size of all blocks that it has used or waits for.
     pub bytes: usize,
 }
@@ -135,6 +137,8 @@ pub struct FetchPartition<P> {
     pub lacked: Option<Position>,
     /// Whether a block is being read for it.
     pub needs_block: bool,
+    /// Whether its next block must come from the bucket.
+    pub is_cold: bool,
     /// The stable offset at its last step, if that kept records from it.
     pub held_at: Option<Offset>,
     pub asked: Asked,
@@ -158,6 +162,7 @@ impl<P: Page> FetchPartition<P> {
             lacks: None,
             lacked: None,
             needs_block: false,
+            is_cold: false,
             held_at: None,
             asked,
         }
@@ -179,6 +184,7 @@ impl<P: Page> FetchPartition<P> {
             lacks: None,
             lacked: None,
             needs_block: false,
+            is_cold: false,
             held_at: None,
             asked: Asked::all(key, offset),
         }

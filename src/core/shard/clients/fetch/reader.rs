@@ -321,6 +321,16 @@ impl<P: Page> PartitionReader<P> {
         self.bytes_max.saturating_sub(self.bytes)
     }
 
+    /// Lets a search skip the records that `from` knows to be older than its timestamp. Returns
+    /// whether it has moved.
+    pub(super) fn skips_older(&mut self, from: impl FnOnce(Offset, i64) -> Offset) -> bool {
+        let Goal::Timestamp(wanted) = self.goal else { return false };
+        let (before, end) = (self.next, self.end);
+        self.begin_again(from(before, wanted));
+        self.end = end;
+        self.next > before
+    }
+
     /// Moves behind a block that has nothing of interest. Returns whether it has.
     pub fn skips(&mut self, block: &Block) -> bool {
         let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);

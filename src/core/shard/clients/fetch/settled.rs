@@ -8,6 +8,7 @@ use crate::partition::Partition;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::context::ReadContext;
 use crate::shard::clients::fetch::ids::PartId;
+use crate::shard::clients::fetch::pack_cache::Cached;
 use crate::shard::clients::fetch::progress::{Budget, FetchPartition, Progress, Reads};
 use crate::shard::clients::fetch::reader::PartitionReader;
 use crate::shard::clients::fetch::source::RecordSource;
@@ -26,7 +27,7 @@ impl<P: Page> RecordSource<P> {
         context: &mut ReadContext<'_, P>,
     ) -> bool {
         let Progress { budget, parts, taken, reads, .. } = progress;
-        let is_only_part = parts.len() == 1;
+        let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
         let (part, key) = (&mut parts[id.part], partition.key);
         // A lost file may have hidden older blocks, whose values were deleted long ago.
         if group.log.settled.has_gap_behind(partition, part.from())
@@ -45,6 +46,13 @@ impl<P: Page> RecordSource<P> {
             if reader.is_satisfied() || next >= reader.end {
                 return true;
             }
+            if group.log.settled.is_only_packed(key, next) {
+                let (is_settled, limit) = (next < partition.journal_from(), (*budget, bytes_max));
+                if is_settled && self.take_packed(part, group, limit, taken, reads) {
+                    continue;
+                }
+                return !is_settled;
+            }
             let block = match manifest.find(key, next) {
                 Some(block) if manifest.flaw(block) != Some(Flaw::Stale) => *block,
                 None if next >= partition.journal_from() => return true,
@@ -57,8 +65,7 @@ impl<P: Page> RecordSource<P> {
                 continue;
             }
             if !std::mem::take(&mut is_counted) {
-                if has_enough(*budget, *taken, reads, reader, &block, context.memory.fetch_response)
-                {
+                if has_enough(*budget, *taken, reads, reader, &block, bytes_max) {
                     return false;
                 }
                 reads.bytes += block.read_bytes();
@@ -77,14 +84,68 @@ impl<P: Page> RecordSource<P> {
             }
             // A fetch of many blocks keeps the disk busy by itself.
             if reads.waiting == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
-                // Scattered blocks wait for those of the other parts, with which they share reads.
-                let ahead = manifest.blocks_from(key, block.next).iter();
-                let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
-                for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
-                    self.blocks.read(of(block), None, context.outputs);
-                }
+                self.read_blocks_ahead(of(block), group, is_only_part, context);
             }
         }
+    }
+
+    /// Scattered blocks wait for those of the other parts, with which they share reads.
+    fn read_blocks_ahead(
+        &mut self,
+        taken: BlockOf,
+        group: &RaftGroup<P>,
+        is_only_part: bool,
+        context: &mut ReadContext<'_, P>,
+    ) {
+        let ahead = group.log.settled.manifest.blocks_from(taken.key, taken.block.next).iter();
+        let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
+        for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
+            self.blocks.read(BlockOf { block, ..taken }, None, context.outputs);
+        }
+    }
+
+    /// Lets a part take its next packed block, if that is in memory. Returns whether it goes on.
+    #[cold]
+    fn take_packed(
+        &mut self,
+        part: &mut FetchPartition<P>,
+        group: &RaftGroup<P>,
+        (budget, response_bytes_max): (Option<Budget>, usize),
+        taken: &mut usize,
+        reads: &mut Reads,
+    ) -> bool {
+        let (key, packed) = (part.asked.key, &group.log.settled.packed);
+        let reader = part.reader.as_mut().expect("it has begun");
+        reads.has_packed = true;
+        if reader.skips_older(|offset, timestamp| packed.search_from(key, offset, timestamp)) {
+            return true;
+        }
+        let Some(&block) = packed.list.as_ref().and_then(|it| it.find(key, reader.next_offset()))
+        else {
+            let mut lacking = packed.list.iter().flat_map(|list| &list.lacking);
+            match packed.list.is_none() || lacking.any(|index| !packed.lost.contains_key(index)) {
+                true => part.is_cold = true,
+                false => part.lacks_block(),
+            }
+            return false;
+        };
+        let of = BlockOf { group: group.log.id, key, block };
+        match self.packs.get(&of) {
+            _ if reader.skips(&block) => return true,
+            _ if has_enough(budget, *taken, reads, reader, &block, response_bytes_max) => {}
+            None | Some(Cached::Reading) => part.is_cold = true,
+            Some(Cached::Lost) => part.lacks_block(),
+            Some(Cached::Intact(page)) => {
+                let (before, goes_on) = (reader.bytes, reader.take_block(page, &block));
+                *taken += reader.bytes - before;
+                reads.bytes += block.read_bytes();
+                if reader.next_offset() >= block.next {
+                    self.packs.on_taken(&of, !reader.is_search());
+                }
+                return goes_on;
+            }
+        }
+        false
     }
 
     /// A response has room for the blocks of only some partitions. In a kept segment, the runs of

@@ -12,6 +12,7 @@ use crate::shard::clients::fetch::blocks::Blocks;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
 use crate::shard::clients::fetch::context::ReadContext;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
+use crate::shard::clients::fetch::pack_cache::PackCache;
 use crate::shard::clients::fetch::progress::{Cursors, FetchPartition, Progress};
 use crate::shard::clients::fetch::reader::{Cursor, PartitionReader, Step};
 use crate::shard::repair::FoundBy;
@@ -33,6 +34,7 @@ pub(crate) struct RecordSource<P> {
     pub wallclock: Wallclock,
     pub chunks: Chunks<P>,
     pub blocks: Blocks<P>,
+    pub(super) packs: PackCache<P>,
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
     cursors: Cursors,
     /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
@@ -46,6 +48,7 @@ impl<P> RecordSource<P> {
             wallclock: Wallclock(0),
             chunks: Chunks::default(),
             blocks: Blocks::new(memory.dense_cache),
+            packs: PackCache::new(memory.packs.cache),
             cursors: Cursors::default(),
             lacking: BTreeMap::new(),
         }

@@ -210,6 +210,8 @@ impl<P: Page> Sharing<'_, P> {
             Ok(found) => found,
             // The log start has moved during the read. The queue follows it at its next use.
             Err(ErrorCode::OFFSET_OUT_OF_RANGE) => return None,
+            // The bucket is slow. Its read goes on, for the next call.
+            Err(ErrorCode::REQUEST_TIMED_OUT) => return None,
             Err(code) => {
                 // With an error, the client would drop the records that it has acquired.
                 let part = &mut call.parts[at];

@@ -108,7 +108,7 @@ impl<'a> Spot<'a> {
             (.., Reset::Latest) => Start::At(end),
             (.., Reset::Ago(ms)) => {
                 let timestamp = now.wallclock.0.saturating_sub(ms).max(0);
-                match search_from(partition, &log.settled.manifest, timestamp) {
+                match search_from(partition, &log.settled, timestamp) {
                     Some(from) => Start::Search { from: from.0.max(first), timestamp },
                     None => Start::At(end),
                 }

@@ -27,6 +27,7 @@ impl<P: Page> Log<P> {
         step_items: usize,
     ) {
         self.settled.on_checkpoint_taken();
+        self.settled.packed.on_checkpoint_taken(&self.stores.packs);
         let (content, applied) = (Content::of(self, catalog), self.applied());
         let (groups, count) = (&self.stores.consumer_groups, self.partitions.len());
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();

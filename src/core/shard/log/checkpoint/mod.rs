@@ -74,6 +74,11 @@ impl Checkpoint {
         }
     }
 
+    /// Whether some of its records are in a bucket.
+    pub fn has_packs(&self) -> bool {
+        self.partitions.iter().any(|it| it.log_start() < self.stores.packs.end(it.key))
+    }
+
     /// Encodes the checkpoint for a cluster of this level.
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let Checkpoint { applied, partitions, stores, members, catalog } = self;
@@ -136,8 +141,9 @@ impl<'a> Content<'a> {
 
     fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.header();
-        // A queue proves the level, of which this node's catalog may not know yet.
-        let version = match level >= SECTIONS_FROM || !self.stores.queues.is_empty() {
+        // A queue or a pack proves the level, of which this node's catalog may not know yet.
+        let is_proven = !self.stores.queues.is_empty() || !self.stores.packs.is_empty();
+        let version = match level >= SECTIONS_FROM || is_proven {
             true => sections::encode(self, &mut out),
             false => untagged::encode(self, &mut out),
         };

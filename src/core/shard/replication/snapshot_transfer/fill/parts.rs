@@ -72,7 +72,7 @@ impl<P: Page> RaftGroup<P> {
         if decoded.applied != offer.until {
             return Err("it is as of another entry than was said".into());
         }
-        self.log.settled.adopt(&decoded.partitions);
+        self.log.settled.adopt(&decoded.partitions, &decoded.stores.packs);
         // The rest of the snapshot may need the space of the files that are needless now.
         self.log.settled.plan_now();
         let filling = self.filling_mut();

@@ -1,0 +1,89 @@
+//! Makes a pack: a dense file in memory, for the bucket. Its blocks are read in the order in which
+//! they lie on the disk, and written in the order of their partitions.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::dense::block::{Block, bytes_of};
+use crate::dense::format::{Class, FOOTER_BYTES};
+use crate::dense::jobs::rewrite::Source;
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use crate::dense::storage::Storage;
+use crate::dense::writer::Writer;
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// More than the seal of a block and its two lines take.
+const BYTES_PER_BLOCK: usize = 128;
+
+/// The task.
+#[derive(Debug)]
+pub struct Pack {
+    number: DenseId,
+    sources: BTreeMap<PartitionKey, Source>,
+    /// The pack that has the blocks, unless the disk has them.
+    old: Option<Bytes>,
+    /// The size of the new one, at most.
+    pub bytes: usize,
+    unread: VecDeque<(PartitionKey, Block)>,
+    read: BTreeMap<(PartitionKey, Offset), (Block, Bytes)>,
+    writer: Option<Writer>,
+}
+
+impl Pack {
+    /// A task that makes the pack with this number.
+    pub fn new(number: DenseId, sources: Vec<Source>, old: Option<Bytes>) -> Pack {
+        let blocks = sources.iter().flat_map(|it| it.blocks.iter().map(|block| (it.key, *block)));
+        let mut unread = Vec::from_iter(blocks);
+        unread.sort_by_key(|(_, block)| (block.file, block.first_byte()));
+        let batch_bytes = bytes_of(unread.iter().map(|it| &it.1)) as usize;
+        let bytes = batch_bytes + unread.len() * BYTES_PER_BLOCK + 6 * FOOTER_BYTES;
+        let sources = sources.into_iter().map(|source| (source.key, source)).collect();
+        Pack {
+            number,
+            sources,
+            old,
+            bytes,
+            unread: unread.into(),
+            read: BTreeMap::new(),
+            writer: None,
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        files: &mut JobFiles,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
+        if let Some(progress) = files.prepare(storage, self.unread.iter().copied()) {
+            return Ok(progress);
+        }
+        if let Some((key, block)) = self.unread.pop_front() {
+            let batches = match &self.old {
+                None => files.reader.take(storage, files.group, key, block)?.into(),
+                Some(old) => {
+                    let extent =
+                        old.get(block.extent().0 as usize..).filter(|it| block.is_intact(key, it));
+                    let extent = extent.ok_or_else(|| IoFailure::Failed("it is damaged".into()))?;
+                    old.slice_ref(&extent[block.batches(extent)])
+                }
+            };
+            self.read.insert((key, block.first), (block, batches));
+            return Ok(Progress::Bytes(if block.is_scattered() { 0 } else { block.read_bytes() }));
+        }
+        let begin = || Writer::new(files.group, self.number, Class::Lasting).in_memory(self.bytes);
+        let mut writer = self.writer.take().unwrap_or_else(begin);
+        let Some(((key, _), (block, batches))) = self.read.pop_first() else {
+            let (directory, object) = writer.into_bytes(Vec::new());
+            return Ok(Progress::Done(Done::Packed(directory, object.into())));
+        };
+        if self.sources[&key].stays_apart(writer.open_block(), &block, &batches) {
+            writer.cut(storage)?;
+        }
+        writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
+        self.writer = Some(writer);
+        Ok(Progress::Bytes(batches.len()))
+    }
+}

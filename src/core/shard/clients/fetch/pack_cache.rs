@@ -1,0 +1,258 @@
+//! The packed blocks that a shard keeps for consumers, or is reading from the bucket. Their memory
+//! is counted before the request. Nobody waits here, so a read goes on when its fetch has ended.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use rustc_hash::FxHashMap;
+
+use crate::journal::page::Page;
+use crate::packs::Name;
+use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::blocks::{BlockOf, Place};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// A block that nobody has taken keeps its memory for this long after it was last wanted.
+const RESERVED_FOR: Duration = Duration::from_secs(10);
+
+/// The same while another job has no memory at all.
+const IDLE_AFTER: Duration = Duration::from_millis(200);
+
+/// The pause after a failed read, and before a lost block is read again.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// How many blocks of a partition are read ahead, at most.
+pub(super) const DEPTH_MAX: usize = 16;
+
+/// Blocks that are at most this far apart share a request.
+const GAP_BYTES_MAX: u64 = 64 << 10;
+
+/// How many requests a shard has under way, and how many depths and readers it remembers.
+const READS_MAX: usize = 32;
+const REMEMBERED_MAX: usize = 16_384;
+
+/// What the cache has of a block.
+#[derive(Debug)]
+pub(super) enum Cached<P> {
+    Reading,
+    Intact(P),
+    Lost,
+}
+
+#[derive(Debug)]
+struct Entry<P> {
+    cached: Cached<P>,
+    bytes: usize,
+    /// From this time on, it may make room for others.
+    reserved_until: Time,
+}
+
+/// A block that a job needs now or soon.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wish {
+    pub name: Name,
+    pub of: BlockOf,
+    /// Lower ranks are read first. A block without one is only read with its neighbours.
+    pub rank: Option<(usize, usize)>,
+}
+
+/// What is wrong with a pack.
+#[derive(Debug)]
+pub(crate) enum Trouble {
+    Failure(ObjectFailure),
+    Damage,
+}
+
+/// The packed blocks in a shard's memory.
+#[derive(Debug)]
+pub(super) struct PackCache<P> {
+    pub now: Time,
+    /// Whether the last read has failed.
+    pub is_failing: bool,
+    not_before: Time,
+    bytes_max: usize,
+    entries: BTreeMap<Place, Entry<P>>,
+    /// The blocks of each read, and whether it is the second attempt.
+    reads: BTreeMap<u64, (Vec<Wish>, bool)>,
+    last_read: u64,
+    /// How many blocks are read ahead from an offset that a consumer has reached in order.
+    depths: FxHashMap<(PartitionKey, Offset), usize>,
+    /// Until when each client counts as one of those that share the memory.
+    readers: FxHashMap<u64, Time>,
+}
+
+impl<P> PackCache<P> {
+    pub fn new(bytes_max: usize) -> Self {
+        let (now, not_before, entries, reads, depths, readers) = Default::default();
+        PackCache {
+            now,
+            is_failing: false,
+            not_before,
+            bytes_max,
+            entries,
+            reads,
+            last_read: 0,
+            depths,
+            readers,
+        }
+    }
+}
+
+impl<P: Page> PackCache<P> {
+    pub fn get(&self, of: &BlockOf) -> Option<&Cached<P>> {
+        self.entries.get(&of.place()).map(|entry| &entry.cached)
+    }
+
+    /// How many blocks are read from this one on.
+    pub fn depth(&self, of: &BlockOf) -> usize {
+        self.depths.get(&(of.key, of.block.first)).copied().unwrap_or(1)
+    }
+
+    /// A reader is done with a block. If it `goes_on`, twice as much is read ahead for it.
+    pub fn on_taken(&mut self, of: &BlockOf, goes_on: bool) {
+        self.entries.entry(of.place()).and_modify(|entry| entry.reserved_until = self.now);
+        if goes_on {
+            let depth = DEPTH_MAX.min(2 * self.depth(of));
+            if self.depths.len() >= REMEMBERED_MAX {
+                self.depths.clear();
+            }
+            self.depths.insert((of.key, of.block.next), depth);
+        }
+    }
+
+    /// Reads as many of a client's wishes as its share of the memory allows. The last quarter of
+    /// the memory is kept for the first blocks of jobs that have nothing yet.
+    pub fn wish(
+        &mut self,
+        client: u64,
+        mut wishes: Vec<Wish>,
+        has_nothing: bool,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        let (now, until) = (self.now, self.now + RESERVED_FOR);
+        self.entries.retain(|_, it| !matches!(it.cached, Cached::Lost) || now < it.reserved_until);
+        self.readers.retain(|_, until| now < *until);
+        self.readers.extend((self.readers.len() < REMEMBERED_MAX).then_some((client, until)));
+        wishes.sort_unstable_by_key(|wish| wish.of.place());
+        wishes.dedup_by_key(|wish| wish.of.place());
+        let mut share = self.bytes_max / 4 * 3 / self.readers.len();
+        let cell_bytes = (self.bytes_max / 8).min(share / 2).max(1) as u64;
+        wishes.retain(|wish| {
+            let Some(entry) = self.entries.get_mut(&wish.of.place()) else { return true };
+            if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share {
+                entry.reserved_until = until;
+            }
+            share = share.saturating_sub(entry.bytes);
+            false
+        });
+        let reserved =
+            self.entries.values().filter(|it| now < it.reserved_until).map(|it| it.bytes);
+        let mut free = self.bytes_max.saturating_sub(reserved.sum());
+        // A pack is cut at fixed places, so that the parts of a job go on sharing their requests.
+        let runs = wishes.chunk_by(|a, b| {
+            let (one, next) = (a.of.block, b.of.block);
+            a.name == b.name
+                && one.at / cell_bytes == next.at / cell_bytes
+                && next.at <= one.at + u64::from(one.bytes) + GAP_BYTES_MAX
+        });
+        let first_of =
+            |run: &[Wish]| (0..run.len()).filter_map(|at| Some((run[at].rank?, at))).min();
+        let mut runs = Vec::from_iter(runs.filter_map(|run| Some((first_of(run)?, run))));
+        runs.sort_by_key(|(first, _)| *first);
+        for ((rank, at), run) in runs {
+            let bytes: usize = run.iter().map(|wish| wish.of.block.read_bytes()).sum();
+            if self.reads.len() >= READS_MAX || now < self.not_before {
+                break;
+            } else if bytes <= share && bytes + self.bytes_max / 4 <= free {
+                (share, free) = (share - bytes, free - bytes);
+                self.read(run.to_vec(), false, outputs);
+            } else {
+                if has_nothing && rank == (0, 0) && free > 0 {
+                    self.read(vec![run[at]], false, outputs);
+                } else if has_nothing && rank == (0, 0) {
+                    self.release_idle();
+                }
+                break;
+            }
+        }
+        self.evict();
+    }
+
+    /// Blocks that were only taken in part, and not wanted of late, must not starve other jobs.
+    fn release_idle(&mut self) {
+        let idle = self.now + (RESERVED_FOR - IDLE_AFTER);
+        for entry in self.entries.values_mut().filter(|it| it.reserved_until < idle) {
+            entry.reserved_until = entry.reserved_until.min(self.now);
+        }
+    }
+
+    fn evict(&mut self) {
+        let mut bytes: usize = self.entries.values().map(|entry| entry.bytes).sum();
+        let spare = self
+            .entries
+            .iter()
+            .filter(|(_, it)| bytes > self.bytes_max && it.reserved_until <= self.now);
+        let mut spare = Vec::from_iter(spare.map(|(place, it)| (it.reserved_until, *place)));
+        spare.sort_unstable_by(|a, b| b.cmp(a));
+        while let Some((_, place)) = spare.pop().filter(|_| bytes > self.bytes_max) {
+            bytes -= self.entries.remove(&place).map_or(0, |entry| entry.bytes);
+        }
+    }
+
+    fn put(&mut self, of: &BlockOf, cached: Cached<P>, reserved_until: Time) {
+        self.entries
+            .insert(of.place(), Entry { cached, bytes: of.block.read_bytes(), reserved_until });
+    }
+
+    fn read(&mut self, run: Vec<Wish>, is_second: bool, outputs: &mut VecDeque<Output<P>>) {
+        run.iter().for_each(|wish| self.put(&wish.of, Cached::Reading, Time::NEVER));
+        let (name, (last, bytes)) = (run[0].name, run[run.len() - 1].of.block.extent());
+        let range = run[0].of.block.extent().0..last + bytes as u64;
+        self.last_read += 1;
+        self.reads.insert(self.last_read, (run, is_second));
+        outputs.push_back(Output::Bucket(Box::new(BucketRequest::Read {
+            name,
+            range,
+            read: self.last_read,
+        })));
+    }
+
+    /// A read is over. An answer is only judged by the seals of its blocks, and gets a second
+    /// chance, since it may have been damaged on its way.
+    pub fn on_read(
+        &mut self,
+        read: u64,
+        result: Result<Bytes, ObjectFailure>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) -> Option<(Name, Trouble)> {
+        let (mut run, is_second) = self.reads.remove(&read)?;
+        let (name, start) = (run[0].name, run[0].of.block.extent().0);
+        self.is_failing = matches!(result, Err(ObjectFailure::Away(_)));
+        run.retain(|Wish { of, .. }| {
+            let (at, bytes) = of.block.extent();
+            let extent =
+                result.as_ref().ok().and_then(|all| all.get((at - start) as usize..)?.get(..bytes));
+            let Some(extent) = extent.filter(|it| of.block.is_intact(of.key, it)) else {
+                return true;
+            };
+            let page = P::build(bytes, |into| into.copy_from_slice(extent));
+            self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
+            false
+        });
+        run.first()?;
+        if self.is_failing {
+            self.not_before = self.now + FAILURE_PAUSE;
+            run.iter().for_each(|wish| _ = self.entries.remove(&wish.of.place()));
+        } else if result.is_ok() && !is_second {
+            self.read(run, true, outputs);
+            return None;
+        } else {
+            run.iter().for_each(|wish| self.put(&wish.of, Cached::Lost, self.now + FAILURE_PAUSE));
+        }
+        Some((name, result.map_or_else(Trouble::Failure, |_| Trouble::Damage)))
+    }
+}

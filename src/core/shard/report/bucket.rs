@@ -1,0 +1,35 @@
+//! What the node's thread that looks after the bucket must know of a shard.
+
+use crate::journal::page::Page;
+use crate::metadata::{BucketConfig, Layout};
+use crate::shard::Shard;
+use crate::shard::peers::hello::Hello;
+use hutong_protocol::model::ids::CATALOG_GROUP;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The cluster as a shard sees it.
+#[derive(Clone, Debug)]
+pub struct BucketFacts {
+    pub hello: Hello,
+    pub layout: Layout,
+    pub level: FeatureLevel,
+    pub config: BucketConfig,
+    /// Only the shard with group 0 knows the owner, and whether this node leads that group.
+    pub owner: Option<u64>,
+    pub is_controller: bool,
+}
+
+impl<P: Page> Shard<P> {
+    /// `None` until the shard knows its cluster.
+    pub fn bucket_facts(&self) -> Option<BucketFacts> {
+        let (catalog, first) = (&self.control.catalog, self.groups.get(CATALOG_GROUP));
+        self.control.has_catalog().then(|| BucketFacts {
+            hello: self.peers.hello.clone(),
+            layout: catalog.layout().clone(),
+            level: catalog.level(),
+            config: catalog.broker_config().bucket,
+            owner: first.and_then(|group| group.log.stores.packs.owner),
+            is_controller: first.is_some_and(|group| group.log.is_serving()),
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! The part of a shard's turn that takes in the events of the bucket.
+
+use crate::journal::page::Page;
+use crate::packs::Record;
+use crate::shard::Shard;
+use crate::shard::boundary::bucket::{BucketEvent, ObjectFailure};
+use crate::shard::clients::fetch::Trouble;
+use crate::shard::peers::visit::Visit;
+use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Now;
+
+/// Stands for the node's own backup. No connection has this id.
+const OWN_BACKUP: ConnectionId = ConnectionId(u64::MAX);
+
+impl<P: Page> Shard<P> {
+    #[cold]
+    pub(super) fn on_bucket(&mut self, event: BucketEvent, now: Now) {
+        match event {
+            BucketEvent::Put { name, result } => {
+                _ = self.settle(name.group, now, |it| it.on_put(name, result))
+            }
+            BucketEvent::Got { name, result } => {
+                _ = self.settle(name.group, now, |it| it.on_object(name, result))
+            }
+            BucketEvent::Read { read, result } => {
+                let (fetches, mut context) = self.fetching();
+                let Some((name, trouble)) = fetches.on_pack_read(read, result, &mut context) else {
+                    return;
+                };
+                self.settle(name.group, now, |it| match trouble {
+                    Trouble::Failure(ObjectFailure::Away(why)) => it.complain_of_bucket(&why),
+                    Trouble::Failure(ObjectFailure::Missing) => {
+                        it.on_lost(name.number, "is missing")
+                    }
+                    Trouble::Damage => it.on_lost(name.number, "is damaged"),
+                });
+            }
+            BucketEvent::State(state) => {
+                self.config.bucket = state;
+                self.groups.iter_mut().for_each(|group| group.log.settled.plan_now());
+            }
+            BucketEvent::DiskIsShort => {
+                for index in self.groups.indexes() {
+                    self.settle(self.groups.at(index).log.id, now, |it| it.on_short_disk());
+                }
+            }
+            BucketEvent::NewOwner(owner) => {
+                if self.control.catalog.level() >= FeatureLevel::BUCKETS {
+                    self.settle(CATALOG_GROUP, now, |it| it.propose(&Record::Owner(owner)));
+                }
+            }
+            BucketEvent::Visit(bytes) => {
+                Visit::decode(&bytes).iter().for_each(|it| self.obey_backup(it, OWN_BACKUP, now))
+            }
+        }
+    }
+
+    /// Fills or keeps the lists of packed blocks that consumers have just needed.
+    #[inline]
+    pub(super) fn load_pack_lists(&mut self, now: Now) {
+        while !self.fetches.cold.groups.is_empty()
+            && let Some(group) = self.fetches.cold.groups.pop_first()
+        {
+            self.settle(group, now, |it| it.load_list(true));
+        }
+    }
+}

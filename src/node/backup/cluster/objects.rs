@@ -1,0 +1,404 @@
+//! A backup of the cluster into a bucket. It leaves out the records that packs have.
+//!
+//! The shards *pin* their journals and files first. So the cut can come at once, and the copy may
+//! be slower than the producers. Journals are finished in a scratch folder, as in any backup. A
+//! claim holds all that the backup may need while it is made, and another one is the backup.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+use super::group::GroupCopy;
+use super::shards::{Shard, Survey};
+use super::{Backup, Contents, Made, PAUSE};
+use crate::backup::in_bucket::{read_pack, scratch_path};
+use crate::backup::live_source::{Limits, Pace};
+use crate::backup::parts::Uploader;
+use crate::backup::source::{Source, path_of};
+use crate::backup::target::{Final, Target};
+use crate::bucket::claims::{self, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, now_ms};
+use crate::bucket::collector::{self, Objects};
+use crate::data_dir::{group_files, random};
+use crate::disk::budget::DiskBudget;
+use crate::metrics::NodeFacts;
+use hutong_bucket::Bucket;
+use hutong_core::shard::boundary::files::GroupFile;
+use hutong_core::shard::log::checkpoint;
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::start::progress::Progress;
+use hutong_protocol::limits::{MemorySizes, PIN_MS_MAX};
+use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// How often a backup begins, and how often it renews its pins.
+const ROUNDS_MAX: u32 = 3;
+const PIN_PAUSE: Duration = Duration::from_secs(10);
+
+/// How to make a backup.
+pub(crate) struct Order<'a> {
+    pub place: &'a Bucket,
+    pub who: Who<'a>,
+    pub scratch: &'a Path,
+    pub limits: Limits,
+    pub part_bytes: usize,
+}
+
+/// Who makes it.
+pub(crate) enum Who<'a> {
+    Node(&'a NodeFacts),
+    /// For another place than the cluster's bucket, a command needs that, to copy the packs.
+    Command(Option<&'a Bucket>),
+}
+
+/// The newest backup of the cluster in the place.
+struct Last {
+    name: ClaimName,
+    claim: Claim,
+    contents: Contents,
+}
+
+/// The shards that keep their files for a backup, until this is dropped.
+struct Pins {
+    backup: u64,
+    shards: Vec<Shard>,
+    renewed: Instant,
+}
+
+impl Pins {
+    fn set(&mut self, ms: u32) -> Result<()> {
+        self.renewed = Instant::now();
+        let answers =
+            self.shards.iter().map(|it| it.visit(&Visit::Pin { backup: self.backup, ms }));
+        answers.filter_map(Result::err).reduce(|first, _| first).map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Pins {
+    fn drop(&mut self) {
+        let _ = self.set(0);
+    }
+}
+
+/// Makes a backup in `place` for a command, removes all but the newest `keep` of those, and deletes
+/// the garbage there. `own` is the cluster's bucket.
+///
+/// # Errors
+/// A sentence.
+pub fn back_up(
+    asked: &super::Order<'_>,
+    place: &Bucket,
+    own: Option<&Bucket>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Made> {
+    let (scratch, part_bytes, mut read) =
+        (&scratch_path()?, MemorySizes::DEFAULT.packs.pack / 2, 0);
+    let order = Order { place, who: Who::Command(own), scratch, limits: asked.limits, part_bytes };
+    let (name, contents) = make(&order, &|| asked.survey(), &mut |bytes| {
+        read = bytes;
+        progress(bytes);
+    })?;
+    let objects = collector::objects(place)?;
+    if let Some(lost) = name.read(place)?.packs().find(|it| !objects.contains_key(&it.to_string()))
+    {
+        anyhow::bail!("the backup {} is made, but {place} lacks its pack {lost}", name.text);
+    }
+    let all = claims::list(place)?;
+    let family = claims::family(&all, name.owner);
+    let older = all
+        .iter()
+        .filter(|it| it.kind == BACKUP && family.contains(&it.owner) && it.text != name.text);
+    older.rev().skip(asked.keep.saturating_sub(1)).try_for_each(|it| place.delete(&it.object()))?;
+    // The cluster collects in its own bucket.
+    if !all.iter().any(|it| it.is_home()) {
+        collector::expire(place, &name, 0, true)?;
+        collector::collect(place, &name, &objects)?;
+    }
+    Ok(Made {
+        dir: format!("the backup {} in {place}", name.text).into(),
+        contents,
+        read,
+        damage: Vec::new(),
+    })
+}
+
+/// Makes a backup. If it fails, its objects are garbage.
+pub(crate) fn make(
+    order: &Order<'_>,
+    survey: &dyn Fn() -> Result<Survey>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(ClaimName, Contents)> {
+    let (place, found, level) = (order.place, survey()?, FeatureLevel::BUCKETS);
+    ensure!(
+        found.leader(CATALOG_GROUP)?.0.hello().levels.marked >= level,
+        "a backup into a bucket needs cluster level {level}: run 'hutong cluster upgrade'"
+    );
+    let ((owner, mut first), all) = (found.claim()?, claims::list(place)?);
+    let last = last_backup(place, &all, owner, &found);
+    let owner =
+        owner.or(last.as_ref().map(|it| it.name.owner)).unwrap_or(u64::from_ne_bytes(random()?));
+    let is_home = all.iter().any(|it| it.owner == owner && it.is_home());
+    first.files = last.iter().flat_map(|it| it.claim.files.clone()).collect();
+    let begun = ClaimName::new(owner, BEGUN)?;
+    begun.write(place, &first)?;
+    let is_there =
+        |name: &ClaimName| claims::list(place).map(|all| all.iter().any(|it| it.text == name.text));
+    let made = (|| {
+        // Its parts were garbage for a moment if it has gone meanwhile.
+        let last = last.filter(|it| is_there(&it.name).unwrap_or(false));
+        let objects = collector::objects(place)?;
+        if !is_home {
+            copy_packs(order, &first, &objects)?;
+        }
+        let (mut claim, contents) = copy(order, survey, &begun, last, &objects, progress)?;
+        if !is_home {
+            copy_packs(order, &claim, &collector::objects(place)?)?;
+        }
+        claim.contents = Some(serde_json::to_value(&contents)?);
+        let kind = if matches!(order.who, Who::Node(_)) { AUTOMATIC } else { BACKUP };
+        let name = ClaimName::of(owner, contents.made_at_ms, kind, begun.random);
+        name.write(place, &claim)?;
+        if !is_there(&begun)? {
+            place.delete(&name.object())?;
+            anyhow::bail!("the backup took longer than hutong.bucket.grace.ms: raise that");
+        }
+        Ok((name, contents))
+    })();
+    let _ = place.delete(&begun.object());
+    made
+}
+
+/// A cluster without an owner knows its backups by the data directories that they were read from.
+fn last_backup(
+    place: &Bucket,
+    all: &[ClaimName],
+    owner: Option<u64>,
+    found: &Survey,
+) -> Option<Last> {
+    let mut backups =
+        all.iter().rev().filter(|it| it.is_backup() && owner.is_none_or(|owner| owner == it.owner));
+    backups.find_map(|name| {
+        let claim = name.read(place).ok()?;
+        let contents: Contents = serde_json::from_value(claim.contents.clone()?).ok()?;
+        let knows = |shard: &Shard| {
+            contents.groups.values().any(|it| it.directory == shard.hello().directory)
+        };
+        (owner.is_some() || found.shards().any(knows)).then(|| Last {
+            name: name.clone(),
+            claim,
+            contents,
+        })
+    })
+}
+
+/// Copies the packs that another place lacks, under their names. It can then be a cluster's bucket.
+fn copy_packs(order: &Order<'_>, claim: &Claim, there: &Objects) -> Result<()> {
+    for name in claim.packs().filter(|name| !there.contains_key(&name.to_string())) {
+        let Who::Command(Some(own)) = order.who else {
+            anyhow::bail!(
+                "old records of this cluster are in its own bucket: name it with --bucket"
+            );
+        };
+        order.place.put(&name.to_string(), read_pack(own, name)?)?;
+    }
+    Ok(())
+}
+
+/// Uploads all files, and returns the claim that lists them.
+fn copy(
+    order: &Order<'_>,
+    survey: &dyn Fn() -> Result<Survey>,
+    begun: &ClaimName,
+    last: Option<Last>,
+    objects: &Objects,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(Claim, Contents)> {
+    let budget = if let Who::Node(node) = order.who {
+        node.disk.clone()
+    } else {
+        DiskBudget::new(Default::default())
+    };
+    let mut uploader = Uploader::new(order.place, begun.folder(), order.part_bytes, budget);
+    let is_there = |part: &claims::Part| objects.get(&part.name) == Some(&part.bytes);
+    let files = last.iter().flat_map(|it| it.claim.files.values());
+    files.filter(|file| file.parts.iter().all(is_there)).for_each(|file| uploader.share(file));
+    let (found, made_at_ms) = (survey()?, now_ms());
+    let (leaders, packs) = (found.leaders(&found.groups()?)?, found.packs()?);
+    let ends = leaders
+        .values()
+        .map(|it| (it.group.0, packs.get(&it.group).map(|it| it.appended.0), it.term.0));
+    let is_current = |it: &Last| {
+        it.contents
+            .groups
+            .iter()
+            .map(|(id, it)| (*id, Some(it.last.index), it.last.term))
+            .eq(ends.clone())
+    };
+    let earlier = match last {
+        Some(last) if is_current(&last) && last.claim.parts().all(is_there) => {
+            return Ok((last.claim, Contents { made_at_ms, ..last.contents }));
+        }
+        last => last.map(|last| last.contents),
+    };
+    let pins =
+        RefCell::new(Pins { backup: begun.random, shards: Vec::new(), renewed: Instant::now() });
+    let mut renew = |bytes| {
+        if pins.borrow().renewed.elapsed() > PIN_PAUSE {
+            let _ = pins.borrow_mut().set(PIN_MS_MAX);
+        }
+        progress(bytes);
+    };
+    let mut round = || {
+        let (target, pace) =
+            (Target::at(order.scratch)?, Pace::new(order.limits.per_second, &mut renew));
+        let (found, mut backup) =
+            (survey()?, Backup { target, earlier: None, copies: BTreeMap::new(), pace });
+        if let Who::Node(node) = order.who {
+            backup
+                .target
+                .spare(&node.data_dir, found.leader(CATALOG_GROUP)?.0.hello().segment_bytes);
+        }
+        backup.begin_uploads(&found, earlier.as_ref(), &mut uploader)?;
+        let mut contents = backup.upload_pinned(&found.again()?, &pins, &mut uploader)?;
+        let claim = backup.upload_journals(&contents, &mut uploader)?;
+        contents.bytes = claim.parts().map(|part| part.bytes).sum();
+        anyhow::Ok((claim, contents))
+    };
+    for _ in 1..ROUNDS_MAX {
+        match round() {
+            Err(error) if !error.is::<Final>() => std::thread::sleep(PAUSE),
+            done => return done,
+        }
+    }
+    round()
+}
+
+/// The offset of each partition from which its dense files are needed.
+type Needed = BTreeMap<PartitionKey, Offset>;
+
+impl GroupCopy {
+    /// Copies the checkpoint, and holds the dense files that there are after that.
+    fn hold(&mut self, group: RaftGroupId, target: &Target) -> Result<Needed> {
+        let mut needed = Needed::new();
+        if let Some(bytes) = self.from.checkpoint(group)? {
+            let state = checkpoint::decode(&bytes)
+                .map_err(|why| anyhow!("can't copy group {group} of {}: {why}", self.from))?;
+            target.write(&target.group(group)?, "checkpoint", &bytes)?;
+            needed.extend(
+                state
+                    .partitions
+                    .iter()
+                    .map(|it| (it.key, it.log_start().max(state.stores.packs.end(it.key)))),
+            );
+        }
+        self.dense.hold().map(|_| needed)
+    }
+
+    fn upload_held(
+        &mut self,
+        needed: &Needed,
+        target: &Target,
+        uploader: &mut Uploader<'_>,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        let directory = self.from.hello().directory;
+        self.dense.finish_by(|original, identity| {
+            let origin = format!("{directory:x} {} {} {identity:?}", original.group, original.id);
+            uploader.dense(
+                original,
+                origin,
+                |key| needed.get(&key).copied().unwrap_or_default(),
+                &target.room(),
+                pace,
+            )
+        })
+    }
+}
+
+impl Backup<'_> {
+    /// Chooses a replica of each group: that of the last backup, or else the nearest. The files of
+    /// a new one may take hours, so they are uploaded before anything is pinned.
+    fn begin_uploads(
+        &mut self,
+        found: &Survey,
+        earlier: Option<&Contents>,
+        uploader: &mut Uploader<'_>,
+    ) -> Result<()> {
+        for (group, led) in found.leaders(&found.groups()?)? {
+            let fit =
+                || found.replicas(group).filter(|(_, cut)| cut.counts).map(|(shard, _)| shard);
+            let directory = earlier.and_then(|it| it.groups.get(&group.0)).map(|it| it.directory);
+            let known = fit().find(|shard| Some(shard.hello().directory) == directory);
+            let from = known.or(fit().next()).unwrap_or(found.leader(group)?.0);
+            if known.is_none() {
+                let mut copy = GroupCopy::new(from, led, &self.target, None)?;
+                let needed = copy.hold(group, &self.target)?;
+                copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;
+            }
+            self.copies.insert(group, GroupCopy::new(from, led, &self.target, None)?);
+        }
+        uploader.files.clear();
+        Ok(())
+    }
+
+    /// Cuts the journals, copies them up to there, and uploads the dense files of that moment.
+    fn upload_pinned(
+        &mut self,
+        found: &Survey,
+        pins: &RefCell<Pins>,
+        uploader: &mut Uploader<'_>,
+    ) -> Result<Contents> {
+        let shards = self
+            .copies
+            .values()
+            .map(|it| ((it.from.hello().node, it.from.hello().shard), it.from.clone()));
+        pins.borrow_mut().shards = BTreeMap::from_iter(shards).into_values().collect();
+        pins.borrow_mut().set(PIN_MS_MAX)?;
+        let needed = self.copies.iter_mut().map(|(group, copy)| copy.hold(*group, &self.target));
+        let needed = needed.collect::<Result<Vec<_>>>()?;
+        let appended =
+            || Ok(found.packs()?.into_values().map(|it| (it.group, it.appended)).collect());
+        let (groups, made_at_ms) = (Vec::from_iter(self.copies.keys().copied()), now_ms());
+        let cut = found.cut(&groups, &appended)?;
+        ensure!(found.groups()? == groups, "groups keep being added: try again later");
+        for ((group, copy), needed) in self.copies.iter_mut().zip(needed) {
+            copy.follow(cut.ends[group], &mut self.pace)?;
+            ensure!(copy.ends_at(cut.ends[group]), "group {group} keeps changing its leader");
+            copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;
+        }
+        let _ = pins.borrow_mut().set(0);
+        pins.borrow_mut().shards.clear();
+        let counted = Progress { until: cut.progress, has_whole_transactions: true };
+        Ok(self.finish(found.leader(CATALOG_GROUP)?.0.hello(), &counted, made_at_ms)?.0)
+    }
+
+    fn upload_journals(
+        &mut self,
+        contents: &Contents,
+        uploader: &mut Uploader<'_>,
+    ) -> Result<Claim> {
+        let (dir, mut claim) = (self.target.path(), Claim::default());
+        for &group in self.copies.keys() {
+            let files = group_files(dir, group)?;
+            let state =
+                checkpoint::decode(files.checkpoint.as_deref().context("a checkpoint is gone")?);
+            claim.hold(group, state.map_err(anyhow::Error::msg)?.stores.packs.spans());
+            for name in ["checkpoint", "vote"] {
+                uploader.file(dir, &format!("group-{group}/{name}"), u64::MAX, &mut self.pace)?;
+            }
+            for segment in files.segments {
+                let name = path_of(Path::new(""), group, GroupFile::Segment(segment));
+                let used = contents.groups[&group.0]
+                    .last
+                    .end
+                    .saturating_sub(segment.0 * contents.segment_bytes);
+                uploader.file(dir, &name.display().to_string(), used, &mut self.pace)?;
+            }
+        }
+        claim.files = std::mem::take(&mut uploader.files);
+        Ok(claim)
+    }
+}

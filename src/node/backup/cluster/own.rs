@@ -1,0 +1,52 @@
+//! Asks a shard of this process for a backup. That needs no listener and no login.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use crate::backup::source::answer;
+use crate::bucket::requests::tell;
+use crate::disk::budget::{Claim, DiskUser};
+use crate::mail::{Question, ShardMail};
+use crate::metrics::NodeFacts;
+use hutong_core::shard::boundary::bucket::BucketEvent;
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::bucket::BucketFacts;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A shard of this node.
+pub(crate) struct OwnShard {
+    node: NodeFacts,
+    shard: usize,
+}
+
+impl OwnShard {
+    pub fn of(node: &NodeFacts, shard: usize) -> OwnShard {
+        OwnShard { node: node.clone(), shard }
+    }
+
+    fn ask<T>(&self, question: impl FnOnce(flume::Sender<T>) -> Question) -> Result<T> {
+        let (reply, answer) = flume::bounded(1);
+        let _ = self.node.shards[self.shard].unbounded_send(ShardMail::Ask(question(reply)));
+        answer.recv_timeout(TIMEOUT).with_context(|| format!("shard {} doesn't answer", self.shard))
+    }
+
+    pub fn facts(&self) -> Result<BucketFacts> {
+        self.ask(Question::Bucket)?.context("this node is starting")
+    }
+
+    pub fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
+        if let Visit::Files { group, question } = *visit {
+            return answer(
+                &self.node.data_dir,
+                group,
+                question,
+                Claim::new(&self.node.disk, DiskUser::Backups),
+            );
+        }
+        // A question is answered after the turn that takes the mail before it.
+        tell(&self.node.shards[self.shard], BucketEvent::Visit(visit.encode()));
+        self.ask(|reply| Question::Backup(visit.clone(), reply))
+    }
+}

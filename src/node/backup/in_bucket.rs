@@ -1,0 +1,154 @@
+//! A backup in a bucket: finds it, checks its objects, and downloads its files.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+
+use super::live_source::Pace;
+use super::parts::sha256;
+use super::target::Target;
+use crate::bucket::claims::{self, Claim, ClaimName, Part};
+use crate::bucket::collector;
+use crate::data_dir::random;
+use hutong_bucket::Bucket;
+use hutong_core::dense::Directory;
+use hutong_core::packs::Name;
+use hutong_core::packs::record::decode_index;
+use hutong_protocol::model::ids::{DenseId, RaftGroupId};
+use hutong_protocol::model::text::printable;
+
+/// A backup, and the scratch folder that has its small files.
+pub struct InBucket {
+    pub bucket: Bucket,
+    pub name: ClaimName,
+    pub(super) claim: Claim,
+    pub(super) scratch: Target,
+}
+
+/// A path for a command's scratch folder.
+pub(super) fn scratch_path() -> Result<PathBuf> {
+    Ok(std::env::temp_dir().join(format!("hutong-backup-{:x}", u64::from_ne_bytes(random()?))))
+}
+
+/// Reads a pack or an index, and checks all of it.
+pub(super) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
+    let object = bucket.get(&name.to_string(), None)?;
+    let mut read = |at: u64, into: &mut [u8]| {
+        into.copy_from_slice(
+            object.get(at as usize..at as usize + into.len()).ok_or("it is short")?,
+        );
+        Ok(())
+    };
+    let is_pack = Directory::read(name.group, DenseId(name.number), object.len() as u64, &mut read)
+        .is_ok_and(|it| {
+            it.blocks.iter().all(|(key, it)| it.is_intact(*key, &object[it.extent().0 as usize..]))
+        });
+    ensure!(is_pack || decode_index(name, &object).is_some(), "{name} in {bucket} is damaged");
+    Ok(object)
+}
+
+impl InBucket {
+    /// Finds the newest backup whose name begins like this.
+    pub(super) fn find(bucket: Bucket, wanted: &str) -> Result<InBucket> {
+        let all = claims::list(&bucket)?;
+        let mut found =
+            Vec::from_iter(all.iter().filter(|it| it.is_backup() && it.text.starts_with(wanted)));
+        let such = if wanted.is_empty() { "" } else { " such" };
+        let name = found
+            .pop()
+            .with_context(|| format!("{bucket} has no{such} backup: see 'hutong bucket status'"))?
+            .clone();
+        ensure!(
+            BTreeSet::from_iter(found.iter().map(|it| it.owner))
+                .is_subset(&claims::family(&all, name.owner)),
+            "{bucket} has the backups of several owners: name one with --backup, as 'hutong bucket \
+             status' shows them"
+        );
+        Ok(InBucket {
+            claim: name.read(&bucket)?,
+            bucket,
+            name,
+            scratch: Target::at(&scratch_path()?)?,
+        })
+    }
+
+    fn read_part(&self, part: &Part, pace: &mut Pace<'_>) -> Result<Bytes> {
+        let (bucket, bytes) = (&self.bucket, self.bucket.get(&part.name, None)?);
+        pace.count(bytes.len() as u64);
+        ensure!(
+            sha256(&bytes) == part.sha256,
+            "{} in {bucket} is damaged: restore another backup, and delete this object, so that no \
+             later backup shares it",
+            printable(&part.name)
+        );
+        Ok(bytes)
+    }
+
+    /// The packs and indexes that the bucket lacks.
+    pub fn missing_packs(&self) -> Result<Vec<String>> {
+        let objects = collector::objects(&self.bucket)?;
+        Ok(self
+            .claim
+            .packs()
+            .map(|it| it.to_string())
+            .filter(|it| !objects.contains_key(it))
+            .collect())
+    }
+
+    /// Reads all objects.
+    pub(super) fn verify(&self, pace: &mut Pace<'_>) -> Result<()> {
+        self.claim.parts().try_for_each(|part| self.read_part(part, pace).map(drop))?;
+        self.claim.packs().try_for_each(|name| {
+            read_pack(&self.bucket, name).map(|it| pace.count(it.len() as u64))
+        })
+    }
+
+    /// Downloads the files that `is_wanted` chooses by their group and their name.
+    pub(super) fn download(
+        &self,
+        to: &Target,
+        is_wanted: impl Fn(RaftGroupId, &str) -> bool,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        for (path, stored) in &self.claim.files {
+            let parts = path.strip_prefix("group-").and_then(|it| it.split_once('/'));
+            let parts =
+                parts.filter(|(_, name)| Path::new(name).file_name().is_some_and(|it| it == *name));
+            let parts =
+                parts.and_then(|(group, name)| Some((RaftGroupId(group.parse().ok()?), name)));
+            let (group, name) = parts
+                .with_context(|| format!("{} can't be a file of a backup", printable(path)))?;
+            if is_wanted(group, name) {
+                let failed = |error| to.failed(&error);
+                let file = File::create(to.group(group)?.join(name)).map_err(failed)?;
+                for part in &stored.parts {
+                    file.write_all_at(&self.read_part(part, pace)?, part.at).map_err(failed)?;
+                }
+                file.set_len(stored.bytes).and_then(|()| file.sync_all()).map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gets a group's journal into the scratch folder, and its dense files straight to their place.
+    pub(super) fn fetch_group(
+        &self,
+        group: RaftGroupId,
+        to: &Target,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        // The journals of the groups before it are copied already.
+        let old = self.claim.files.keys().filter(|path| path.contains("/segment-"));
+        old.for_each(|path| _ = fs::remove_file(self.scratch.path().join(path)));
+        self.download(&self.scratch, |it, name| it == group && name.starts_with("segment-"), pace)?;
+        self.download(
+            to,
+            |it, name| it == group && crate::data_dir::dense_of_name(name).is_some(),
+            pace,
+        )
+    }
+}

@@ -1,0 +1,105 @@
+//! Deletes the objects that no claim holds.
+//!
+//! The objects are listed before the claims. Each object is written after a claim that holds it,
+//! and a claim only goes when its successor is there. So a listing of claims that is twice the same
+//! holds every listed object that still counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+
+use crate::bucket::claims::{self, AUTOMATIC, BEGUN, CLUSTER, ClaimName, Needs};
+use hutong_bucket::{Bucket, Failure};
+use hutong_core::packs::Name;
+
+/// How often the claims are listed, until they are twice the same.
+const LISTINGS_MAX: usize = 10;
+
+/// A backup may take this long, however short the grace time is.
+const BEGUN_MS_MIN: i64 = 86_400_000;
+
+/// The packs, indexes and parts in a bucket, with their sizes.
+pub type Objects = BTreeMap<String, u64>;
+
+/// The owner of an object, if it has the name of a pack, an index or a part.
+pub fn owner_of(object: &str) -> Option<u64> {
+    let hex = |digits: &str| u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16);
+    match Vec::from_iter(object.split('/'))[..] {
+        [owner, "files", backup, number] => {
+            hex(backup).and(number.parse::<u32>().ok()).and(hex(owner))
+        }
+        _ => Name::parse(object).map(|name| name.owner),
+    }
+}
+
+/// Lists them. Whatever else lies in the bucket is left alone.
+pub fn objects(bucket: &Bucket) -> Result<Objects> {
+    let all = bucket.list("")?.into_iter().filter(|it| owner_of(&it.name).is_some());
+    Ok(all.map(|it| (it.name, it.bytes)).collect())
+}
+
+/// Reads the claims of all owners. Returns their names, and what each owner needs.
+pub fn needs(bucket: &Bucket) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>)> {
+    let (mut read, mut needs) = (BTreeSet::new(), BTreeMap::<u64, Needs>::new());
+    let mut names = claims::list(bucket)?;
+    for _ in 0..LISTINGS_MAX {
+        for name in &names {
+            match (!read.contains(&name.text)).then(|| name.read(bucket)) {
+                None => {}
+                Some(Err(error)) if matches!(error.downcast_ref(), Some(Failure::Missing(_))) => {
+                    continue;
+                }
+                Some(claim) => needs.entry(name.owner).or_default().add(name, &claim?),
+            }
+            read.insert(name.text.clone());
+        }
+        let before = std::mem::replace(&mut names, claims::list(bucket)?);
+        if before == names && names.iter().all(|name| read.contains(&name.text)) {
+            return Ok((names, needs));
+        }
+    }
+    bail!("the claims in {bucket} keep changing: try again")
+}
+
+/// Removes the claims of an owner that are older than its `newest` by the grace time. The last
+/// automatic backup stays if it `keeps_last`, since later ones may have failed.
+pub(crate) fn expire(
+    bucket: &Bucket,
+    newest: &ClaimName,
+    grace_ms: i64,
+    keeps_last: bool,
+) -> Result<()> {
+    let mut all = claims::list(bucket)?;
+    let family = claims::family(&all, newest.owner);
+    all.retain(|name| family.contains(&name.owner));
+    let Some(newest) = all.iter().find(|name| name.text == newest.text) else { return Ok(()) };
+    let automatic = all.iter().filter(|name| name.kind == AUTOMATIC && keeps_last);
+    let last = automatic.max_by_key(|name| (name.owner == newest.owner, name.stored_at_ms));
+    for name in all.iter().filter(|name| Some(*name) != last) {
+        let kept_ms = match name.kind.as_str() {
+            CLUSTER | AUTOMATIC => grace_ms,
+            BEGUN => grace_ms.max(BEGUN_MS_MIN),
+            _ => continue,
+        };
+        if newest.stored_at_ms - name.stored_at_ms > kept_ms {
+            bucket.delete(&name.object())?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the garbage among objects that were just listed, in the folders of the owner of `own`
+/// and of those that it has taken over. `own` is a claim that was just written.
+pub(crate) fn collect(bucket: &Bucket, own: &ClaimName, objects: &Objects) -> Result<()> {
+    let (names, needs) = needs(bucket)?;
+    // A listing that lacks this claim may lack others.
+    if names.iter().all(|name| name.text != own.text) {
+        bail!("{bucket} doesn't list {}, so nothing is deleted there", own.object());
+    }
+    let family = claims::family(&names, own.owner);
+    let ours =
+        objects.keys().filter(|it| owner_of(it).is_some_and(|owner| family.contains(&owner)));
+    Ok(ours
+        .filter(|it| !needs.values().any(|needs| needs.has(it)))
+        .try_for_each(|it| bucket.delete(it))?)
+}

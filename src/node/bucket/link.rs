@@ -1,0 +1,47 @@
+//! Opens a node's bucket, and keeps what is known of its health.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Error, Result};
+
+use crate::config::Config;
+use hutong_bucket::{Bucket, Failure};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// How long the four requests may take with which a node tries its bucket.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The bucket of a node.
+#[derive(Clone, Debug)]
+pub struct NodeBucket {
+    pub bucket: Bucket,
+    health: Arc<Mutex<Health>>,
+}
+
+/// The findings of the last look at the bucket.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Health {
+    pub is_ready: bool,
+    pub backed_up_at_ms: Option<i64>,
+}
+
+impl NodeBucket {
+    /// Opens the bucket that the options name. A refusal only keeps a new node from starting. One
+    /// that has records serves them, and says what is wrong.
+    pub(crate) fn open(config: &Config, is_new: bool) -> Result<Option<NodeBucket>> {
+        let Some(address) = &config.bucket else { return Ok(None) };
+        let bucket = Bucket::open(address).map_err(Error::msg)?;
+        if is_new
+            && config.level_of_new_dir() >= FeatureLevel::BUCKETS
+            && let Err(refusal @ Failure::Refused(_)) = bucket.probe(PROBE_TIMEOUT)
+        {
+            return Err(refusal.into());
+        }
+        Ok(Some(NodeBucket { bucket, health: Arc::default() }))
+    }
+
+    pub(crate) fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,254 @@
+//! The two threads of a node that look after its bucket.
+//!
+//! One tells the shards whether the bucket is their cluster's, and whether the disk is short. The
+//! other only works beside the leader of group 0: it writes a claim, makes a backup, and collects.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::backup::Limits;
+use crate::backup::cluster::objects::{self, Order, Who};
+use crate::backup::cluster::own::OwnShard;
+use crate::backup::cluster::shards::{Shard, Survey};
+use crate::bucket::claims::{self, CLUSTER, ClaimName};
+use crate::bucket::collector;
+use crate::bucket::link::{Health, NodeBucket, PROBE_TIMEOUT};
+use crate::bucket::requests::tell;
+use crate::config::Config;
+use crate::data_dir::random;
+use crate::metrics::NodeFacts;
+use crate::os::host;
+use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::bucket::BucketFacts;
+use hutong_protocol::model::release::FeatureLevel;
+
+const TICK: Duration = Duration::from_millis(200);
+
+/// The pause between two listings of claims, and before a failed backup is tried again.
+const CHECK_PAUSE: Duration = Duration::from_secs(60);
+
+/// The pause between two looks at the disk, or at a bucket that can't be used.
+const SHORT_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long another node may take for an answer. Its disk may have little to spare.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How many missing objects one round tells the leaders of.
+const LOST_MAX: usize = 100;
+
+/// The folder in the data directory in which a backup's journals are finished.
+const SCRATCH: &str = "bucket-backup";
+
+#[derive(Clone)]
+struct Upkeep {
+    node: NodeFacts,
+    link: NodeBucket,
+    part_bytes: usize,
+}
+
+/// Starts the threads, if the node has a bucket.
+pub(crate) fn start(node: &NodeFacts, config: &Config) -> Result<()> {
+    // A backup may have been cut off.
+    let _ = std::fs::remove_dir_all(node.data_dir.join(SCRATCH));
+    let Some(link) = node.bucket.clone() else { return Ok(()) };
+    let upkeep = Upkeep { node: node.clone(), link, part_bytes: config.memory.packs.pack / 2 };
+    for (name, work) in
+        [("bucket-watch", Upkeep::watch as fn(&Upkeep)), ("bucket-backup", Upkeep::lead)]
+    {
+        let (upkeep, thread) = (upkeep.clone(), std::thread::Builder::new().name(name.into()));
+        thread.spawn(move || work(&upkeep)).context("can't start a thread for the bucket")?;
+    }
+    Ok(())
+}
+
+/// Whether a disk is 80 % full as `df` counts, which leaves out the space that is kept for root.
+fn is_short(dir: &std::path::Path) -> bool {
+    nix::sys::statvfs::statvfs(dir)
+        .is_ok_and(|it| it.blocks().saturating_sub(it.blocks_free()) / 4 > it.blocks_available())
+}
+
+/// Logs a problem, unless it is the last one again.
+fn complain(last: &mut Option<(Instant, String)>, line: String) {
+    let is_news = |(at, told): &(Instant, String)| {
+        at.elapsed() > if *told == line { 10 * CHECK_PAUSE } else { CHECK_PAUSE }
+    };
+    if last.as_ref().is_none_or(is_news) {
+        tracing::error!("{line}");
+        *last = Some((Instant::now(), line));
+    }
+}
+
+impl Upkeep {
+    /// What the first shard knows after the next tick at which it knows its cluster.
+    fn next_facts(&self) -> BucketFacts {
+        loop {
+            std::thread::sleep(TICK);
+            if let Ok(facts) = OwnShard::of(&self.node, 0).facts() {
+                return facts;
+            }
+        }
+    }
+
+    fn tell_all(&self, event: impl Fn() -> BucketEvent) {
+        self.node.shards.iter().for_each(|shard| tell(shard, event()));
+    }
+
+    fn watch(&self) {
+        let (bucket, level) = (&self.link.bucket, FeatureLevel::BUCKETS);
+        if self.next_facts().level < level {
+            tracing::warn!(
+                "--bucket waits for cluster level {level}: run 'hutong cluster upgrade'"
+            );
+            while self.next_facts().level < level {}
+        }
+        let (mut state, mut told) = (BucketState::Unproven, None);
+        bucket.probe(PROBE_TIMEOUT).unwrap_or_else(|why| complain(&mut told, why.to_string()));
+        let (mut next_check, mut next_measure) = (Instant::now(), Instant::now());
+        loop {
+            let facts = self.next_facts();
+            if Instant::now() >= next_measure {
+                next_measure = Instant::now() + SHORT_PAUSE;
+                if is_short(&self.node.data_dir) {
+                    self.tell_all(|| BucketEvent::DiskIsShort);
+                }
+            }
+            let Some(owner) = facts.owner.filter(|_| Instant::now() >= next_check) else {
+                continue;
+            };
+            let found = self.check(owner, &facts, state).unwrap_or_else(|(found, why)| {
+                self.link.health().is_ready = false;
+                complain(&mut told, format!("records stay on this disk: {why}"));
+                found
+            });
+            let is_ready = found == BucketState::Ready { owner };
+            let pause = if is_ready { CHECK_PAUSE } else { SHORT_PAUSE };
+            next_check =
+                Instant::now() + pause.min(Duration::from_millis(facts.config.backup_ms as u64));
+            if std::mem::replace(&mut state, found) != found {
+                self.tell_all(|| BucketEvent::State(found));
+                if is_ready {
+                    tracing::info!("the bucket {bucket} is ready for the owner {owner:016x}");
+                }
+            }
+        }
+    }
+
+    /// Looks for a claim of the cluster. A node with another bucket than the others finds none.
+    fn check(
+        &self,
+        owner: u64,
+        facts: &BucketFacts,
+        before: BucketState,
+    ) -> Result<BucketState, (BucketState, String)> {
+        let bucket = &self.link.bucket;
+        let away = if before == BucketState::Unproven { before } else { BucketState::Away };
+        let mut own = claims::list(bucket).map_err(|why| (away, format!("{why:#}")))?;
+        own.retain(|name| name.owner == owner);
+        if !own.iter().any(ClaimName::is_home) {
+            let why = format!(
+                "{bucket} has no claim of this cluster. Correct --bucket; if the bucket is lost, \
+                 'hutong bucket adopt {bucket} {owner:016x} --by {owner:016x}' begins a new one"
+            );
+            return Err((BucketState::Unproven, why));
+        }
+        let newest = own.iter().rfind(|name| name.is_backup()).map_or(0, |name| name.made_at_ms);
+        *self.link.health() =
+            Health { is_ready: true, backed_up_at_ms: facts.config.backs_up.then_some(newest) };
+        Ok(BucketState::Ready { owner })
+    }
+
+    fn lead(&self) {
+        host::lower_thread_priority();
+        let (mut last, mut failures, mut told, mut drawn) = (None::<Instant>, 0, None, None);
+        loop {
+            let facts = self.next_facts();
+            let interval = Duration::from_millis(facts.config.backup_ms as u64);
+            let pause = if failures > 0 { interval.min(TICK * (1 << failures)) } else { interval };
+            if !facts.is_controller
+                || facts.level < FeatureLevel::BUCKETS
+                || last.is_some_and(|it| it.elapsed() < pause)
+            {
+                continue;
+            }
+            let (began, is_ready) = (Instant::now(), self.link.health().is_ready);
+            let done = match facts.owner {
+                None => self.draw_owner(&mut drawn).map(|()| None),
+                Some(owner) if is_ready => self.round(owner, &facts).map(|()| Some(began)),
+                Some(_) => continue,
+            };
+            failures = if done.is_ok() { 0 } else { 12.min(failures + 1) };
+            last = done.unwrap_or_else(|why| {
+                // After a start, the groups may still be electing their leaders.
+                if failures > 2 || began.elapsed() > TIMEOUT {
+                    complain(&mut told, format!("the upkeep of the bucket has failed: {why:#}"));
+                }
+                Some(Instant::now())
+            });
+        }
+    }
+
+    /// Asks the shards of this node, and then those of the others.
+    fn survey(&self) -> Result<Survey> {
+        let own =
+            (0..self.node.shards.len()).map(|shard| Shard::own(OwnShard::of(&self.node, shard)));
+        let (mut shards, dialer) = (Vec::from_iter(own), self.node.security.tls.dialer());
+        for other in self.node.surroundings()?.others {
+            let open = |shard| {
+                Shard::open(&dialer, &other.host, other.port.saturating_add(shard), TIMEOUT)
+            };
+            let first = open(0);
+            let count = first.as_ref().map_or(0, |first| first.hello().shards);
+            shards.extend([first].into_iter().chain((1..count).map(open)));
+        }
+        Survey::of(shards)
+    }
+
+    /// Writes the first claim of a new or a restored cluster, and then proposes its owner.
+    fn draw_owner(&self, drawn: &mut Option<u64>) -> Result<()> {
+        if drawn.is_none() {
+            let (bucket, (_, claim)) = (&self.link.bucket, self.survey()?.claim()?);
+            if claim.packs().next().is_some() {
+                let objects = collector::objects(bucket)?;
+                ensure!(
+                    claim.packs().any(|name| objects.contains_key(&name.to_string())),
+                    "{bucket} has none of this cluster's packs: correct --bucket"
+                );
+            }
+            let name = ClaimName::new(u64::from_ne_bytes(random()?), CLUSTER)?;
+            name.write(bucket, &claim)?;
+            *drawn = Some(name.owner);
+        }
+        drawn.iter().for_each(|owner| tell(&self.node.shards[0], BucketEvent::NewOwner(*owner)));
+        Ok(())
+    }
+
+    fn round(&self, owner: u64, facts: &BucketFacts) -> Result<()> {
+        let (bucket, config) = (&self.link.bucket, facts.config);
+        let is_home = claims::list(bucket)?.iter().any(|it| it.owner == owner && it.is_home());
+        ensure!(is_home, "{bucket} has lost the claims of this cluster");
+        let found = self.survey()?;
+        let (name, (_, claim)) = (ClaimName::new(owner, CLUSTER)?, found.claim()?);
+        name.write(bucket, &claim)?;
+        let objects = collector::objects(bucket)?;
+        for lost in claim.packs().filter(|it| !objects.contains_key(&it.to_string())).take(LOST_MAX)
+        {
+            found
+                .leader(lost.group)?
+                .0
+                .visit(&Visit::Lost { group: lost.group, number: lost.number })?;
+        }
+        let order = Order {
+            place: bucket,
+            who: Who::Node(&self.node),
+            scratch: &self.node.data_dir.join(SCRATCH),
+            limits: Limits::default(),
+            part_bytes: self.part_bytes,
+        };
+        let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
+        collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
+        collector::collect(bucket, &name, &objects)?;
+        made.transpose().map(drop).context("no backup was made")
+    }
+}

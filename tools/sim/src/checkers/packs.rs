@@ -1,0 +1,220 @@
+//! Checks the bucket against the committed records about packs, without the core's store or list:
+//!
+//! - An object exists for as long as it counts, and no name is sent twice.
+//! - A pack has exactly the committed records.
+//! - Packs cover each partition from its log start to its packed end, as their indexes list them.
+//! - A search by time skips no packed record.
+//!
+//! When the faults have stopped, all settled records get packed, and deleted ones leave the packs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::base::PartitionId;
+use crate::checkers::Checker;
+use crate::disk::dense;
+use crate::kafka::{Role, wire};
+use crate::machine::Replica;
+use hutong_core::dense::Block;
+use hutong_core::packs::record::decode_index;
+use hutong_core::packs::{Name, Record};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::Offset;
+
+/// Sweeps go by wall clocks. After larger steps than this, a run can't wait for the next one.
+const CLOCK_SLACK_MS_MAX: i64 = 100_000;
+
+/// The objects in the bucket, and what the journals say of them.
+#[derive(Debug, Default)]
+pub struct Packs {
+    pub objects: BTreeMap<Name, Bytes>,
+    sent: BTreeSet<Name>,
+    groups: BTreeMap<RaftGroupId, BTreeMap<u32, Counting>>,
+    ends: BTreeMap<PartitionKey, (RaftGroupId, Offset)>,
+}
+
+/// An object that counts. An index has no blocks.
+#[derive(Debug)]
+struct Counting {
+    name: Name,
+    written: Vec<(PartitionKey, Block)>,
+    /// The blocks that a new leader would learn of, and the index that tells it.
+    listed: Vec<(PartitionKey, Block)>,
+    index: Option<u32>,
+}
+
+impl Packs {
+    /// The highest packed end that was committed for a partition, or 0.
+    pub fn end(&self, key: PartitionKey) -> Offset {
+        self.ends.get(&key).map_or(Offset(0), |(_, end)| *end)
+    }
+
+    /// Whether any record was ever packed.
+    pub fn has_any(&self) -> bool {
+        !self.ends.is_empty()
+    }
+
+    /// A node begins an upload.
+    pub fn sends(&mut self, name: Name) -> Result<(), String> {
+        self.sent.insert(name).then_some(()).ok_or_else(|| format!("packs: {name} is sent twice"))
+    }
+
+    /// The collector deletes an object.
+    pub fn delete(&mut self, name: Name) -> Result<(), String> {
+        self.objects.remove(&name);
+        match self.of(name.group).any(|it| it.name == name) {
+            true => Err(format!("packs: {name} is collected while it counts")),
+            false => Ok(()),
+        }
+    }
+
+    fn of(&self, group: RaftGroupId) -> impl Iterator<Item = &Counting> {
+        self.groups.get(&group).into_iter().flat_map(BTreeMap::values)
+    }
+
+    fn add(&mut self, name: Name, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
+        let new = Counting { name, written: blocks.into(), listed: blocks.into(), index: None };
+        if self.groups.entry(name.group).or_default().insert(name.number, new).is_some() {
+            return Err(format!("the number of {name} counts twice"));
+        }
+        self.objects.get(&name).cloned().ok_or_else(|| format!("{name} isn't in the bucket"))
+    }
+
+    fn remove(&mut self, group: RaftGroupId, numbers: &[u32]) {
+        let all = self.groups.entry(group).or_default();
+        all.retain(|number, _| !numbers.contains(number));
+        for pack in all.values_mut().filter(|it| it.index.is_some_and(|it| numbers.contains(&it))) {
+            pack.listed.clear();
+        }
+    }
+}
+
+impl Checker<'_> {
+    /// Checks the records about packs that were committed since the last call.
+    pub fn check_packs(&mut self) -> Result<(), String> {
+        for (group, record) in std::mem::take(&mut self.checks.consensus.ledger.about_packs) {
+            self.trace.event(self.now, &[83], || format!("  group {group} commits {record:?}"));
+            let checked = self.follow(group, &record).and_then(|()| self.check_cover(group));
+            checked.map_err(|why| format!("packs: group {group}: {why}, after {record:?}"))?;
+        }
+        Ok(())
+    }
+
+    fn follow(&mut self, group: RaftGroupId, record: &Record) -> Result<(), String> {
+        let (packs, counts) = (&mut self.checks.packs, &mut self.report.bucket);
+        match record {
+            Record::Added { name, replaces, pack, .. } => {
+                counts.packs += u64::from(replaces.is_none());
+                counts.repacks += u64::from(replaces.is_some());
+                packs.remove(group, replaces.as_slice());
+                let object = packs.add(*name, &pack.blocks)?;
+                for (key, block) in &pack.blocks {
+                    packs.ends.insert(*key, (group, packs.end(*key).max(block.next)));
+                }
+                pack.blocks
+                    .iter()
+                    .try_for_each(|(key, it)| self.check_packed(&object, *key, it))?;
+            }
+            Record::Indexed { name, replaces, index } => {
+                counts.indexes += 1;
+                packs.remove(group, replaces.as_slice());
+                let lines = decode_index(*name, &packs.add(*name, &[])?).ok_or("it is damaged")?;
+                let all = packs.groups.entry(group).or_default();
+                for (number, pack) in all.range_mut(index.packs.clone()) {
+                    let own = lines.iter().filter(|it| it.number == *number);
+                    pack.listed = own.flat_map(|it| it.blocks.clone()).collect();
+                    pack.index = Some(name.number);
+                }
+            }
+            Record::Dropped(numbers) => {
+                counts.dropped += numbers.len() as u64;
+                packs.remove(group, numbers);
+            }
+            Record::Forgotten(keys) => {
+                for pack in packs.groups.entry(group).or_default().values_mut() {
+                    pack.listed.retain(|(key, _)| !keys.contains(key));
+                }
+            }
+            Record::Owner(_) | Record::Swept(_) => {}
+        }
+        Ok(())
+    }
+
+    fn check_packed(&self, object: &[u8], key: PartitionKey, block: &Block) -> Result<(), String> {
+        let extent = object.get(block.extent().0 as usize..).filter(|it| block.is_intact(key, it));
+        let extent = extent.ok_or_else(|| format!("{block:?} is damaged"))?;
+        let records = wire::stored(&extent[block.batches(extent)])?;
+        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
+            return Err(format!("{block:?} would expire before {record:?}"));
+        }
+        self.lacking(key, block.first.0..block.next.0, &records).map(drop)
+    }
+
+    fn check_cover(&self, group: RaftGroupId) -> Result<(), String> {
+        let packs = &self.checks.packs;
+        for (key, (_, end)) in packs.ends.iter().filter(|(_, (of, _))| *of == group) {
+            let Some((_, history)) = self.history(*key) else { continue };
+            let own = packs.of(group).flat_map(|it| &it.listed).filter(|it| it.0 == *key);
+            let mut next = Offset(history.log_start);
+            for (first, until) in BTreeSet::from_iter(own.map(|(_, it)| (it.first, it.next))) {
+                if first <= next {
+                    next = next.max(until);
+                }
+            }
+            if next < *end {
+                return Err(format!("offset {next} of partition key {key} is in no pack"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A search for a timestamp has found this offset.
+    pub fn check_search(&self, id: &PartitionId, timestamp: i64, found: i64) -> Result<(), String> {
+        let Some(&key) = self.checks.consensus.placement.keys.get(id) else { return Ok(()) };
+        let Some((_, history)) = self.history(key) else { return Ok(()) };
+        let until = found.clamp(0, self.checks.packs.end(key).0);
+        let passed = history.records.get(history.log_start as usize..until as usize);
+        let mut plain = passed.into_iter().flatten().filter(|it| it.role == Role::Plain);
+        match plain.find(|it| it.timestamp >= timestamp) {
+            Some(it) => Err(format!("packs: a search for {timestamp} finds {found}, not {it:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Counts the blocks of a file that is about to go, if only the bucket has their records then.
+    pub fn count_freed(&mut self, node: usize, name: dense::Name) {
+        let host = &self.hosts[node];
+        let Some(group) = host.held(name.0).filter(|_| self.checks.packs.has_any()) else { return };
+        let blocks = host.disk.dense.directory(name).into_iter().flat_map(|it| it.blocks);
+        let freed = blocks.filter(|(key, block)| {
+            block.next <= self.checks.packs.end(*key)
+                && self.history(*key).is_some_and(|(_, it)| it.log_start <= block.first.0)
+                && group.log.settled.manifest.find(*key, block.first).is_none()
+        });
+        self.report.bucket.freed += freed.count() as u64;
+    }
+
+    /// The faults have stopped. Returns what a leader has yet to do in the bucket.
+    pub fn packs_unfinished(&self, group: &Replica) -> Option<String> {
+        self.plan.bucket.filter(|_| group.log.is_serving())?;
+        let packs = &self.checks.packs;
+        for partition in group.log.partitions.iter() {
+            let key = partition.key;
+            let next = packs.end(key).max(partition.log_start());
+            if self.history(key).is_some_and(|(topic, _)| topic.is_tiered)
+                && next < group.log.settled.manifest.end(key)
+            {
+                return Some(format!("offset {next} of partition key {key} isn't packed"));
+            }
+        }
+        let is_deleted = |(key, block): &&(PartitionKey, Block)| {
+            group.log.partitions.by_key(*key).is_none_or(|it| block.first < it.log_start())
+        };
+        let mut all = packs.of(group.log.id).filter(|_| self.clock_slack_ms() < CLOCK_SLACK_MS_MAX);
+        all.find_map(|it| {
+            let block = it.written.iter().find(is_deleted)?;
+            Some(format!("the pack {} keeps deleted records in {block:?}", it.name))
+        })
+    }
+}

@@ -1,0 +1,231 @@
+//! The bucket with its faults, and the part of the nodes' threads that look after it: they draw an
+//! owner, tell the shards whether the bucket answers, and collect garbage.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::base::{BucketStep, Event, Lie, MS, PartitionId, Place, SECOND, Tiers};
+use crate::kafka::{Asked, What};
+use crate::machine::Host;
+use crate::world::World;
+use hutong_core::packs::Name;
+use hutong_core::packs::claims::Held;
+use hutong_core::shard::boundary::bucket::{
+    BucketEvent, BucketRequest, BucketState, ObjectFailure,
+};
+use hutong_core::shard::input::Input;
+use hutong_core::shard::peers::backup_wire::GroupPacks;
+use hutong_protocol::model::ids::RaftGroupId;
+
+const TICK: u64 = 200 * MS;
+/// How long a node may take an object for lost. An outage may keep it from reading it again.
+const MISLED_FOR: u64 = 30 * SECOND;
+/// A little more than a fetch and a search by time wait for the bucket.
+const FETCH_WAIT: u64 = 600 * MS;
+const SEARCH_WAIT: u64 = 21 * SECOND;
+/// The queues of a shard wait one after the other.
+const QUEUE_WAIT: u64 = 10 * FETCH_WAIT;
+
+/// What is under way around the bucket. `checkers/packs` has its objects.
+#[derive(Debug, Default)]
+pub struct Bucket {
+    last_number: u64,
+    /// Each request with its shard and process, and whether it fails.
+    requests: BTreeMap<u64, (Place, u64, BucketRequest, bool)>,
+    landing: BTreeMap<u64, (Name, Bytes)>,
+    /// When each node's outage ends.
+    away_until: BTreeMap<usize, u64>,
+    /// When each node last got wrong bytes, or asked for an object that was collected.
+    misled_at: BTreeMap<usize, u64>,
+    /// The claims with their times, oldest first.
+    claims: VecDeque<(u64, Vec<GroupPacks>)>,
+}
+
+impl World {
+    fn tiers(&self) -> Tiers {
+        self.plan.bucket.expect("only a run with a bucket uses one")
+    }
+
+    fn is_bucket_away(&self, node: usize) -> bool {
+        self.is_loaded() && self.bucket.away_until.get(&node).is_some_and(|it| self.now < *it)
+    }
+
+    fn has_bucket_fault(&mut self) -> bool {
+        let percent = self.tiers().fault_percent;
+        self.is_loaded() && self.random.chance(percent)
+    }
+
+    /// A shard sends a request. An upload may land although it fails, or its sender dies.
+    pub fn ask_bucket(&mut self, place: Place, request: BucketRequest) -> Result<(), String> {
+        let mean = if self.has_bucket_fault() { SECOND } else { self.tiers().request };
+        let fails = self.is_bucket_away(place.node) || self.has_bucket_fault();
+        let (delay, number) = (self.random.around(mean), self.bucket.last_number + 1);
+        self.bucket.last_number = number;
+        if let BucketRequest::Put { name, bytes } = &request {
+            self.checks.packs.sends(*name)?;
+            let is_late = self.lie == Lie::ConfirmsPutEarly || fails && self.random.chance(30);
+            if is_late || !fails || self.random.chance(50) {
+                let at = self.now + self.random.below(if is_late { 20 * SECOND } else { delay });
+                self.bucket.landing.insert(number, (*name, bytes.clone()));
+                self.events.push(at, Event::Bucket(BucketStep::Land { number }));
+            }
+        }
+        self.bucket.requests.insert(number, (place, self.hosts[place.node].life, request, fails));
+        self.events.push(self.now + delay, Event::Bucket(BucketStep::Answer { number }));
+        Ok(())
+    }
+
+    /// Something happens around the bucket.
+    pub fn step_bucket(&mut self, step: BucketStep) -> Result<(), String> {
+        match step {
+            BucketStep::Land { number } => {
+                self.checks.packs.objects.extend(self.bucket.landing.remove(&number));
+            }
+            BucketStep::Answer { number } => self.answer_from_bucket(number),
+            BucketStep::Outage if self.is_loaded() => {
+                self.after(self.tiers().outage_every, Event::Bucket(step));
+                let (node, until) = (self.random_node(), self.now + self.random.around(2 * SECOND));
+                let hit = if self.random.chance(50) { node..node + 1 } else { 0..self.hosts.len() };
+                self.bucket.away_until.extend(hit.map(|node| (node, until)));
+            }
+            BucketStep::Outage => {}
+            BucketStep::Tick => {
+                self.after(TICK, Event::Bucket(step));
+                (0..self.hosts.len()).try_for_each(|node| self.look_after_bucket(node))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn answer_from_bucket(&mut self, number: u64) {
+        let (place, life, request, fails) =
+            self.bucket.requests.remove(&number).expect("each request has one answer");
+        if !self.lives(place.node, life) {
+            return;
+        }
+        self.report.bucket.failed += u64::from(fails);
+        let result = if fails { Err(ObjectFailure::Away("timed out".into())) } else { Ok(()) };
+        let (verb, name, event) = match request {
+            BucketRequest::Put { name, .. } => ("put", name, BucketEvent::Put { name, result }),
+            BucketRequest::Get { name } => {
+                self.report.bucket.gets += u64::from(!fails);
+                let result = result.and_then(|()| self.download(place.node, name, [0, u64::MAX]));
+                ("got", name, BucketEvent::Got { name, result })
+            }
+            BucketRequest::Read { name, range, read } => {
+                self.report.bucket.reads += u64::from(!fails);
+                let bounds = [range.start, range.end];
+                let result = result.and_then(|()| self.download(place.node, name, bounds));
+                ("read", name, BucketEvent::Read { read, result })
+            }
+        };
+        self.trace.event(self.now, &[80, number, u64::from(fails)], || {
+            format!("bucket: {place:?} has {verb} {name}{}", if fails { " in vain" } else { "" })
+        });
+        self.input(place, Input::Bucket(Box::new(event)));
+    }
+
+    fn download(&mut self, node: usize, name: Name, at: [u64; 2]) -> Result<Bytes, ObjectFailure> {
+        let is_spoiled = self.tiers().spoils && self.has_bucket_fault();
+        let object = self.checks.packs.objects.get(&name);
+        if is_spoiled || object.is_none() {
+            self.bucket.misled_at.insert(node, self.now);
+            self.trace.event(self.now, &[81], || format!("bucket: {name} is spoiled or gone"));
+        }
+        let object = object.ok_or(ObjectFailure::Missing)?;
+        let [start, end] = at.map(|at| at.min(object.len() as u64) as usize);
+        let mut bytes = object[start..end].to_vec();
+        if is_spoiled && start < end {
+            let at = self.random.below(bytes.len() as u64) as usize;
+            match self.random.chance(50) {
+                true => bytes.truncate(at),
+                false => bytes[at] ^= 1 << self.random.below(8),
+            }
+        }
+        Ok(bytes.into())
+    }
+
+    fn look_after_bucket(&mut self, node: usize) -> Result<(), String> {
+        let (host, is_away) = (&self.hosts[node], self.is_bucket_away(node));
+        let first = host.running().next().filter(|_| host.paused_until <= self.now);
+        let Some(facts) = first.and_then(|it| it.shard.bucket_facts()) else { return Ok(()) };
+        let states = Vec::from_iter(host.running().map(|it| it.shard.config().bucket));
+        let percent = if host.full_until > self.now { 10 } else { self.tiers().short_percent };
+        let is_short = self.is_loaded() && self.random.chance(percent);
+        // A node notices only some of the outages.
+        let state = match (states[0], facts.owner) {
+            (BucketState::None, _) => BucketState::Unproven,
+            (_, Some(owner)) if !is_away => BucketState::Ready { owner },
+            (BucketState::Ready { .. }, Some(_)) if self.random.chance(10) => BucketState::Away,
+            (before, _) => before,
+        };
+        for (shard, before) in (0..).zip(states) {
+            let draws = shard == 0 && facts.is_controller && facts.owner.is_none() && !is_away;
+            let events = [
+                (before != state).then_some(BucketEvent::State(state)),
+                is_short.then_some(BucketEvent::DiskIsShort),
+                draws.then(|| BucketEvent::NewOwner(self.random.next())),
+            ];
+            for event in events.into_iter().flatten() {
+                self.trace.event(self.now, &[82], || format!("bucket: node {node}: {event:?}"));
+                self.input(Place { node, shard }, Input::Bucket(Box::new(event)));
+            }
+        }
+        match facts.owner.filter(|_| facts.is_controller && !is_away && self.random.chance(20)) {
+            Some(owner) => self.collect(owner),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes a claim, and deletes what no claim holds. A deposed leader may speak for its group.
+    fn collect(&mut self, owner: u64) -> Result<(), String> {
+        let told = self.hosts.iter().flat_map(Host::running).flat_map(|it| it.shard.group_packs());
+        let claim = BTreeMap::from_iter(told.map(|it| (it.group, it))).into_values().collect();
+        let (oldest, mut held) = (self.now.saturating_sub(self.tiers().grace), Held::default());
+        self.bucket.claims.retain(|(at, _)| *at >= oldest);
+        self.bucket.claims.push_back((self.now, claim));
+        for (_, claim) in &self.bucket.claims {
+            claim.iter().for_each(|it| it.spans.iter().for_each(|span| held.add(it.group, *span)));
+            if self.lie != Lie::CollectsUploads {
+                held.add_future(owner, &claim.iter().map(|it| (it.group, it.next)).collect());
+            }
+        }
+        let packs = &mut self.checks.packs;
+        let garbage = Vec::from_iter(packs.objects.keys().copied().filter(|it| !held.has(*it)));
+        self.report.bucket.collected += garbage.len() as u64;
+        garbage.into_iter().try_for_each(|name| packs.delete(name))
+    }
+
+    /// Whether a node may have to read the bucket for this offset.
+    pub(super) fn is_packed(&self, partition: &PartitionId, offset: i64) -> bool {
+        let key = self.checks.consensus.placement.keys.get(partition);
+        key.is_some_and(|key| offset.max(0) < self.checks.packs.end(*key).0)
+    }
+
+    /// Whether a node has a reason to think that this offset's pack or its index is lost. Or it
+    /// may meet a damaged block on its disk, which nobody repairs once it is packed.
+    pub(super) fn seems_lost(&self, node: usize, partition: &PartitionId, offset: i64) -> bool {
+        let is_misled =
+            self.bucket.misled_at.get(&node).is_some_and(|at| self.now < at + MISLED_FOR);
+        let group = self.checks.consensus.group_of(partition).map(RaftGroupId);
+        let was_hurt =
+            group.is_some_and(|it| self.checks.compaction.repaired.contains(&(node, it)));
+        (is_misled || was_hurt) && self.is_packed(partition, offset)
+    }
+
+    /// Whether a request may need the bucket, and isn't later than that explains.
+    pub(super) fn may_await_bucket(&self, asked: &Asked) -> bool {
+        let (may_need, wait) = match &asked.what {
+            _ if !self.checks.packs.has_any() => return false,
+            What::Fetch { wanted, .. } => {
+                (wanted.iter().any(|(id, from)| self.is_packed(id, *from)), FETCH_WAIT)
+            }
+            What::ListOffsets { wanted, timestamp: 0.., .. } => {
+                (wanted.iter().any(|id| self.is_packed(id, 0)), SEARCH_WAIT)
+            }
+            what => (matches!(what, What::Share(_)), QUEUE_WAIT),
+        };
+        may_need && asked.answer_by.is_none_or(|at| self.now <= at + wait)
+    }
+}
