@@ -4,11 +4,13 @@ groups:
   - name: hutong
     rules:
       - alert: HutongUnreachable
-        expr: up{job=~".*hutong.*"} == 0
+        expr: |
+          avg_over_time(up{job=~".*hutong.*"}[5m]) < 0.5
+          or (group by (job, namespace) (max_over_time(up{job=~".*hutong.*"}[60m])) unless on (job, namespace) up)
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus can't reach {{ $labels.instance }}."
+          summary: "Prometheus can't reach {{ or $labels.instance $labels.job }}."
           runbook: docs/operate/alerts.md#hutongunreachable
 
       - alert: HutongNodeDown
@@ -60,8 +62,9 @@ groups:
       - alert: HutongConsumerStuck
         expr: |
           count by (job, namespace, consumer_group, topic) (
-            hutong_consumer_group_lag_records > 0
-            and changes(hutong_consumer_group_committed_offset[5m]) == 0
+            max by (job, namespace, consumer_group, topic, partition) (min_over_time(hutong_consumer_group_lag_records[2m])) > 0
+            unless on (job, namespace, consumer_group, topic, partition)
+            changes(hutong_consumer_group_committed_offset[5m]) > 0
           )
         for: 10m
         labels: {severity: warning}
@@ -70,7 +73,7 @@ groups:
           runbook: docs/operate/alerts.md#hutongconsumerstuck
 
       - alert: HutongJobsLate
-        expr: max by (job, namespace, share_group, topic) (hutong_queue_due_wait_time_seconds) > 10 * 60
+        expr: max by (job, namespace, share_group, topic) (max_over_time(hutong_queue_due_wait_time_seconds[2m])) > 10 * 60
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -95,6 +98,18 @@ groups:
         annotations:
           summary: "The last backup on {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
           runbook: docs/operate/alerts.md#hutongbackupstale
+
+      - alert: HutongBucketFails
+        expr: |
+          hutong_bucket_ready == 0
+          or time() - hutong_bucket_backup_time_seconds > 3 * 3600
+          or max without (shard, group) (hutong_group_pack_delay_time_seconds) > 30 * 60
+          or max without (shard, group) (hutong_group_lost_objects) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket of {{ $labels.instance }} is away, lags with uploads or backups, or has lost an object."
+          runbook: docs/operate/alerts.md#hutongbucketfails
 
       - alert: HutongCertificateExpires
         expr: hutong_tls_certificate_expiry_time_seconds - time() < 14 * 86400
