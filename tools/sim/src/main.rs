@@ -12,7 +12,7 @@ use hutong_sim::{Options, Report, run};
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
                   [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
-                  [--small-steps]
+                  [--small-steps] [--bucket]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -28,6 +28,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --racks       put the nodes into three racks that fail, and read from followers
   --mirror      let mirrors copy a log with gaps, with little other load
   --small-steps spread checkpoints, retention and the results of jobs over many turns
+  --bucket      move the old records of uncompacted topics to a bucket that has faults
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -126,6 +127,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.mirror {
         println!("{}", total.mirror);
     }
+    if first.bucket {
+        println!("{}", total.bucket);
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -178,7 +182,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
-    let (mut keep_going, mut trace, mut settles) = (false, false, true);
+    let (mut keep_going, mut trace, mut settles, mut bucket) = (false, false, true, false);
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
@@ -191,6 +195,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--racks" => racks = true,
             "--small-steps" => small_steps = true,
             "--mirror" => mirror = true,
+            "--bucket" => bucket = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -221,6 +226,9 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if mirror && transactions {
         return Err("--mirror doesn't go with --transactions, which write to all topics".into());
     }
+    if bucket && !settles {
+        return Err("--bucket doesn't go with --large-journals, which settle nothing".into());
+    }
     let first = Options {
         settles,
         transactions,
@@ -228,6 +236,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         racks,
         small_steps,
         mirror,
+        bucket,
         print: trace,
         ..Options::new(from, nodes)
     };

@@ -66,6 +66,10 @@ impl Plan {
                 (self.groups, self.shards, self.producers, self.think) = (3, 3, 3, 20 * MS);
                 self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
             }
+            Lie::ConfirmsPutEarly | Lie::PacksTooLittle | Lie::CollectsUploads => {
+                (self.retained_percent, self.think) = (0, 10 * MS);
+                self.bucket.iter_mut().for_each(|tiers| tiers.request = 300 * MS);
+            }
             _ => {}
         }
     }

@@ -37,6 +37,21 @@ pub enum Event {
     Heal,
     /// The final checks run again.
     Check,
+    /// Something happens around the bucket.
+    Bucket(BucketStep),
+}
+
+/// What happens around the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BucketStep {
+    /// The object of an upload begins to exist.
+    Land { number: u64 },
+    /// A request ends.
+    Answer { number: u64 },
+    /// One node or all can't reach it for a while.
+    Outage,
+    /// The nodes look after it.
+    Tick,
 }
 
 /// What happens to a shard.

@@ -129,6 +129,12 @@ pub enum Lie {
     DropsRenewed,
     /// A backup counts the progress of consumers up to the ends of its journals.
     CutsOnce,
+    /// An upload is confirmed before its object exists.
+    ConfirmsPutEarly,
+    /// Some packs lack their first blocks.
+    PacksTooLittle,
+    /// A claim doesn't hold the objects whose records are still to come.
+    CollectsUploads,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.

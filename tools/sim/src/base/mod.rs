@@ -3,6 +3,7 @@
 //! `plan` has the options of a run and what its seed decides, and `random` makes these decisions.
 //! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
 //! partitions. `lie` lists the planted bugs, and `report` has the results of a run.
+//! `tiers` is the part of a plan that concerns the bucket.
 
 mod events;
 mod ids;
@@ -10,12 +11,14 @@ pub mod lie;
 mod plan;
 mod random;
 mod report;
+mod tiers;
 mod trace;
 
-pub use events::{Event, Events, Fault, ShardEvent};
+pub use events::{BucketStep, Event, Events, Fault, ShardEvent};
 pub use ids::{PartitionId, Place, name};
 pub use lie::Lie;
 pub use plan::{MS, Options, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
 pub use random::Random;
 pub use report::Report;
+pub use tiers::Tiers;
 pub use trace::Trace;

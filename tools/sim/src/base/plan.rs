@@ -3,6 +3,7 @@
 
 use crate::base::lie::Lie;
 use crate::base::random::Random;
+use crate::base::tiers::Tiers;
 use hutong_protocol::limits::{
     CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, PRODUCER_EPOCH_MAX, SEGMENT_BYTES_MIN,
 };
@@ -44,6 +45,8 @@ pub struct Options {
     pub small_steps: bool,
     /// Whether mirrors copy a made-up log. It doesn't go with `transactions`.
     pub mirror: bool,
+    /// Whether old records go to a bucket. It needs `settles`.
+    pub bucket: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -62,6 +65,7 @@ impl Options {
             racks,
             small_steps,
             mirror,
+            bucket: false,
             print,
         }
     }
@@ -76,6 +80,7 @@ impl Options {
             (self.racks, " --racks"),
             (self.small_steps, " --small-steps"),
             (self.mirror, " --mirror"),
+            (self.bucket, " --bucket"),
         ];
         let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
         format!(
@@ -177,6 +182,8 @@ pub struct Plan {
     pub step_items: usize,
     /// Each node's rack. Empty in a run without racks.
     pub racks: Vec<&'static str>,
+    /// Set in a run with a bucket.
+    pub bucket: Option<Tiers>,
 }
 
 /// The circumstances of settling and compaction.
@@ -291,6 +298,7 @@ impl Plan {
             share_groups: 0,
             step_items: hutong_protocol::limits::STEP_ITEMS,
             racks: Vec::new(),
+            bucket: None,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);

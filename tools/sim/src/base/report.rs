@@ -16,6 +16,7 @@ pub struct Report {
     pub queues: QueueCounts,
     pub racks: RackCounts,
     pub mirror: MirrorCounts,
+    pub bucket: BucketCounts,
 }
 
 impl Report {
@@ -30,6 +31,7 @@ impl Report {
         self.queues.add(other.queues);
         self.racks.add(other.racks);
         self.mirror.add(other.mirror);
+        self.bucket.add(other.bucket);
     }
 }
 
@@ -218,5 +220,21 @@ counts! {
         misfits: "refused for their place",
         refused: "records of producers refused",
         produced: "taken after a promotion",
+    }
+}
+
+counts! {
+    /// What has happened in the bucket.
+    BucketCounts {
+        packs: "packs",
+        indexes: "indexes",
+        repacks: "repacks",
+        dropped: "objects dropped",
+        collected: "collected",
+        /// Blocks that have left a disk while their records were kept.
+        freed: "blocks freed",
+        reads: "reads from the bucket",
+        gets: "whole objects read",
+        failed: "requests failed",
     }
 }

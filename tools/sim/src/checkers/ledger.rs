@@ -7,6 +7,7 @@ use std::ops::Range;
 use crate::kafka::shares::{Letter, letters};
 use crate::kafka::{Record, Role, wire};
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
+use hutong_core::packs;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
@@ -24,6 +25,8 @@ pub struct Ledger {
     pub has_letters: bool,
     /// Whether a mirror may leave offsets out.
     pub has_gaps: bool,
+    /// Records about packs that weren't checked yet.
+    pub about_packs: Vec<(RaftGroupId, packs::Record)>,
 }
 
 /// All that was ever committed in a partition.
@@ -139,11 +142,13 @@ struct Written {
     records: Vec<(PartitionKey, Vec<Record>)>,
     log_starts: Vec<(PartitionKey, i64)>,
     letters: Vec<Letter>,
+    about_packs: Vec<packs::Record>,
 }
 
 impl Written {
     fn of(entry: &Entry<'_>, has_letters: bool) -> Written {
         let (mut records, mut log_starts, mut dead) = (Vec::new(), Vec::new(), Vec::new());
+        let mut about_packs = Vec::new();
         for (run, data) in entry.runs() {
             match run.kind {
                 RunKind::Records => {
@@ -155,12 +160,15 @@ impl Written {
                         dead.extend(letters(bytes));
                     }
                 }
+                RunKind::Packs => {
+                    about_packs.extend(packs::Record::decode_all(entry.data(data)).flatten())
+                }
                 RunKind::LogStart => log_starts.push((run.partition, run.base_offset.0)),
                 _ => {}
             }
         }
         let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
-        Written { position, previous_crc, records, log_starts, letters: dead }
+        Written { position, previous_crc, records, log_starts, letters: dead, about_packs }
     }
 }
 
@@ -192,6 +200,7 @@ impl Ledger {
         journal.applied = index;
         for entry in chain.into_iter().rev() {
             self.letters.extend(entry.letters);
+            self.about_packs.extend(entry.about_packs.into_iter().map(|it| (group, it)));
             for (partition, records) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
                 for record in records {

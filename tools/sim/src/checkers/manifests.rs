@@ -1,7 +1,7 @@
 //! Checks what each member keeps, whether it leads or not. After every start, job and removal:
 //!
-//! - Each committed record is in a block or in the journal, unless a fault has taken it. Without
-//!   this check, a node could lose records and quietly get them back from the others.
+//! - Each committed record is in a block, a pack or the journal, unless a fault has taken it.
+//!   Without this check, a node could lose records and quietly get them back from the others.
 //! - No member has a value without the tombstone that has deleted it.
 //!
 //! When the faults have stopped, all damage is repaired, journals are back at their size, no dead
@@ -90,6 +90,8 @@ impl Checker<'_> {
         let known = partition.log_start();
         let blocks = group.log.settled.manifest.blocks_from(key, known).iter();
         let is_gone = |block: &&Block| match reads_blocks {
+            // Nobody repairs a block whose records are in the bucket.
+            true if block.next <= group.log.settled.packed.end(key) => false,
             true => dense.batches(group.log.id, key, block).is_none(),
             false => !dense.files.contains_key(&(group.log.id, block.file)),
         };
@@ -97,6 +99,7 @@ impl Checker<'_> {
             return Some(format!("{block:?} isn't on the disk"));
         }
         let mut next = history.map_or(known, |it| Offset(it.log_start));
+        next = next.max(self.checks.packs.end(key));
         for block in blocks {
             if block.first <= next && group.log.settled.manifest.flaw(block).is_none() {
                 next = next.max(block.next);
@@ -151,6 +154,12 @@ impl Checker<'_> {
                 let Some((_, history)) = self.history(key) else { continue };
                 for block in group.log.settled.manifest.blocks_from(key, Offset(history.log_start))
                 {
+                    let is_given_up = block.next <= self.checks.packs.end(key)
+                        && self.checks.compaction.repaired.contains(&(node, group.log.id))
+                        && self.hosts[node].disk.dense.batches(group.log.id, key, block).is_none();
+                    if is_given_up {
+                        continue;
+                    }
                     let checked = self.check_block(node, group.log.id, key, block);
                     checked.map_err(|why| format!("dense: the disk of node {node}: {why}"))?;
                 }
@@ -169,7 +178,7 @@ impl Checker<'_> {
         }
         replicas(self.hosts)
             .find_map(|(node, group)| {
-                let why = self.unfinished(node, group)?;
+                let why = self.unfinished(node, group).or_else(|| self.packs_unfinished(group))?;
                 Some(format!("node {node}, group {}: {why}", group.log.id))
             })
             .or_else(|| self.unerased())

@@ -8,7 +8,7 @@
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
-//! `erasure` searches the disks for values that compaction has removed.
+//! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
 
 pub mod access;
 pub mod compaction;
@@ -26,6 +26,7 @@ pub mod manifests;
 pub mod mirror;
 pub mod offsets;
 pub mod order;
+pub mod packs;
 pub mod placement;
 pub mod progress;
 pub mod queues;
@@ -54,6 +55,7 @@ pub struct Checks {
     pub offsets: offsets::Offsets,
     pub idempotence: idempotence::Idempotence,
     pub order: order::Order,
+    pub packs: packs::Packs,
     pub visibility: visibility::Visibility,
     pub groups: groups::Groups,
     pub progress: progress::ProgressCheck,

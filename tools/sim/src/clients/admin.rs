@@ -28,6 +28,7 @@ impl Admin {
 
     /// Sets the session timeout of consumer groups. A second group of the new protocol gets
     /// heartbeats of its own, unless the level of the cluster refuses that.
+    /// A bucket gets its short times.
     fn configure(&mut self, world: &mut World, id: u64) {
         let session = world.plan.modern_session / MS;
         let settings: [(&str, &str); 2] = [
@@ -35,6 +36,13 @@ impl Admin {
             ("group.consumer.heartbeat.interval.ms", &(session / 3).to_string()),
         ];
         let mut request = alter(BROKER, "", &settings);
+        if let Some(tiers) = world.plan.bucket {
+            let own: [(&str, &str); 2] = [
+                ("hutong.bucket.pack.ms", &tiers.pack_ms.to_string()),
+                ("hutong.bucket.erase.ms", &tiers.erase_ms.to_string()),
+            ];
+            request = alter(BROKER, "", &[settings, own].concat());
+        }
         if world.plan.modern_groups > 1 {
             let own = [("consumer.heartbeat.interval.ms", &*(session / 4).to_string())];
             request.resources.extend(alter(GROUP, "modern-1", &own).resources);
@@ -60,9 +68,16 @@ impl Admin {
         if world.random.chance(20) {
             settings.push(("message.timestamp.type", "LogAppendTime".into()));
         }
+        let is_tiered = world.plan.bucket.is_some() && world.random.chance(90);
+        if is_tiered {
+            let bound = world.random.pick(&["local.retention.ms", "local.retention.bytes"]);
+            settings.push((bound, world.random.pick(&[0, 1, 1000, 1000, -2]).to_string()));
+            settings.push(("remote.storage.enable", "true".into()));
+        }
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
         (topic.retained, topic.retention_ms) = (retained, retention_ms);
+        topic.is_tiered = is_tiered;
     }
 
     fn delete(&mut self, world: &mut World, id: u64) {
@@ -91,6 +106,12 @@ impl Admin {
         let end = world.checks.visibility.end(&partition);
         let offset =
             if world.random.chance(30) { end } else { world.random.below(end as u64 + 1) as i64 };
+        // The oldest records are those in packs.
+        let offset = if world.plan.bucket.is_some() && world.random.chance(85) {
+            offset / 3
+        } else {
+            offset
+        };
         world.checks.visibility.deletes(partition, offset);
         let wanted =
             DeleteRecordsPartition::default().with_partition_index(partition.1).with_offset(offset);
@@ -120,7 +141,7 @@ impl Behaviour for Admin {
         let percent = if world.plan.is_brief() { 30 } else { 10 };
         let is_modern = world.plan.modern_groups + world.plan.mixed_groups > 0
             || world.plan.transactions.is_some_and(|load| load.has_members);
-        if is_modern && !world.configured {
+        if (is_modern || world.plan.bucket.is_some()) && !world.configured {
             self.configure(world, id);
         } else if world.topics.stale || !world.is_loaded() {
             self.metadata(world, id);
@@ -129,6 +150,8 @@ impl Behaviour for Admin {
         } else if !world.plan.settling.dwells || world.random.chance(percent) {
             // Records that are deleted soon are never settled.
             match world.random.below(100) {
+                // Packs are only written anew after some of their records were deleted.
+                80.. if world.plan.bucket.is_some() => self.delete_records(world, id),
                 0..2 => self.delete(world, id),
                 2..6 => self.delete_records(world, id),
                 6..12 => self.metadata(world, id),

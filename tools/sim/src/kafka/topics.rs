@@ -18,6 +18,8 @@ pub struct Topic {
     pub retained: bool,
     /// Its `retention.ms`, if nothing else limits what it keeps.
     pub retention_ms: Option<i64>,
+    /// Whether its records go to the bucket.
+    pub is_tiered: bool,
     /// Set if it belongs to `clients/keyed`.
     pub keyed: Option<Keyed>,
     /// When its creation was acknowledged.

@@ -10,7 +10,7 @@ mod processes;
 mod restore;
 mod turns;
 
-use crate::base::{Event, Fault, Options, Random, Report, ShardEvent};
+use crate::base::{BucketStep, Event, Fault, Options, Random, Report, ShardEvent};
 use crate::checkers::liveness;
 use crate::clients::Clients;
 use crate::clients::operator::Operator;
@@ -66,6 +66,10 @@ impl Run {
         clients.begin_queues(&mut world);
         if options.mirror {
             clients.begin_mirror(&mut world);
+        }
+        if let Some(tiers) = plan.bucket {
+            world.events.push(0, Event::Bucket(BucketStep::Tick));
+            world.after(tiers.outage_every, Event::Bucket(BucketStep::Outage));
         }
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
         Run { world, network, clients, losses, backup, seed: options.seed }
@@ -134,6 +138,7 @@ impl Run {
             Event::Response { connection } => self.clients.deliver_response(world, connection),
             Event::Client { client } => self.step_client(client)?,
             Event::Start { node } => self.start(node)?,
+            Event::Bucket(step) => world.step_bucket(step)?,
             Event::Heal => self.heal(),
             Event::Check => self.check()?,
         }

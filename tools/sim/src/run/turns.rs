@@ -59,6 +59,7 @@ impl Run {
         let elected = world.checks.turned(place, &running.shard, world.now)?;
         world.check_level()?;
         world.checker().check_retention()?;
+        world.checker().check_packs()?;
         world.checker().check_mirror()?;
         world.watch_queues(place, now.wallclock);
         world.checker().check_letters()?;
@@ -131,6 +132,7 @@ impl Run {
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node);
                 consensus::alarm(node, &line, has_lost || is_shorter)?;
             }
+            Output::Bucket(request) => world.ask_bucket(place, *request)?,
             Output::Admit { .. } | Output::Audit(_) => {}
             Output::Ready => world.ready(place)?,
             Output::Stopped => world.running(place).expect("it takes a turn").stopped = true,

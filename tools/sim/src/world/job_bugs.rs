@@ -102,6 +102,12 @@ impl World {
 
     /// Falsifies a report.
     pub(super) fn bend_report(&self, report: &mut Report) {
+        if let (Lie::PacksTooLittle, Ok(Done::Packed(directory, _))) =
+            (self.lie, &mut report.outcome)
+            && directory.file.0 % 4 == 1
+        {
+            directory.blocks.remove(0);
+        }
         if matches!(report.outcome, Ok(Done::Settled(_))) {
             for (_, block) in report.files.iter_mut().flat_map(|file| &mut file.blocks) {
                 match self.lie {

@@ -83,6 +83,7 @@ impl World {
             format!("  node {node} group {} removes dense file {}", name.0, name.1)
         });
         self.report.dense.removed += 1;
+        self.checker().count_freed(node, name);
         self.hosts[node].unchecked.insert(name.0);
         if self.lie != Lie::KeepsDeadFiles {
             self.hosts[node].disk.dense.remove(name);

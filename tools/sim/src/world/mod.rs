@@ -4,8 +4,9 @@
 //! `replies` reads and checks the responses. `storage` does the driver's work on disks, and `jobs`
 //! that on dense files, into which `job_bugs` plants bugs. `repair` mends journals before a start.
 //! `membership` follows the cluster's nodes and groups, `racks` where they are, and `releases` its
-//! level.
+//! level. `bucket` answers the requests to the bucket, and looks after it.
 
+mod bucket;
 mod connections;
 mod inputs;
 mod job_bugs;
@@ -29,6 +30,7 @@ use crate::checkers::{Checker, Checks, liveness};
 use crate::disk::Disk;
 use crate::kafka::{Connection, Topics};
 use crate::machine::{Host, access, holds, node_ids};
+use crate::world::bucket::Bucket;
 use crate::world::membership::Operations;
 use crate::world::releases::Releases;
 use hutong_core::shard::message::ShardMessage;
@@ -89,6 +91,7 @@ pub struct World {
     pub releases: Releases,
     /// The replica that has lost files, and isn't filled again yet.
     pub lost: Option<(usize, RaftGroupId)>,
+    bucket: Bucket,
 }
 
 impl World {
@@ -100,7 +103,8 @@ impl World {
         // Other runs would only cost time in the search for a planted bug of dense files.
         let must_dwell =
             options.lie != Lie::Honest || options.transactions || options.queues || options.mirror;
-        if options.settles && (must_dwell || random.chance(80)) {
+        let must_dwell = must_dwell || options.bucket && random.chance(85);
+        if options.settles && (must_dwell || options.bucket || random.chance(80)) {
             plan.settles(&mut random, must_dwell);
         }
         if options.transactions {
@@ -116,6 +120,9 @@ impl World {
             plan.step_items = random.pick(&[1, 1, 3]);
         }
         plan.may_keep(options.seed);
+        if options.bucket {
+            plan.with_bucket(&mut random);
+        }
         plan.provoke(options.lie);
         let mut trace = Trace::new(options.print);
         let seed = options.seed;
@@ -147,6 +154,7 @@ impl World {
             operations: Operations::default(),
             releases: Releases::new(options.seed, &plan),
             lost: None,
+            bucket: Bucket::default(),
             plan,
         };
         let nodes = node_ids(&world.plan);

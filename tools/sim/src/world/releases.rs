@@ -39,6 +39,7 @@ impl Releases {
         };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let formed = match random.below(100) {
+            _ if plan.bucket.is_some() => FeatureLevel::NEWEST,
             0..30 if !needs_second => FeatureLevel::FIRST,
             30..45 => FeatureLevel(2),
             45..60 => FeatureLevel(3),

@@ -9,7 +9,7 @@ use std::io::{Write, stderr};
 use std::iter::once;
 use std::panic::Location;
 
-use crate::{nodes, queues, transactions};
+use crate::{bucket, nodes, queues, transactions};
 use hutong_sim::lie::Lie;
 use hutong_sim::{Options, run};
 
@@ -348,5 +348,25 @@ mod alone {
             let options = Options { seed, lie: Lie::ForgetsVote, ..large_journals(1) };
             run(&options).expect("a lone node doesn't need its vote");
         }
+    }
+}
+
+/// Records that count as packed, and aren't.
+mod packs {
+    use super::*;
+
+    #[test]
+    fn confirming_an_upload_before_it_is_stored() {
+        breaks(bucket(1), Lie::ConfirmsPutEarly, 2, "isn't in the bucket");
+    }
+
+    #[test]
+    fn leaving_a_block_out() {
+        breaks(bucket(1), Lie::PacksTooLittle, 2, "is in no pack");
+    }
+
+    #[test]
+    fn collecting_an_object_whose_record_is_on_its_way() {
+        breaks(bucket(1), Lie::CollectsUploads, 3, "isn't in the bucket");
     }
 }

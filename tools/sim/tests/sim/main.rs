@@ -17,3 +17,7 @@ fn transactions(count: usize) -> Options {
 fn queues(count: usize) -> Options {
     Options { queues: true, ..nodes(count) }
 }
+
+fn bucket(count: usize) -> Options {
+    Options { bucket: true, ..nodes(count) }
+}

@@ -4,7 +4,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
-use crate::{nodes, queues, transactions};
+use crate::{bucket, nodes, queues, transactions};
 use hutong_sim::access::SECURED_FROM;
 use hutong_sim::{Options, Report, run};
 
@@ -180,4 +180,12 @@ fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     let options = Options { mirror: true, ..nodes(3) };
     pass_and_count(options, &[5], 40, |it| it.mirror.named());
     all_pass(options, fresh(1));
+}
+
+#[test]
+fn seeds_with_a_bucket_pass_and_make_free_and_read_packs() {
+    // Few seeds write a pack anew.
+    pass_and_count(bucket(3), &[2, 3], 40, |it| {
+        it.bucket.named().filter(|(_, name)| *name != "repacks")
+    });
 }

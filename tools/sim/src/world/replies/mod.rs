@@ -61,6 +61,7 @@ impl World {
             || connection.paused_at >= arrived
             || reads && (shard.reads > 0 || shard.last_read_at >= arrived)
             || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
+            || self.may_await_bucket(asked)
     }
 
     /// Checks that a connection's oldest request doesn't wait for too long.
@@ -170,12 +171,13 @@ impl World {
     }
 
     /// Whether a disk operation has failed since the request was sent, or whether the disk may have
-    /// damaged data.
-    fn disk_failed(&self, node: usize, asked: &Asked) -> bool {
-        let host = &self.hosts[node];
+    /// damaged data, or the bucket seems to have.
+    fn may_lack(&self, asked: &Asked, partition: &PartitionId, offset: i64) -> bool {
+        let host = &self.hosts[asked.place.node];
         host.failed_at.is_some_and(|at| at >= asked.sent_at)
             || host.is_damaged()
             || host.dense_repaired_at >= asked.sent_at
+            || self.seems_lost(asked.place.node, partition, offset)
     }
 
     /// Whether a change of the catalog was made. Checks that it has no errors but possible ones.
@@ -320,15 +322,15 @@ impl World {
                     self.report.counts.fetched += checked.records.len() as u64;
                     let end = self.checker().check_served(asked, &checked, batches)?;
                     self.checker().check_isolation(&checked, part)?;
-                    if has_gaps && wanted.len() == 1 && end == *from && end < checked.end {
+                    let is_stuck =
+                        end == *from && end < checked.end && !self.is_packed(partition, end);
+                    if has_gaps && wanted.len() == 1 && is_stuck {
                         return Err(format!("dense: no record below the end in {checked:?}"));
                     }
                     fetched.push(checked);
                     end
                 }
-                ErrorCode::KAFKA_STORAGE_ERROR if self.disk_failed(asked.place.node, asked) => {
-                    *from
-                }
+                ErrorCode::KAFKA_STORAGE_ERROR if self.may_lack(asked, partition, *from) => *from,
                 ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::KAFKA_STORAGE_ERROR
                     if *from < checked.log_start =>
                 {
@@ -361,12 +363,17 @@ impl World {
             return Ok(ErrorCode(part.error_code));
         }
         // A leader names a follower in the consumer's rack. A follower names its leader.
-        let to = Place::of_broker(part.preferred_read_replica.0).node;
+        // So does another shard of the leader's node.
+        let place @ Place { node: to, .. } = Place::of_broker(part.preferred_read_replica.0);
         let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
         let from = asked.place.node;
-        let is_astray =
-            self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at);
-        if rack.is_empty() || to == from || is_astray || has_records || part.error_code != 0 {
+        let is_astray = match to == from {
+            true => place == asked.place,
+            false => {
+                self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at)
+            }
+        };
+        if rack.is_empty() || is_astray || has_records || part.error_code != 0 {
             return Err(format!("racks: a consumer in '{rack}' is told {part:?}"));
         }
         self.report.racks.sent += u64::from(self.plan.rack_of(to) == rack);
@@ -411,8 +418,11 @@ impl World {
                 (ErrorCode::NONE, EARLIEST) => {
                     visibility.told(node, *partition, Some(offset), None)?
                 }
-                (ErrorCode::NONE, _) => {}
-                (ErrorCode::KAFKA_STORAGE_ERROR, _) if self.disk_failed(node, asked) => {}
+                (ErrorCode::NONE, _) => {
+                    self.checker().check_search(partition, timestamp, offset)?
+                }
+                (ErrorCode::KAFKA_STORAGE_ERROR, _) if self.may_lack(asked, partition, 0) => {}
+                (ErrorCode::REQUEST_TIMED_OUT, 0..) if self.is_packed(partition, 0) => {}
                 _ => self.allowed(asked, &partition.0, code)?,
             }
         }
