@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn a_section_that_is_unknown_missing_doubled_or_too_long_is_refused() {
-        let later = refusal(|all| all.push((19, Vec::new())));
-        assert_eq!(later, "only a later release knows its section 19");
+        let later = refusal(|all| all.push((99, Vec::new())));
+        assert_eq!(later, "only a later release knows its section 99");
         assert_eq!(refusal(|all| drop(all.remove(1))), "its section 3 is out of order");
         assert_eq!(refusal(|all| all.truncate(1)), "it ends too early");
         assert_eq!(refusal(|all| all.push(all[5].clone())), "its section 17 is out of order");
