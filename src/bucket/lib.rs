@@ -1,9 +1,9 @@
 //! Puts, gets, lists and deletes the objects of a bucket. Only this crate names `object_store`
 //! and tokio.
 //!
-//! An [`address`] names a [`directory`] or a store in a [`cloud`]. The library signs requests with
-//! the [`credentials`] of one source, and [`transport`] sends them. Each request has a deadline,
-//! and its [`failure`] tells an absent object from a store that refuses or is away.
+//! An `address` names a `directory` or a store in a `cloud`. The library signs requests with
+//! the `credentials` of one source, and `transport` sends them. Each request has a deadline,
+//! and its `failure` tells an absent object from a store that refuses or is away.
 
 #![forbid(unsafe_code)]
 

@@ -185,7 +185,7 @@ pub struct RawConfig {
     #[arg(long, value_name = "URL")]
     pub bucket: Option<String>,
 
-    /// The server of that bucket, such as https://s3.example.org [default: that of its cloud]
+    /// The server of that bucket, with its scheme [default: that of its cloud]
     #[arg(long, value_name = "URL")]
     pub bucket_endpoint: Option<String>,
 
