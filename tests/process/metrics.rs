@@ -23,6 +23,14 @@ use crate::tls::Ca;
 use crate::waiting::{PATIENCE, wait_until};
 use hutong::kafka::record_batch::{self, build_batch};
 
+/// These need a cluster or a bucket in use. The tests of zones, alerts and buckets read them.
+const SAMPLED_ELSEWHERE: [&str; 4] = [
+    "hutong_rack_groups_at_risk",
+    "hutong_peer_up",
+    "hutong_bucket_backup_time_seconds",
+    "hutong_topic_bucket_bytes",
+];
+
 const RECORDS: usize = 1000;
 const PARTITIONS: i32 = 4;
 
@@ -278,7 +286,8 @@ fn the_documents_name_what_there_is() {
     let own = Ca::new(&files.path, "ca").issue("node");
     let mut flags = vec!["--metrics", "127.0.0.1:0", "--segment-bytes", "32MiB"];
     flags.extend(["--listeners", "PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:0"]);
-    flags.extend(["--ssl-certificate", &own.certificate, "--ssl-key", &own.key]);
+    let bucket = format!("--bucket=file://{}", files.path.display());
+    flags.extend(["--ssl-certificate", &own.certificate, "--ssl-key", &own.key, &bucket]);
     let broker = Broker::start(1, &flags);
     let mut client = broker.client();
     client.produce("missing", 0, one_record(10));
@@ -306,8 +315,7 @@ fn the_documents_name_what_there_is() {
             .filter(|l| !l.is_empty())
             .map(|l| l.trim_matches('`').into())
             .collect();
-        // Only a cluster has samples of these, and the tests of zones and alerts read them.
-        if !["hutong_rack_groups_at_risk", "hutong_peer_up"].contains(&name) {
+        if !SAMPLED_ELSEWHERE.contains(&name) {
             assert_eq!(told.labels(name), labels, "{name}");
         }
     }
