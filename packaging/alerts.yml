@@ -103,12 +103,11 @@ groups:
         expr: |
           hutong_bucket_ready == 0
           or time() - hutong_bucket_backup_time_seconds > 3 * 3600
-          or max without (shard, group) (hutong_group_pack_delay_time_seconds) > 30 * 60
-          or max without (shard, group) (hutong_group_lost_objects) > 0
+          or max without (shard) (hutong_bucket_problems) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The bucket of {{ $labels.instance }} is away, lags with uploads or backups, or has lost an object."
+          summary: "The bucket of {{ $labels.instance }} has a problem: run 'hutong cluster status'."
           runbook: docs/operate/alerts.md#hutongbucketfails
 
       - alert: HutongCertificateExpires

@@ -31,15 +31,17 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
-    // takes complete frames. From `metadata`, only the nodes, the groups and the first settings
-    // are needed. `duplex` is needed by a shard that must ask other nodes before it can start. From
-    // `replica`, a backup needs the vote files, and its tests the members of a group.
+    // takes complete frames, and the findings about the bucket that a shard passes on. From
+    // `metadata`, only the nodes, the groups and the first settings are needed. `duplex` is needed
+    // by a shard that must ask other nodes before it can start. From `replica`, a backup needs the
+    // vote files, and its tests the members of a group.
     (
         "node/",
         &[
             "dense",
             "duplex",
             "journal",
+            "kafka::bucket_fields",
             "kafka::frame",
             "limits",
             "metadata::first_settings",

@@ -126,7 +126,7 @@ fn failure(error: object_store::Error) -> Failure {
         if cause.starts_with("Wanted range starting at") {
             return Failure::too_short();
         }
-        // What a parser quotes may be a part of a token.
+        // A parser's quote may be a part of a token.
         let cause = cause.split(['"', '`', '<']).next().unwrap_or_default().trim();
         Failure::Away(format!("the answer is unusable ({cause:.140}): check --bucket-endpoint"))
     })

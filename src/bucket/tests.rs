@@ -143,6 +143,20 @@ fn a_get_is_repeated_and_a_put_is_not() {
     assert_eq!(bucket.get("x", None).unwrap(), "yes");
 }
 
+/// Google's S3 API refuses or ignores conditions, a signed encoding and deletes in bulk.
+#[test]
+fn requests_are_plain_and_a_range_that_is_ignored_is_a_failure() {
+    let (url, heads) = mock(|_| (200, "ton".into()));
+    let bucket = open(&format!("s3://b?endpoint={url}"), KEYS);
+    bucket.put("x", "hutong".into()).and(bucket.get("x", None)).and(bucket.delete("x")).unwrap();
+    for (head, line) in heads.try_iter().zip(["PUT /b/x ", "GET /b/x ", "DELETE /b/x "]) {
+        let is_plain = !head.contains("accept-encoding") && !head.contains("\nif-");
+        assert!(head.starts_with(line) && is_plain, "{head}");
+    }
+    // Without Content-Range, these could be any bytes of the object.
+    fails(bucket.get("x", Some(2..5)), "Away", "unusable");
+}
+
 #[test]
 fn a_store_that_hangs_or_is_down_is_away() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -151,7 +151,7 @@ fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> Failure
     Failure::Refused(format!("TLS with {server} failed ({cause:.140}): {cure}"))
 }
 
-/// What a bad answer means. Only its code and the bucket's region are quoted.
+/// The meaning of a bad answer. Only its code and the bucket's region are quoted.
 async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure {
     let (head, body) = response.into_parts();
     let (mut body, mut text) = (body.bytes_stream(), String::new());

@@ -10,11 +10,8 @@ use serde_json::json;
 use crate::cli::UsageError;
 use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
 use hutong_bucket::{Address, Bucket, Options};
-use hutong_node::bucket::claims::{self, ADOPTION, CLUSTER, Claim, ClaimName, now_ms};
+use hutong_node::bucket::claims::{self, ADOPTION, ALIVE_MS, CLUSTER, Claim, ClaimName, now_ms};
 use hutong_node::bucket::collector;
-
-/// An owner that has written a claim within this time may still run.
-const ALIVE_MS: i64 = 3_600_000;
 
 // How a bucket is reached.
 #[derive(Debug, Args)]

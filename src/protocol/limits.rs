@@ -578,6 +578,7 @@ pub struct MemorySizes {
     pub peer_queue: usize,
     pub consumer_groups: usize,
     pub staged_offsets: usize,
+    pub aborted_transactions: usize,
     // For the thread that settles.
     pub settle: usize,
     /// In huge pages, disk buffers are faster, but can take twice their size.
@@ -611,6 +612,7 @@ impl MemorySizes {
         peer_queue: PEER_QUEUE_BYTES_MAX,
         consumer_groups: CONSUMER_GROUPS_BYTES_MAX,
         staged_offsets: STAGED_OFFSETS_BYTES_MAX,
+        aborted_transactions: ABORTED_TRANSACTIONS_MAX,
         settle: SETTLE_BYTES_MAX,
         has_huge_pages: true,
     };

@@ -6,6 +6,7 @@
 mod access;
 mod admin;
 mod api_versions;
+mod bucket;
 mod cluster;
 mod consumer_groups;
 mod consumer_protocol;

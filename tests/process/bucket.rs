@@ -1,6 +1,7 @@
-//! Runs the manual's page on buckets, with a directory as the bucket.
+//! Runs the manual's page on buckets and the commands around one, with a directory as the bucket.
 
 use crate::broker::{Scratch, free_ports};
+use crate::full_disk::SmallDisk;
 use crate::program::{Ran, block, shell};
 
 /// Goes on behind the page, with a node that lacks the packed records on its disk.
@@ -24,16 +25,168 @@ const FAULTS: &str = r#"
 
 #[test]
 fn a_node_comes_back_from_its_bucket_and_names_a_damaged_pack() {
-    let (dir, address) = (Scratch::new(), format!("127.0.0.1:{}", free_ports(1)));
     let page = [1, 2, 3].map(|number| block("docs/operate/bucket.md", number));
     // A backup only leaves out what a checkpoint knows to be packed.
     let freed = "until [[ -z $(compgen -G 'hutong-data/group-0/dense-*') ]]; do sleep 0.2; done";
     let page =
         page.concat().replace("hutong cluster backup", &format!("{freed}; hutong cluster backup"));
     let script = format!("trap 'kill -9 $(jobs -p) || true' EXIT\n{page}{FAULTS}");
-    let script =
-        script.replace("serve --dev", &format!("serve --dev --no-page --listen {address}"));
-    let settings =
-        [("HUTONG_BOOTSTRAP", address.as_str()), ("HUTONG_TEST_TIMINGS", "retention=500")];
-    Ran::of(shell(&script, &dir).envs(settings)).expect(0, "old records stay in the bucket");
+    let script = script.replace("serve --dev", "serve --dev --no-page --listen $HUTONG_BOOTSTRAP");
+    run(&script, &Scratch::new()).expect(0, "old records stay in the bucket");
+}
+
+/// Functions for the scripts below. A failure shows the commands that ran, and the node's log.
+const FUNCTIONS: &str = r#"
+    trap 'code=$?; kill -9 $(jobs -p) || true; ((code == 0)) || tail -n 20 log >&2' EXIT
+    set -x
+    store=file://$PWD/bucket
+    mkdir bucket tmp
+    export TMPDIR=$PWD/tmp
+    await() { set +x; until "$@" &>/dev/null; do sleep 0.2; done; set -x; }
+    serve() {
+        hutong serve --dev --no-page --listen "$HUTONG_BOOTSTRAP" --metrics "127.0.0.1:$METRICS" \
+            --journal-bytes 32MiB --segment-bytes 32MiB --data-dir "${data:-data}" "$@" 2>>log &
+        node=$!
+        await hutong topic list
+    }
+    stop() { kill -9 $node; wait $node || true; }
+    configure() { hutong cluster config set hutong.bucket.pack.ms=1s "$@"; }
+    tiered=(--config={remote.storage.enable=true,local.retention.ms=1s})
+    says() { hutong "${@:2}" >said && grep -q "$1" said; }
+    has_metric() {
+        exec 3<>"/dev/tcp/127.0.0.1/$METRICS"
+        printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3
+        grep "^hutong_$1" <&3
+    }
+    is_freed() { says 'in the bucket' topic list && [[ -z $(compgen -G 'data/group-0/dense-*') ]]; }
+    seq -f %0999.0f 100000 >sent
+"#;
+
+fn run(script: &str, dir: &Scratch) -> Ran {
+    let port = free_ports(2);
+    let mut shell = shell(script, dir);
+    shell.env("HUTONG_BOOTSTRAP", format!("127.0.0.1:{port}"));
+    Ran::of(
+        shell.env("METRICS", (port + 1).to_string()).env("HUTONG_TEST_TIMINGS", "retention=500"),
+    )
+}
+
+#[test]
+fn commands_and_metrics_tell_where_records_lie_and_what_is_wrong_with_the_bucket() {
+    let script = r#"
+        serve --bucket "$store" --cluster-level 3
+        hutong topic create events "${tiered[@]}"
+        hutong produce events <sent
+        await grep -q "bucket waits for cluster level 4: run 'hutong cluster upgrade'" log
+        [[ -z $(ls -A bucket) ]]
+        says 'move their old records there: events;' cluster upgrade
+        configure hutong.backup.interval.ms=1s
+        await is_freed
+        says '^events .* 9[0-9.]* MiB  .* MiB in the bucket, .* on disk$' topic list
+        says '^events .* 9[0-9.]* MiB (.* MiB in the bucket, .* on disk)$' topic describe events
+        await says "^the bucket is $store, with a backup as of" cluster status
+        has_metric 'bucket_problems.* 0$'
+
+        # The collector deletes nothing while it can't read a claim.
+        claim=bucket/claims/00000000000000ff-1-cluster-0000000000000001
+        echo rot >$claim
+        await says '^node 0: the upkeep of the bucket has failed: .* is damaged' cluster status
+        has_metric 'bucket_problems.* 1$'
+        rm $claim
+        await has_metric 'bucket_problems.* 0$'
+
+        mv bucket unmounted
+        await says "^node 0: records stay on this disk: .* isn't there" cluster status
+        hutong consume events --until-end >read 2>waits &
+        reader=$!
+        await grep -q 'waiting for offset 0 of partition 0 of topic events' waits
+        mv unmounted bucket
+        wait $reader
+        cmp read sent
+
+        stop
+        serve
+        says '^node 0: the cluster has a bucket: start this node with --bucket$' cluster status
+        has_metric 'bucket_problems.* 1$'
+        [[ $(cat /proc/$node/task/*/comm) != *bucket* ]]
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_them() {
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.{enable=false,interval.ms=500ms} hutong.bucket.grace.ms=1s
+        hutong topic create events "${tiered[@]}"
+        hutong produce events <sent
+        await is_freed
+        head -c 5000 sent >data/group-0/dense-$(printf %020d 999).records
+        hutong cluster backup "$store" --per-second 1MiB &
+        killed=$!
+        await compgen -G 'tmp/hutong-backup-*/files'
+        kill -9 $killed; wait $killed || true
+        rm -f bucket/claims/*-begun-*
+        hutong cluster backup "$store"
+        [[ -z $(ls tmp) ]]
+        says '^0 B were read' cluster backup "$store"
+        claims=(bucket/claims/*-backup-*)
+        old=${claims[0]##*/} owner=${claims[0]:14:16}
+
+        hutong topic delete events
+        are_dropped() { [[ -z $(grep -L '"spans":\[\]' bucket/claims/*-cluster-*) ]]; }
+        await are_dropped
+        hutong cluster backup "$store"
+        touch bucket/$owner/0/00000000-0000000000000000
+        await test ! -e bucket/$owner/0/00000000-0000000000000000
+        stop
+        cp -r bucket/$owner/0 packs
+        truncate --size 0 bucket/$owner/0/*
+        hutong cluster restore "$store" restored --backup "$old"
+        says 'is a data directory already' cluster restore "$store" restored --if-new
+        cp packs/* bucket/$owner/0
+        data=restored serve --bucket "$store"
+        hutong consume events --until-end | cmp - sent
+
+        await has_metric 'bucket_ready 1'
+        heir=$(ls bucket/claims | cut -c 1-16 | grep -v "$owner" | uniq)
+        hutong bucket adopt "$store" "$owner" --by "$heir" 2>refusal || true
+        grep -q 'may still run' refusal
+        touch --date '2 days ago' bucket/claims/$owner-*
+        await says "owners that have fallen silent: $owner;" cluster status
+        hutong bucket adopt "$store" "$owner" --by "$heir"
+        hutong topic delete events
+        await are_dropped
+        hutong cluster backup "$store" --keep 1
+        await test ! -e bucket/$owner/0
+        says "$heir" bucket status "$store"
+        hutong cluster status >status
+        [[ $(<status) != *silent* ]]
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn a_disk_that_has_filled_up_while_the_bucket_was_away_takes_records_again_by_itself() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.interval.ms=1s
+        hutong topic create events "${tiered[@]}"
+        await has_metric 'bucket_ready 1'
+        mv bucket unmounted
+        while hutong produce events --retry-for 3 <sent; do :; done
+        hutong cluster status >status || true
+        grep -q 'the disk of node 0 is full' status
+        stop
+        serve --bucket "$store"
+        mv unmounted bucket
+        await hutong produce events <<<'room again'
+        hutong produce events <sent
+        hutong consume events --until-end >read
+        head -n 100000 read | cmp - sent
+        tail -n 100000 read | cmp - sent
+    "#;
+    let data = disk.path().join("data");
+    run(&format!("{FUNCTIONS}data={}{script}", data.display()), &Scratch::new()).ok();
 }

@@ -19,6 +19,7 @@ use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
 use hutong_node::backup::restore::{self, HELD, Restored};
 use hutong_node::backup::stored::{Kind, Stored};
 use hutong_node::config::peers::{self, PeerList};
+use hutong_node::data_dir::read_facts;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::text::printable;
@@ -123,6 +124,9 @@ pub struct RestoreArgs {
     /// new cluster is at level 4 or later then
     #[arg(long)]
     hold_retention: bool,
+    /// Do nothing, and end with 0, if DIR is a data directory already
+    #[arg(long)]
+    if_new: bool,
 }
 
 impl Found {
@@ -166,8 +170,8 @@ impl Cluster<'_> {
         };
         drop(shown);
         made.damage.iter().for_each(|it| complain(&format!("{it}; the new backup is whole")));
-        let (dir, read) = (made.dir.display(), human_bytes(made.read));
-        print(&format!("{dir} has {}\n{read} were read from the cluster\n", said(&made.contents)))
+        let (name, read) = (made.name, human_bytes(made.read));
+        print(&format!("{name} has {}\n{read} were read from the cluster\n", said(&made.contents)))
     }
 }
 
@@ -182,6 +186,9 @@ pub fn run_verify(args: &VerifyArgs) -> anyhow::Result<()> {
 
 /// `hutong cluster restore`.
 pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
+    if args.if_new && read_facts(&args.dir)?.is_some() {
+        return print(&format!("{} is a data directory already\n", args.dir.display()));
+    }
     let node = NodeId(args.node_id);
     let peers = peers::checked(args.peers.clone(), node, 1)?;
     let nodes =
@@ -201,11 +208,12 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
         plural(nodes.len(), "node"),
         of_retention(&stored, &restored)
     ))?;
-    if stored.has_packs()? {
+    let has_packs = stored.has_packs()?;
+    if has_packs {
         print("old records stay in the bucket, so start the nodes with --bucket\n")?;
         print("they weren't read: 'hutong cluster verify' on the bucket does that\n")?;
     }
-    if (stored.in_bucket.is_some() || stored.has_packs()?) && !restored.holds_retention {
+    if (stored.in_bucket.is_some() || has_packs) && !restored.holds_retention {
         print(
             "the age of records in the bucket wasn't checked: --hold-retention keeps them all\n",
         )?;

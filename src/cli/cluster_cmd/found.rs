@@ -4,6 +4,7 @@ use crate::cli::output::plural;
 use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{Layout, NodeState};
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
@@ -25,6 +26,8 @@ pub struct Found {
     pub layout: Option<Layout>,
     /// What an operator should know, if that was asked for.
     pub advice: Vec<String>,
+    /// Each node that has told of the bucket, with the findings of its shards.
+    pub bucket: Vec<(i32, BucketHealth)>,
 }
 
 /// A node.

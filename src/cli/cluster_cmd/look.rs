@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::describe_quorum_request::TopicData;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use kafka_protocol::messages::{
@@ -18,6 +19,7 @@ use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
@@ -63,15 +65,18 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
     if search.known.is_empty() {
         bail!("its nodes tell of no groups: is it a cluster of Hutong?");
     }
-    let full = search.full_disks();
+    let directories = search.directories();
+    let is_full = |it: &DescribeLogDirsResult| it.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0;
+    let bucket = directories.iter().filter_map(|(node, it)| Some((*node, BucketHealth::of(it)?)));
     let mut nodes: Vec<Node> = nodes.into_values().collect();
     for node in &mut nodes {
         node.problem = search.problems.get(&first_broker(node.id)).cloned();
-        node.disk_full = full.contains(&node.id);
+        node.disk_full = directories.iter().any(|(id, it)| *id == node.id && is_full(it));
     }
     let (level, layout) = tell_more(&mut nodes, login);
     let cluster_id = printable(&described.cluster_id);
-    Ok(Found { cluster_id, level, nodes, groups: search.groups(), layout, advice: Vec::new() })
+    let (groups, bucket) = (search.groups(), bucket.collect());
+    Ok(Found { cluster_id, level, nodes, groups, layout, advice: Vec::new(), bucket })
 }
 
 /// The nodes that the brokers belong to, by id.
@@ -227,19 +232,17 @@ impl Search {
         Ok(groups)
     }
 
-    /// The nodes that refuse records because disks are full. It only asks brokers that are already
+    /// The states of the data directories, by node. It only asks brokers that are already
     /// connected: the first shard of each node, and leaders of groups.
-    fn full_disks(&mut self) -> BTreeSet<i32> {
+    fn directories(&mut self) -> Vec<(i32, DescribeLogDirsResult)> {
         // The request names no partitions, so none are described. Only the state of the directory
         // matters.
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         let connections = self.connections.iter_mut();
-        let full = connections.filter_map(|(broker, connection)| {
-            let dirs = connection.send(&request).ok()?.results;
-            let is_full = dirs.iter().any(|it| it.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0);
-            is_full.then_some(node_of(*broker))
+        let told = connections.filter_map(|(broker, connection)| {
+            Some((node_of(*broker), connection.send(&request).ok()?.results.pop()?))
         });
-        full.collect()
+        told.collect()
     }
 
     /// Stores an answer about a group. The latest epoch counts, and within an epoch the leader's

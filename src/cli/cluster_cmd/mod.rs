@@ -6,6 +6,7 @@
 mod advice;
 mod backup;
 mod balance;
+mod bucket;
 mod change;
 mod config;
 mod found;

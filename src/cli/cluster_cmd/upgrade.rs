@@ -5,6 +5,7 @@ use clap::Args;
 
 use super::change::Cluster;
 use super::found::Found;
+use crate::cli::complain;
 use crate::cli::output::print;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::release::FeatureLevel;
@@ -60,9 +61,16 @@ impl Cluster<'_> {
                 "the cluster is at level {to} now: its nodes can't go back to a release before \
                  {}\n",
                 to.release()
-            )),
+            ))?,
             Err(why) => bail!("{why}"),
         }
+        if level < FeatureLevel::BUCKETS && to >= FeatureLevel::BUCKETS {
+            match self.tiered_topics() {
+                Ok(sentence) => sentence.map_or(Ok(()), |it| print(&it))?,
+                Err(why) => complain(&format!("can't tell which topics are tiered: {why:#}")),
+            }
+        }
+        Ok(())
     }
 }
 

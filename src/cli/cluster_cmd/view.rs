@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::bucket;
 use super::found::{Found, Group, Led, Node, Replica, list};
 use crate::cli::output::{human_bytes, plural, table};
 use hutong_core::metadata::layout::NodeState;
@@ -39,7 +40,8 @@ pub fn text(found: &Found) -> String {
     text.push('\n');
     let groups = found.groups.iter().map(group_row);
     text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
-    for sentence in found.advice.iter().cloned().chain(found.next_level()) {
+    let sentences = bucket::text(found).into_iter().chain(found.advice.iter().cloned());
+    for sentence in sentences.chain(found.next_level()) {
         text.push_str(&format!("\n{sentence}\n"));
     }
     if let Ok(verdict) = found.verdict() {
@@ -125,6 +127,7 @@ pub fn json(found: &Found) -> Value {
         "healthy": found.is_healthy(),
         "verdict": verdict.unwrap_or_else(|sentence| sentence),
         "advice": found.advice,
+        "bucket": bucket::json(found),
         "nodes": nodes.collect::<Vec<_>>(),
         "groups": found.groups.iter().map(group_json).collect::<Vec<_>>(),
     })

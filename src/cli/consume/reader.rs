@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::thread::Thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
 use super::progress::Progress;
+use crate::cli::complain;
 use crate::cli::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::{Dialer, Key};
 use hutong_client::connection::{Connection, check};
@@ -18,6 +19,9 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How long a broker waits for records. It is less than the least `--timeout`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
+
+/// How long a broker may send none of the records that it has, before the user hears of it.
+const SILENCE: Duration = Duration::from_secs(10);
 
 /// What a reader tells the main thread.
 pub enum Event {
@@ -69,19 +73,32 @@ impl Reader {
     /// Reads until the broker or the output fails. Only the broker's error is returned.
     fn run(&self, mut connection: Connection) -> Result<()> {
         // A broker fills its response from the first partition on, so they take turns at that.
-        let mut last_served = None;
+        let (mut last_served, mut served_at, mut has_warned) = (None, Instant::now(), false);
         loop {
             let mut wanted = self.wanted();
             if wanted.is_empty() || self.progress.has_enough() {
                 self.tell(Event::Idle);
                 std::thread::park();
+                served_at = Instant::now();
                 continue;
             }
             wanted.sort_by_key(|(partition, _)| Some(partition) <= last_served.as_ref());
             let answers = fetch_all(&mut connection, &wanted, self.options)?;
             let (good, bad): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.code.is_none());
-            if let Some(first) = good.iter().find(|fetched| fetched.end > fetched.from) {
-                last_served = Some(first.key());
+            let first = good.iter().find(|fetched| fetched.end > fetched.from);
+            last_served = first.map(|it| it.key()).or(last_served);
+            match first.filter(|_| good.iter().all(|it| it.is_empty())) {
+                None => served_at = Instant::now(),
+                Some(_) if has_warned || served_at.elapsed() < SILENCE => {}
+                Some(Fetched { topic, partition, from, .. }) => {
+                    has_warned = true;
+                    complain(&format!(
+                        "waiting for offset {from} of partition {partition} of topic {}: unless \
+                         the topic has a delay, the bucket may be away; see 'hutong cluster \
+                         status'",
+                        topic.as_str()
+                    ));
+                }
             }
             if let Err(error) = good.into_iter().try_for_each(|it| self.progress.print(it)) {
                 self.tell(Event::Failed(error));

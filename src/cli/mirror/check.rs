@@ -127,7 +127,7 @@ fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>>
     topics.retain(|it| it.name.as_ref().is_some_and(|name| choice.has(name)));
     let sizes = Sizes::of_all(source, &topics);
     let known = topics.iter().filter_map(|it| it.name.as_ref().zip(sizes.of_topic(it)));
-    Ok(known.map(|(name, bytes)| (name.to_string(), bytes)).collect())
+    Ok(known.map(|(name, size)| (name.to_string(), size.bytes)).collect())
 }
 
 fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {

@@ -21,7 +21,7 @@ use hutong_client::settings::{Described, is_set};
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_client::topic::settings::{Settings, settings};
-use hutong_client::topic::sizes::Sizes;
+use hutong_client::topic::sizes::{Size, Sizes};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -31,7 +31,8 @@ use hutong_protocol::model::text::printable;
                   in effect with their origins, and the groups that read them. Without a name, \
                   the text leaves out the settings that are the default.\n\n\
                   EARLIEST is the first offset that can be read, LATEST the one after the last. \
-                  SIZE is that of one replica, and needs the right DESCRIBE on the cluster.\n\n\
+                  SIZE is that of one replica, with its records in the bucket. It needs the right \
+                  DESCRIBE on the cluster.\n\n\
                   Examples:\n\n  \
                   hutong topic describe orders\n  \
                   hutong topic describe --json | jq '.[] | {name, id}'"
@@ -109,8 +110,9 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
     text.push_str(&format!("  {partitions} of {}", plural(replicas(topic), "replica")));
-    if let Some(bytes) = sizes.of_topic(topic) {
-        text.push_str(&format!("  {}", human_bytes(bytes)));
+    if let Some(size) = sizes.of_topic(topic) {
+        text.push_str(&format!("  {}", human_bytes(size.bytes)));
+        text.extend(places(size).map(|places| format!(" ({places})")));
     }
     if topic.is_internal {
         text.push_str("  internal");
@@ -138,6 +140,12 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     }
 }
 
+/// Says where the records lie, if some are in the bucket.
+pub(super) fn places(size: Size) -> Option<String> {
+    let (bucket, disk) = (human_bytes(size.bucket_bytes), human_bytes(size.disk_bytes));
+    (size.bucket_bytes > 0).then(|| format!("{bucket} in the bucket, {disk} on disk"))
+}
+
 fn ends<'a>(
     topic: &MetadataResponseTopic,
     partition: &Partition,
@@ -149,7 +157,7 @@ fn ends<'a>(
 fn partition_row(
     partition: &Partition,
     ends: Option<&Result<Ends, String>>,
-    bytes: Option<u64>,
+    size: Option<Size>,
 ) -> [String; 9] {
     let known = |number: i32| if number >= 0 { number.to_string() } else { "-".to_owned() };
     let offsets = ends.and_then(|ends| ends.as_ref().ok());
@@ -162,8 +170,8 @@ fn partition_row(
         ids(&partition.isr_nodes),
         or_unknown(offsets.map(|it| it.earliest.to_string())),
         or_unknown(offsets.map(|it| it.latest.to_string())),
-        or_unknown(bytes.map(human_bytes)),
-        printable(&error(partition, ends).unwrap_or_default()),
+        or_unknown(size.map(|it| human_bytes(it.bytes))),
+        printable(&error(partition, ends).or(size.and_then(places)).unwrap_or_default()),
     ]
 }
 
@@ -183,6 +191,7 @@ fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());
+        let size = sizes.of_partition(topic, partition.partition_index);
         json!({
             "partition": partition.partition_index,
             "leader": *partition.leader_id,
@@ -192,7 +201,9 @@ fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
             "offline": numbers(&partition.offline_replicas),
             "earliest": known.map(|ends| ends.earliest),
             "latest": known.map(|ends| ends.latest),
-            "bytes": sizes.of_partition(topic, partition.partition_index),
+            "bytes": size.map(|it| it.bytes),
+            "disk_bytes": size.map(|it| it.disk_bytes),
+            "bucket_bytes": size.map(|it| it.bucket_bytes),
             "error": error(partition, ends),
         })
     });
@@ -200,12 +211,15 @@ fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
         .consumers(topic)
         .into_iter()
         .map(|(it, lag)| json!({ "group": it.id, "state": it.state, "type": it.kind, "lag": lag }));
+    let size = sizes.of_topic(topic);
     json!({
         "name": name(topic),
         "id": topic.topic_id.to_string(),
         "internal": topic.is_internal,
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
-        "bytes": sizes.of_topic(topic),
+        "bytes": size.map(|it| it.bytes),
+        "disk_bytes": size.map(|it| it.disk_bytes),
+        "bucket_bytes": size.map(|it| it.bucket_bytes),
         "partitions": partitions.collect::<Vec<_>>(),
         "configs": told.settings(topic, false).as_deref().map(settings::to_json),
         "configs_in_effect": told.settings(topic, true).as_deref().map(settings::to_json),

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
+use super::describe::places;
 use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
@@ -12,8 +13,8 @@ use hutong_protocol::kafka::mirror::source_of;
 #[derive(Debug, Args)]
 #[command(
     about = "List all topics, with their sizes",
-    long_about = "List all topics. SIZE is that of one replica, and needs the right DESCRIBE on \
-                  the cluster.\n\n\
+    long_about = "List all topics. SIZE is that of one replica, with its records in the bucket. \
+                  It needs the right DESCRIBE on the cluster.\n\n\
                   Examples:\n\n  \
                   hutong topic list\n  \
                   hutong topic list --json | jq -r '.[].name'"
@@ -31,6 +32,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let sizes = Sizes::of_all(cluster, &topics);
     if args.json {
         let items = topics.iter().map(|topic| {
+            let size = sizes.of_topic(topic);
             json!({
                 "name": name(topic),
                 "id": topic.topic_id.to_string(),
@@ -38,7 +40,9 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
                 "mirror": source_of(topic).is_some(),
                 "partitions": topic.partitions.len(),
                 "replication_factor": replicas(topic),
-                "bytes": sizes.of_topic(topic),
+                "bytes": size.map(|it| it.bytes),
+                "disk_bytes": size.map(|it| it.disk_bytes),
+                "bucket_bytes": size.map(|it| it.bucket_bytes),
             })
         });
         return print_json(&items.collect());
@@ -48,8 +52,11 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     }
     let rows = topics.iter().map(|it| {
         let kind = if it.is_internal { "internal" } else { source_of(it).map_or("", |_| "mirror") };
-        let (count, size) = (it.partitions.len(), or_dash(sizes.of_topic(it).map(human_bytes)));
-        [name(it), count.to_string(), replicas(it).to_string(), size, kind.to_owned()]
+        let (count, size) = (it.partitions.len().to_string(), sizes.of_topic(it));
+        let notes = (!kind.is_empty()).then(|| kind.to_owned()).into_iter();
+        let notes = Vec::from_iter(notes.chain(size.and_then(places))).join(", ");
+        let size = or_dash(size.map(|it| human_bytes(it.bytes)));
+        [name(it), count, replicas(it).to_string(), size, notes]
     });
     print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""], rows))
 }

@@ -54,8 +54,8 @@ pub fn kept_from(
     let sizes = Sizes::of_all(target, &sized);
     for (topic, (name, limit)) in sized.iter().zip(limits) {
         for (key, offsets) in bounds.range((name.clone(), 0)..(name, i32::MAX)) {
-            let size = sizes.of_partition(topic, key.1).filter(|size| *size > limit as u64);
-            let Some(size) = size else { continue };
+            let size = sizes.of_partition(topic, key.1).map(|size| size.bytes);
+            let Some(size) = size.filter(|size| *size > limit as u64) else { continue };
             let kept = (offsets.end - offsets.start) as f64 * limit as f64 / size as f64;
             let first = found.entry(key.clone()).or_default();
             *first = (offsets.end - kept.ceil() as i64).max(*first);

@@ -140,6 +140,11 @@ impl Fetched {
         (self.topic.clone(), self.partition)
     }
 
+    /// Whether it has no batch.
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
     /// The bytes of its batches. The last one may be cut off.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.batches

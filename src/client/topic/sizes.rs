@@ -3,15 +3,46 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
 
 use super::super::cluster::Cluster;
 use super::offsets::{Offsets, by_leader};
+use hutong_protocol::kafka::bucket_fields::TieredSize;
 
 /// How many bytes the leaders keep of their partitions, as far as they have told.
 #[derive(Debug)]
-pub struct Sizes(BTreeMap<(TopicName, i32), u64>);
+pub struct Sizes(BTreeMap<(TopicName, i32), Size>);
+
+/// The size of one replica of some partitions. Records may be on the disk and in the bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// Each record counts once, wherever it lies.
+    pub bytes: u64,
+    pub disk_bytes: u64,
+    pub bucket_bytes: u64,
+}
+
+impl Size {
+    fn of(partition: &DescribeLogDirsPartition) -> Option<Size> {
+        let disk_bytes = u64::try_from(partition.partition_size).ok()?;
+        let Some(tiered) = TieredSize::of(partition) else {
+            return Some(Size { bytes: disk_bytes, disk_bytes, bucket_bytes: 0 });
+        };
+        let bucket_bytes = tiered.packed_bytes?;
+        let bytes = bucket_bytes.checked_add(tiered.unpacked_bytes)?;
+        Some(Size { bytes, disk_bytes, bucket_bytes })
+    }
+
+    fn plus(self, other: Size) -> Option<Size> {
+        Some(Size {
+            bytes: self.bytes.checked_add(other.bytes)?,
+            disk_bytes: self.disk_bytes.checked_add(other.disk_bytes)?,
+            bucket_bytes: self.bucket_bytes.checked_add(other.bucket_bytes)?,
+        })
+    }
+}
 
 impl Sizes {
     /// Asks each leader that has told any `offsets`, so a dead one isn't waited for again. A
@@ -51,9 +82,8 @@ impl Sizes {
             for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
                 // Kafka also lists copies that are on their way to another of its directories.
                 for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
-                    if let Ok(bytes) = u64::try_from(partition.partition_size) {
-                        sizes.insert((topic.name.clone(), partition.partition_index), bytes);
-                    }
+                    let key = (topic.name.clone(), partition.partition_index);
+                    sizes.extend(Size::of(partition).map(|size| (key, size)));
                 }
             }
         }
@@ -61,14 +91,14 @@ impl Sizes {
     }
 
     /// The size of one replica of a partition.
-    pub fn of_partition(&self, topic: &MetadataResponseTopic, partition: i32) -> Option<u64> {
+    pub fn of_partition(&self, topic: &MetadataResponseTopic, partition: i32) -> Option<Size> {
         self.0.get(&(topic.name.clone()?, partition)).copied()
     }
 
     /// The size of one replica of each partition together, if all are known.
-    pub fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<u64> {
-        topic.partitions.iter().try_fold(0u64, |sum, partition| {
-            sum.checked_add(self.of_partition(topic, partition.partition_index)?)
+    pub fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<Size> {
+        topic.partitions.iter().try_fold(Size::default(), |sum, partition| {
+            sum.plus(self.of_partition(topic, partition.partition_index)?)
         })
     }
 }

@@ -1,5 +1,5 @@
-//! What every member of a group knows of its packs. It is part of each checkpoint, so it only has
-//! the blocks of the packs that no index lists yet.
+//! The state of a group's packs on every member. It is part of each checkpoint, so it only has the
+//! blocks of the packs that no index lists yet.
 
 use std::collections::BTreeMap;
 

@@ -24,8 +24,33 @@ pub(crate) struct Original<'a> {
     pub bytes: u64,
 }
 
-/// Copies a file, and returns its damaged blocks. A file without a readable directory is left out:
-/// the check of the whole copy tells whether anything of it is needed.
+impl Original<'_> {
+    fn unreadable(&self) -> String {
+        format!("can't read dense file {} of group {} of {}", self.id, self.group, self.from)
+    }
+
+    /// Its directory. A file without a readable one is left out: the check of the whole copy tells
+    /// whether anything of it is needed.
+    pub fn directory(&self, pace: &mut Pace<'_>) -> Result<Option<Directory>> {
+        let (mut piece, mut cut_off) = (AlignedMemory::zeroed(PIECE_BYTES), None);
+        let mut read = |at, into: &mut [u8]| {
+            read_paced(self.file, at, into, &mut piece, pace).map_err(|error| {
+                let why = error.to_string();
+                // A lost connection or the end of the time says nothing about the file.
+                if error.raw_os_error().is_none() {
+                    cut_off = Some(error);
+                }
+                why
+            })
+        };
+        match Directory::read(self.group, self.id, self.bytes, &mut read) {
+            Ok(directory) => Ok(Some(directory)),
+            Err(_) => cut_off.map_or(Ok(None), Err).with_context(|| self.unreadable()),
+        }
+    }
+}
+
+/// Copies a file, and returns its damaged blocks.
 ///
 /// # Errors
 /// A sentence: the file can't be read or written.
@@ -34,23 +59,10 @@ pub(crate) fn copy_file(
     room: &Room,
     pace: &mut Pace<'_>,
 ) -> Result<Vec<(PartitionKey, Block)>> {
-    let Original { group, id, from, file, bytes } = *original;
+    let Original { group, id, file, bytes, .. } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
-    let (unreadable, mut cut_off) =
-        (|| format!("can't read dense file {id} of group {group} of {from}"), None);
-    let mut read = |at, into: &mut [u8]| {
-        read_paced(file, at, into, &mut piece, pace).map_err(|error| {
-            let why = error.to_string();
-            // A lost connection or the end of the time says nothing about the file.
-            if error.raw_os_error().is_none() {
-                cut_off = Some(error);
-            }
-            why
-        })
-    };
-    let Ok(directory) = Directory::read(group, id, bytes, &mut read) else {
-        return cut_off.map_or(Ok(Vec::new()), Err).with_context(unreadable);
-    };
+    let unreadable = || original.unreadable();
+    let Some(directory) = original.directory(pace)? else { return Ok(Vec::new()) };
     let failed = |error: io::Error| room.failed(&error);
     room.check(bytes).map_err(failed)?;
     let copy = open_direct(&dense_path(room.path(), group, id), true, 0).map_err(failed)?;

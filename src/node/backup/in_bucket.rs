@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
 use super::live_source::Pace;
 use super::parts::sha256;
+use super::scratch::Scratch;
 use super::target::Target;
 use crate::bucket::claims::{self, Claim, ClaimName, Part};
 use crate::bucket::collector;
-use crate::data_dir::random;
 use hutong_bucket::Bucket;
 use hutong_core::dense::Directory;
 use hutong_core::packs::Name;
@@ -27,11 +27,7 @@ pub struct InBucket {
     pub name: ClaimName,
     pub(super) claim: Claim,
     pub(super) scratch: Target,
-}
-
-/// A path for a command's scratch folder.
-pub(super) fn scratch_path() -> Result<PathBuf> {
-    Ok(std::env::temp_dir().join(format!("hutong-backup-{:x}", u64::from_ne_bytes(random()?))))
+    _folder: Scratch,
 }
 
 /// Reads a pack or an index, and checks all of it.
@@ -68,11 +64,13 @@ impl InBucket {
             "{bucket} has the backups of several owners: name one with --backup, as 'hutong bucket \
              status' shows them"
         );
+        let folder = Scratch::new()?;
         Ok(InBucket {
             claim: name.read(&bucket)?,
             bucket,
             name,
-            scratch: Target::at(&scratch_path()?)?,
+            scratch: Target::at(&folder.files())?,
+            _folder: folder,
         })
     }
 
@@ -89,14 +87,8 @@ impl InBucket {
     }
 
     /// The packs and indexes that the bucket lacks.
-    pub fn missing_packs(&self) -> Result<Vec<String>> {
-        let objects = collector::objects(&self.bucket)?;
-        Ok(self
-            .claim
-            .packs()
-            .map(|it| it.to_string())
-            .filter(|it| !objects.contains_key(it))
-            .collect())
+    pub fn missing_packs(&self) -> Result<Vec<Name>> {
+        Ok(self.claim.missing_packs(&collector::objects(&self.bucket)?).collect())
     }
 
     /// Reads all objects.

@@ -17,7 +17,8 @@
 //!
 //! `cluster/` copies all groups of a cluster over the network, with the same parts. `stored` is a
 //! complete backup of either kind, `checksums` lists its files, and `verify` and `restore` read it.
-//! `parts` uploads the files of a backup to a bucket, and `in_bucket` reads them there.
+//! `parts` uploads the files of a backup to a bucket, and `in_bucket` reads them there. Both use a
+//! `scratch` folder.
 
 mod checksums;
 pub mod cluster;
@@ -31,6 +32,7 @@ mod journal_copy;
 mod live_source;
 mod parts;
 pub mod restore;
+mod scratch;
 mod segment_writer;
 pub(crate) mod source;
 pub mod stored;

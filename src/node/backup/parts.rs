@@ -24,7 +24,7 @@ use hutong_bucket::Bucket;
 use hutong_core::dense::block::bytes_of;
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::writer::Writer;
-use hutong_core::dense::{Block, Class, Directory};
+use hutong_core::dense::{Block, Class};
 use hutong_core::journal::page::align_up;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -137,11 +137,10 @@ impl<'a> Uploader<'a> {
             dense_path(Path::new(""), group, id).display().to_string(),
         );
         let (mut piece, mut rotten) = (AlignedMemory::zeroed(PIECE_BYTES), Vec::new());
+        let Some(directory) = original.directory(pace)? else { return Ok(rotten) };
         let mut read = |at, into: &mut [u8]| {
             read_paced(file, at, into, &mut piece, pace).map_err(|it| it.to_string())
         };
-        let directory = Directory::read(group, id, bytes, &mut read)
-            .map_err(|why| anyhow::anyhow!("can't read {name} of {}: {why}", original.from))?;
         let needed = Vec::from_iter(
             directory.blocks.iter().copied().filter(|(key, it)| it.next > from(*key)),
         );

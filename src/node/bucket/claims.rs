@@ -24,6 +24,12 @@ pub const AUTOMATIC: &str = "automatic";
 /// Its owner has taken over the one that stands in the place of RANDOM.
 pub const ADOPTION: &str = "adoption";
 
+/// An owner that has written a claim within this time may still run.
+pub const ALIVE_MS: i64 = 3_600_000;
+
+/// The packs, indexes and parts in a bucket, with their sizes.
+pub type Objects = BTreeMap<String, u64>;
+
 /// A claim as the bucket lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimName {
@@ -37,7 +43,7 @@ pub struct ClaimName {
     pub random: u64,
 }
 
-/// What a claim holds. A later release may add to it, and this one then deletes nothing.
+/// The objects of a claim. A later release may add fields, and this one then deletes nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claim {
@@ -49,6 +55,9 @@ pub struct Claim {
     pub files: BTreeMap<String, StoredFile>,
     /// Its `backup.json`.
     pub contents: Option<serde_json::Value>,
+    /// Whether a backup has all commits of consumers up to the ends of its journals.
+    #[serde(default)]
+    pub has_all_progress: bool,
 }
 
 /// A file of a backup. It has zeros where it has no part.
@@ -108,6 +117,19 @@ pub fn family(all: &[ClaimName], owner: u64) -> BTreeSet<u64> {
     family
 }
 
+/// The other owners that have stopped writing claims, and that nobody has taken over.
+pub(crate) fn silent_owners(all: &[ClaimName], owner: u64) -> Vec<u64> {
+    let mut last = BTreeMap::<u64, i64>::new();
+    for name in all {
+        let at = last.entry(name.owner).or_default();
+        *at = name.stored_at_ms.max(*at);
+    }
+    let own = last.get(&owner).copied().unwrap_or_default();
+    let is_adopted = |other| all.iter().any(|it| it.kind == ADOPTION && it.random == other);
+    last.retain(|other, at| own - *at >= ALIVE_MS && !is_adopted(*other));
+    last.into_keys().collect()
+}
+
 impl ClaimName {
     /// The name with these parts.
     pub fn of(owner: u64, made_at_ms: i64, kind: &str, random: u64) -> ClaimName {
@@ -130,7 +152,7 @@ impl ClaimName {
 
     /// Whether it shows that this is the bucket of its owner, and no other place for its backups.
     pub fn is_home(&self) -> bool {
-        self.kind == CLUSTER || self.kind == ADOPTION
+        self.kind == CLUSTER || (self.kind == ADOPTION && self.random == self.owner)
     }
 
     /// Where the parts of a begun backup go.
@@ -172,6 +194,11 @@ impl Claim {
     /// Its packs and indexes.
     pub fn packs(&self) -> impl Iterator<Item = Name> {
         self.spans().flat_map(|(group, span)| span.names(group))
+    }
+
+    /// Those that a bucket lacks.
+    pub fn missing_packs<'a>(&'a self, objects: &'a Objects) -> impl Iterator<Item = Name> + 'a {
+        self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
     /// The parts of its files.

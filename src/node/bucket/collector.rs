@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 
-use crate::bucket::claims::{self, AUTOMATIC, BEGUN, CLUSTER, ClaimName, Needs};
+use crate::bucket::claims::{self, AUTOMATIC, BEGUN, CLUSTER, ClaimName, Needs, Objects};
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::packs::Name;
 
@@ -17,9 +17,6 @@ const LISTINGS_MAX: usize = 10;
 
 /// A backup may take this long, however short the grace time is.
 const BEGUN_MS_MIN: i64 = 86_400_000;
-
-/// The packs, indexes and parts in a bucket, with their sizes.
-pub type Objects = BTreeMap<String, u64>;
 
 /// The owner of an object, if it has the name of a pack, an index or a part.
 pub fn owner_of(object: &str) -> Option<u64> {
@@ -32,7 +29,7 @@ pub fn owner_of(object: &str) -> Option<u64> {
     }
 }
 
-/// Lists them. Whatever else lies in the bucket is left alone.
+/// Lists the packs, indexes and parts. Whatever else lies in the bucket is left alone.
 pub fn objects(bucket: &Bucket) -> Result<Objects> {
     let all = bucket.list("")?.into_iter().filter(|it| owner_of(&it.name).is_some());
     Ok(all.map(|it| (it.name, it.bytes)).collect())

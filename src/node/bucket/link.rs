@@ -7,6 +7,7 @@ use anyhow::{Error, Result};
 
 use crate::config::Config;
 use hutong_bucket::{Bucket, Failure};
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// How long the four requests may take with which a node tries its bucket.
@@ -20,10 +21,14 @@ pub struct NodeBucket {
 }
 
 /// The findings of the last look at the bucket.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Health {
     pub is_ready: bool,
     pub backed_up_at_ms: Option<i64>,
+    pub silent_owners: Vec<u64>,
+    /// Why the bucket isn't ready, and why the last round of upkeep has failed on this node.
+    pub failed_check: Option<String>,
+    pub failed_round: Option<String>,
 }
 
 impl NodeBucket {
@@ -39,6 +44,23 @@ impl NodeBucket {
             return Err(refusal.into());
         }
         Ok(Some(NodeBucket { bucket, health: Arc::default() }))
+    }
+
+    /// The findings as `hutong cluster status` gets them.
+    pub(crate) fn report(&self) -> BucketHealth {
+        let health = self.health();
+        BucketHealth {
+            address: self.bucket.to_string(),
+            backed_up_at_ms: health.backed_up_at_ms,
+            silent_owners: health.silent_owners.clone(),
+            problems: health
+                .failed_check
+                .iter()
+                .chain(&health.failed_round)
+                .take(1)
+                .cloned()
+                .collect(),
+        }
     }
 
     pub(crate) fn health(&self) -> MutexGuard<'_, Health> {

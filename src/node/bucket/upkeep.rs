@@ -13,12 +13,13 @@ use crate::backup::cluster::own::OwnShard;
 use crate::backup::cluster::shards::{Shard, Survey};
 use crate::bucket::claims::{self, CLUSTER, ClaimName};
 use crate::bucket::collector;
-use crate::bucket::link::{Health, NodeBucket, PROBE_TIMEOUT};
+use crate::bucket::link::{NodeBucket, PROBE_TIMEOUT};
 use crate::bucket::requests::tell;
 use crate::config::Config;
 use crate::data_dir::random;
 use crate::metrics::NodeFacts;
 use crate::os::host;
+use hutong_core::packs::Name;
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::bucket::BucketFacts;
@@ -69,19 +70,20 @@ fn is_short(dir: &std::path::Path) -> bool {
         .is_ok_and(|it| it.blocks().saturating_sub(it.blocks_free()) / 4 > it.blocks_available())
 }
 
-/// Logs a problem, unless it is the last one again.
-fn complain(last: &mut Option<(Instant, String)>, line: String) {
+/// Logs a problem, unless it is the last one again. Returns the line.
+fn complain(last: &mut Option<(Instant, String)>, line: String) -> String {
     let is_news = |(at, told): &(Instant, String)| {
         at.elapsed() > if *told == line { 10 * CHECK_PAUSE } else { CHECK_PAUSE }
     };
     if last.as_ref().is_none_or(is_news) {
         tracing::error!("{line}");
-        *last = Some((Instant::now(), line));
+        *last = Some((Instant::now(), line.clone()));
     }
+    line
 }
 
 impl Upkeep {
-    /// What the first shard knows after the next tick at which it knows its cluster.
+    /// The first shard's facts after the next tick at which it knows its cluster.
     fn next_facts(&self) -> BucketFacts {
         loop {
             std::thread::sleep(TICK);
@@ -104,10 +106,16 @@ impl Upkeep {
             while self.next_facts().level < level {}
         }
         let (mut state, mut told) = (BucketState::Unproven, None);
-        bucket.probe(PROBE_TIMEOUT).unwrap_or_else(|why| complain(&mut told, why.to_string()));
+        if let Err(why) = bucket.probe(PROBE_TIMEOUT) {
+            self.link.health().failed_check = Some(complain(&mut told, why.to_string()));
+        }
         let (mut next_check, mut next_measure) = (Instant::now(), Instant::now());
+        let mut reported = None;
         loop {
-            let facts = self.next_facts();
+            let (facts, report) = (self.next_facts(), self.link.report());
+            if reported.as_ref() != Some(&report) {
+                tell(&self.node.shards[0], BucketEvent::Health(reported.insert(report).clone()));
+            }
             if Instant::now() >= next_measure {
                 next_measure = Instant::now() + SHORT_PAUSE;
                 if is_short(&self.node.data_dir) {
@@ -118,8 +126,9 @@ impl Upkeep {
                 continue;
             };
             let found = self.check(owner, &facts, state).unwrap_or_else(|(found, why)| {
-                self.link.health().is_ready = false;
-                complain(&mut told, format!("records stay on this disk: {why}"));
+                let line = complain(&mut told, format!("records stay on this disk: {why}"));
+                let mut health = self.link.health();
+                (health.is_ready, health.failed_check) = (false, Some(line));
                 found
             });
             let is_ready = found == BucketState::Ready { owner };
@@ -145,6 +154,7 @@ impl Upkeep {
         let bucket = &self.link.bucket;
         let away = if before == BucketState::Unproven { before } else { BucketState::Away };
         let mut own = claims::list(bucket).map_err(|why| (away, format!("{why:#}")))?;
+        let silent_owners = claims::silent_owners(&own, owner);
         own.retain(|name| name.owner == owner);
         if !own.iter().any(ClaimName::is_home) {
             let why = format!(
@@ -154,8 +164,9 @@ impl Upkeep {
             return Err((BucketState::Unproven, why));
         }
         let newest = own.iter().rfind(|name| name.is_backup()).map_or(0, |name| name.made_at_ms);
-        *self.link.health() =
-            Health { is_ready: true, backed_up_at_ms: facts.config.backs_up.then_some(newest) };
+        let mut health = self.link.health();
+        (health.is_ready, health.failed_check, health.silent_owners) = (true, None, silent_owners);
+        health.backed_up_at_ms = facts.config.backs_up.then_some(newest);
         Ok(BucketState::Ready { owner })
     }
 
@@ -166,10 +177,10 @@ impl Upkeep {
             let facts = self.next_facts();
             let interval = Duration::from_millis(facts.config.backup_ms as u64);
             let pause = if failures > 0 { interval.min(TICK * (1 << failures)) } else { interval };
-            if !facts.is_controller
-                || facts.level < FeatureLevel::BUCKETS
-                || last.is_some_and(|it| it.elapsed() < pause)
-            {
+            if !facts.is_controller || facts.level < FeatureLevel::BUCKETS {
+                self.link.health().failed_round = None;
+                continue;
+            } else if last.is_some_and(|it| it.elapsed() < pause) {
                 continue;
             }
             let (began, is_ready) = (Instant::now(), self.link.health().is_ready);
@@ -179,13 +190,11 @@ impl Upkeep {
                 Some(_) => continue,
             };
             failures = if done.is_ok() { 0 } else { 12.min(failures + 1) };
-            last = done.unwrap_or_else(|why| {
-                // After a start, the groups may still be electing their leaders.
-                if failures > 2 || began.elapsed() > TIMEOUT {
-                    complain(&mut told, format!("the upkeep of the bucket has failed: {why:#}"));
-                }
-                Some(Instant::now())
-            });
+            // After a start, the groups may still be electing their leaders.
+            let failure = done.as_ref().err().filter(|_| failures > 2 || began.elapsed() > TIMEOUT);
+            let line = failure.map(|why| format!("the upkeep of the bucket has failed: {why:#}"));
+            self.link.health().failed_round = line.map(|line| complain(&mut told, line));
+            last = done.unwrap_or(Some(Instant::now()));
         }
     }
 
@@ -212,7 +221,7 @@ impl Upkeep {
             if claim.packs().next().is_some() {
                 let objects = collector::objects(bucket)?;
                 ensure!(
-                    claim.packs().any(|name| objects.contains_key(&name.to_string())),
+                    claim.missing_packs(&objects).count() < claim.packs().count(),
                     "{bucket} has none of this cluster's packs: correct --bucket"
                 );
             }
@@ -231,14 +240,6 @@ impl Upkeep {
         let found = self.survey()?;
         let (name, (_, claim)) = (ClaimName::new(owner, CLUSTER)?, found.claim()?);
         name.write(bucket, &claim)?;
-        let objects = collector::objects(bucket)?;
-        for lost in claim.packs().filter(|it| !objects.contains_key(&it.to_string())).take(LOST_MAX)
-        {
-            found
-                .leader(lost.group)?
-                .0
-                .visit(&Visit::Lost { group: lost.group, number: lost.number })?;
-        }
         let order = Order {
             place: bucket,
             who: Who::Node(&self.node),
@@ -247,8 +248,13 @@ impl Upkeep {
             part_bytes: self.part_bytes,
         };
         let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
+        let objects = collector::objects(bucket)?;
         collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
         collector::collect(bucket, &name, &objects)?;
+        // The leaders report these, and upload them again if they can.
+        for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
+            found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
+        }
         made.transpose().map(drop).context("no backup was made")
     }
 }

@@ -139,6 +139,9 @@ pub fn page(
             page.number(families::PEER_UP, [&node.to_string()], *is_up);
         }
         security::of_shard(&mut page, &shard, report);
+        if facts.bucket.is_some() || report.core.bucket_problems > 0 {
+            page.number(families::BUCKET_PROBLEMS, [&shard], report.core.bucket_problems);
+        }
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
             dense_files(&mut page, &shard, group);
@@ -343,7 +346,7 @@ fn bucket(page: &mut Page, it: &NodeBucket) {
         page.number(families::BUCKET_FAILURES, [request], counts.failures);
         page.number(families::BUCKET_BYTES, [request], counts.bytes);
     }
-    let health = *it.health();
+    let health = it.health();
     page.number(families::BUCKET_READY, [], health.is_ready);
     if let Some(ms) = health.backed_up_at_ms {
         page.number(families::BUCKET_BACKUP, [], Duration::from_millis(ms.unsigned_abs()));

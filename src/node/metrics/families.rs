@@ -275,6 +275,8 @@ families! {
 
     BUCKET_READY "hutong_bucket_ready" Gauge []
         "Whether the bucket answers, and has a claim of this cluster."
+    BUCKET_PROBLEMS "hutong_bucket_problems" Gauge ["shard"]
+        "Problems with the bucket. `hutong cluster status` names them."
     BUCKET_REQUESTS "hutong_bucket_requests_total" Counter ["request"]
         "Requests to the bucket: `put`, `get`, `list` and `delete`."
     BUCKET_FAILURES "hutong_bucket_failures_total" Counter ["request"]

@@ -60,6 +60,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let sum = |of: fn(Ends) -> i64| -> Option<i64> {
             all().map(|it| measured.ends(topic, it.partition_index).map(of)).sum()
         };
+        let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic));
         json!({
             "name": name(topic),
             "mirror": source_of(topic).is_some(),
@@ -69,7 +70,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "behind": all().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count(),
             "records": sum(|ends| ends.latest - ends.earliest),
             "latest": sum(|ends| ends.latest),
-            "bytes": measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic)),
+            "bytes": size.map(|it| it.bytes),
+            "bucketBytes": size.map(|it| it.bucket_bytes),
         })
     });
     Ok(measured.answer(rows.collect(), omitted))
@@ -85,6 +87,7 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let rows = topic.partitions.iter().map(|partition| {
         let (number, leader) = (partition.partition_index, *partition.leader_id);
         let ends = measured.ends(&topic, number);
+        let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_partition(&topic, number));
         json!({
             "partition": number,
             "leader": (leader >= 0).then_some(leader / BROKERS_PER_NODE),
@@ -93,7 +96,7 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "inSync": nodes(&partition.isr_nodes),
             "earliest": ends.map(|it| it.earliest),
             "latest": ends.map(|it| it.latest),
-            "bytes": measured.sizes.as_ref().and_then(|sizes| sizes.of_partition(&topic, number)),
+            "bytes": size.map(|it| it.bytes),
         })
     });
     Ok(measured.answer(rows.collect(), omitted))

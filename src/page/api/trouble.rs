@@ -10,20 +10,26 @@ use serde_json::{Value, json};
 use super::{Form, Result, Visitor};
 use hutong_client::cluster::topic;
 use hutong_client::connection::Connection;
+use hutong_node::metrics::pulses::Pulse;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
 /// For DescribeQuorum, the partitions of this topic are the Raft groups.
 const GROUPS_TOPIC: &str = "__cluster_metadata";
 
-/// The nodes that are down or full, the journals without a leader, and the replicas that are being
-/// filled. All but the first need the right DESCRIBE on the cluster.
+/// The nodes that are down, full or in trouble with the bucket, the journals without a leader, and
+/// the replicas that are being filled.
+/// All but the first need the right DESCRIBE on the cluster.
 pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let around = visitor.facts.surroundings()?;
     let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
     let nodes = 1 + around.others.len() + down.len();
     let pulses = visitor.pulses().unwrap_or_default();
-    let full = pulses.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.pulse.groups_full > 0));
+    let with = |count: fn(&Pulse) -> u64| {
+        let found =
+            pulses.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| count(&it.pulse) > 0));
+        found.map(|(node, _)| *node).collect::<Value>()
+    };
     // A failure here must not hide that nodes are down.
     let asked = (visitor.may_describe_cluster() && nodes > 1).then(|| groups(visitor, &down));
     let groups = asked.and_then(Result::ok).unwrap_or_default();
@@ -40,7 +46,8 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     Ok(json!({
         "nodes": nodes,
         "down": down,
-        "full": full.map(|(node, _)| *node).collect::<Value>(),
+        "full": with(|it| it.groups_full),
+        "bucket": with(|it| it.bucket_problems),
         "journals": groups.len(),
         "leaderless": groups.values().filter(|it| *it.leader_id < 0).count(),
         "filling": filling,

@@ -18,6 +18,7 @@
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `mirror_fields`: the tagged fields by which a mirror copies and compares all else
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
+//! - `bucket_fields`: those in which DescribeLogDirs tells of the bucket
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -31,6 +32,7 @@ pub mod api;
 pub mod authorized_operations;
 mod batch_builder;
 pub mod bounds;
+pub mod bucket_fields;
 pub mod compact;
 mod compression;
 pub mod control_batch;

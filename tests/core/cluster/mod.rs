@@ -29,7 +29,7 @@ mod readiness;
 mod releases;
 mod remains;
 mod segment_end;
-mod settled;
+pub mod settled;
 mod slow_disks;
 mod small_memory;
 mod snapshots;

@@ -1,10 +1,11 @@
-//! What a shard asks of the bucket, and what it hears of it. The core never deletes an object.
+//! A shard's requests to the bucket, and the events from there. The core never deletes an object.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::packs::Name;
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
 /// A request. Each gets exactly one event with its result, within minutes.
 #[derive(Debug)]
@@ -34,6 +35,7 @@ pub enum BucketEvent {
         result: Result<Bytes, ObjectFailure>,
     },
     State(BucketState),
+    Health(BucketHealth),
     /// The disk is 80 % full. This is repeated every few seconds while it is.
     DiskIsShort,
     /// The bucket has a first claim of this owner. The leader of group 0 makes it the cluster's.
@@ -51,7 +53,7 @@ pub enum ObjectFailure {
     Away(String),
 }
 
-/// What the node has found out about its bucket.
+/// The state of the node's bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BucketState {
     /// It has none.

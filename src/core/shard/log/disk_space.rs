@@ -8,6 +8,7 @@
 //! | appended entry | what it must leave of the reserve |
 //! |---|---|
 //! | records, decisions about consumer groups, new topics | all, or a third after a large batch |
+//! | new packs, whose records may then leave the disk | a quarter |
 //! | deleted topics, moved log starts, settings, members | an eighth |
 //! | the first entry of a new leader | nothing |
 //!
@@ -134,6 +135,12 @@ impl<P: Page> Log<P> {
     /// was full may use half of the reserve. After that, they must wait, too.
     pub(crate) fn refuses_decisions(&self) -> bool {
         self.lacks_room(self.reserve() / 2)
+    }
+
+    /// Whether new packs must wait. They come after the last decisions, or else a disk that has
+    /// filled up while the bucket was away would stay full.
+    pub(crate) fn refuses_packs(&self) -> bool {
+        self.lacks_room(self.reserve() / 4)
     }
 
     /// Whether this node's disk is too full to take records.

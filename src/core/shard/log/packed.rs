@@ -3,9 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::dense::block::bytes_of;
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
 use crate::packs::{End, PackList, Record, Store};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
+use crate::shard::log::Log;
+use hutong_protocol::kafka::bucket_fields::TieredSize;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
@@ -17,7 +22,7 @@ pub struct Saved {
     pub ends: BTreeMap<PartitionKey, End>,
 }
 
-/// What a member knows besides its store.
+/// A member's own state, besides its store.
 #[derive(Debug, Default)]
 pub struct Packed {
     /// The ends that are known to be committed. Those that a snapshot or another member has told
@@ -126,5 +131,27 @@ impl Packed {
             block.next <= start || retention.drops(behind, block.max_timestamp) == Some(true)
         });
         dropped.last().map_or(start, |block| block.next.max(start))
+    }
+}
+
+impl<P: Page> Log<P> {
+    /// The size of a partition, if some of its records are in the bucket.
+    pub(crate) fn tiered_size(&self, partition: &Partition) -> Option<TieredSize> {
+        let (key, packed, manifest) = (partition.key, &self.settled.packed, &self.settled.manifest);
+        let end = Some(packed.end(key)).filter(|end| partition.log_start() < *end)?;
+        Some(TieredSize {
+            packed_bytes: packed.whole_list().map(|list| list.bytes(key)),
+            unpacked_bytes: bytes_of(manifest.blocks_from(key, end))
+                + partition.journal_bytes_from(manifest.end(key).max(end)),
+        })
+    }
+
+    /// Whether the group has records in the bucket, or is group 0 of a cluster that still uses one.
+    pub(crate) fn needs_bucket(&self, catalog: &Catalog) -> bool {
+        let is_used = || {
+            catalog.broker_config().bucket.backs_up
+                || catalog.topics().any(|topic| topic.config.tiering.packs())
+        };
+        !self.stores.packs.ends.is_empty() || (self.stores.packs.owner.is_some() && is_used())
     }
 }

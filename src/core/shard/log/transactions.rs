@@ -2,16 +2,19 @@
 
 use crate::journal::page::Page;
 use crate::partition::Partition;
+use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::partitions::Partitions;
 use crate::transactions::{Leader, Numbers};
-use hutong_protocol::limits::ABORTED_TRANSACTIONS_MAX;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// How often aborted transactions are counted at most. That looks at every partition.
 const COUNT_MS: u32 = 10_000;
+
+/// The pause between two warnings that there are many.
+const WARNING_MS: u32 = 3_600_000;
 
 /// The counts of a group's transactions.
 #[derive(Debug, Default)]
@@ -20,6 +23,8 @@ pub struct TransactionCounts {
     ended: Numbers,
     /// How many aborted transactions the partitions keep, and when they are counted again.
     aborted: (usize, Time),
+    has_too_many: bool,
+    next_warning: Time,
 }
 
 /// A batch that begins or ends a transaction in its partition.
@@ -62,11 +67,33 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether so many aborted transactions are kept that no new ones may begin.
-    pub(crate) fn has_too_many_aborted(&mut self, now: Time) -> bool {
+    pub(crate) fn has_too_many_aborted(&mut self, most: usize, now: Time) -> bool {
         if now >= self.transaction_counts.aborted.1 {
             self.transaction_counts.aborted = (self.aborted_kept(), now.after_ms(COUNT_MS));
         }
-        self.transaction_counts.aborted.0 >= ABORTED_TRANSACTIONS_MAX
+        self.transaction_counts.has_too_many = self.transaction_counts.aborted.0 >= most;
+        self.had_too_many_aborted()
+    }
+
+    /// The last result of that.
+    pub(crate) fn had_too_many_aborted(&self) -> bool {
+        self.transaction_counts.has_too_many
+    }
+
+    /// Returns a warning now and then if half as many are kept. With a bucket, a topic may keep
+    /// years of them. It goes by the last count, so it ends when no transactions begin.
+    pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output<P>> {
+        let (kept, counts_at) = self.transaction_counts.aborted;
+        if kept < most / 2 || counts_at < self.transaction_counts.next_warning {
+            return None;
+        }
+        self.transaction_counts.next_warning = counts_at.after_ms(WARNING_MS);
+        let line = format!(
+            "group {}: its partitions keep {kept} aborted transactions, and refuse new \
+             transactions at {most}: shorten the retention of their topics, or trim them",
+            self.id
+        );
+        Some(Output::Log { level: LogLevel::Warn, line })
     }
 
     /// The group's transactions, for the metrics. Only the leader has gauges.

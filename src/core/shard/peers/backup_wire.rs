@@ -130,7 +130,7 @@ impl GroupCut {
     }
 }
 
-/// What a leader says of its group's objects in the bucket.
+/// A group's objects in the bucket, as its leader lists them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPacks {
     pub group: RaftGroupId,

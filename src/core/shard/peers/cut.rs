@@ -60,6 +60,11 @@ pub struct Cut {
 struct Round(Vec<(usize, Vec<GroupCut>)>);
 
 impl Cut {
+    /// Whether both places are the same, so that no progress is left out.
+    pub fn has_all_progress(&self) -> bool {
+        self.ends.iter().all(|(group, end)| self.progress.get(group) == Some(&end.committed))
+    }
+
     /// Cuts these groups.
     ///
     /// # Errors

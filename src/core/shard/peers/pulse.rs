@@ -21,6 +21,7 @@ pub struct Pulse {
     pub groups_full: u64,
     /// How many durations fell into each bucket of each stage.
     pub stages: [[u64; BUCKETS]; STAGES.len()],
+    pub bucket_problems: u64,
 }
 
 impl Pulse {
@@ -33,6 +34,7 @@ impl Pulse {
         groups_led: 0,
         groups_full: 0,
         stages: [[0; BUCKETS]; STAGES.len()],
+        bucket_problems: 0,
     };
 
     /// The bucket of a duration.
@@ -41,7 +43,7 @@ impl Pulse {
         (((nanos as f64 / 1000.0).log2() * 4.0).ceil() as usize).min(BUCKETS - 1)
     }
 
-    /// All numbers, in the order of their bytes.
+    /// The numbers that every release sends, in the order of their bytes.
     fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
         let traffic = [&mut self.connections, &mut self.produced_bytes, &mut self.fetched_bytes];
         let groups = [&mut self.groups, &mut self.groups_led, &mut self.groups_full];
@@ -53,11 +55,13 @@ impl Pulse {
         for (sum, more) in self.numbers().zip(other.numbers()) {
             *sum = sum.saturating_add(*more);
         }
+        self.bucket_problems = self.bucket_problems.saturating_add(other.bucket_problems);
     }
 
     /// Its bytes.
     pub fn encode(mut self) -> Vec<u8> {
-        self.numbers().flat_map(|number| number.to_le_bytes()).collect()
+        let last = self.bucket_problems.to_le_bytes();
+        self.numbers().flat_map(|number| number.to_le_bytes()).chain(last).collect()
     }
 
     /// Reads a pulse. A later release may send more numbers, which are skipped.
@@ -69,6 +73,7 @@ impl Pulse {
         for number in pulse.numbers() {
             *number = reader.u64()?;
         }
+        pulse.bucket_problems = if reader.rest.is_empty() { 0 } else { reader.u64()? };
         Ok(pulse)
     }
 }
@@ -87,8 +92,10 @@ mod tests {
     fn a_pulse_comes_back_as_it_was_and_a_cut_is_an_error() {
         let mut pulse = Pulse::ZERO;
         pulse.numbers().zip(1..).for_each(|(number, value)| *number = value);
-        let bytes = pulse.clone().encode();
-        assert_eq!(Pulse::decode(&bytes), Ok(pulse));
+        let newest = Pulse { bucket_problems: 2, ..pulse.clone() };
+        let bytes = newest.clone().encode();
+        assert_eq!(Pulse::decode(&bytes), Ok(newest));
+        assert_eq!(Pulse::decode(&bytes[..bytes.len() - 8]), Ok(pulse));
         assert_eq!(Pulse::decode(&bytes[1..]), Err(NotUnderstood));
     }
 }

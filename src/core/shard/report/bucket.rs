@@ -1,4 +1,4 @@
-//! What the node's thread that looks after the bucket must know of a shard.
+//! A shard's facts for the node's threads that look after the bucket.
 
 use crate::journal::page::Page;
 use crate::metadata::{BucketConfig, Layout};

@@ -58,6 +58,8 @@ pub struct ShardNumbers {
     pub groups: Vec<GroupNumbers>,
     /// Each rack, with the number of groups that its loss would stop. Only shard 0 has them.
     pub racks: Vec<(String, usize)>,
+    /// How many problems with the bucket it knows of.
+    pub bucket_problems: usize,
 }
 
 /// The numbers of one group.
@@ -132,7 +134,10 @@ impl<P: Page> Shard<P> {
         let racks = layout.into_iter().flat_map(|layout| layout.stopped_by_rack());
         let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
         let others = nodes.filter(|node| *node != self.config.node);
+        let (state, catalog) = (self.config.bucket, &self.control.catalog);
+        let bucket = self.admin_requests.bucket_health(state, catalog, &self.groups);
         ShardNumbers {
+            bucket_problems: bucket.problems.len(),
             others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,

@@ -31,6 +31,7 @@ impl<P: Page> Shard<P> {
             groups: numbers.groups.len() as u64,
             groups_led: numbers.groups.iter().filter(|it| it.leads).count() as u64,
             groups_full: numbers.groups.iter().filter(|it| it.disk_full).count() as u64,
+            bucket_problems: numbers.bucket_problems as u64,
             ..Pulse::ZERO
         };
         for (name, durations) in &numbers.stages {

@@ -40,6 +40,7 @@ impl<P: Page> Shard<P> {
                 self.config.bucket = state;
                 self.groups.iter_mut().for_each(|group| group.log.settled.plan_now());
             }
+            BucketEvent::Health(health) => self.admin_requests.bucket = health,
             BucketEvent::DiskIsShort => {
                 for index in self.groups.indexes() {
                     self.settle(self.groups.at(index).log.id, now, |it| it.on_short_disk());

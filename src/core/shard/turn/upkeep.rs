@@ -105,6 +105,7 @@ impl<P: Page> Shard<P> {
             if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
                 group.log.hurry_checkpoint(now.time);
             }
+            self.outputs.extend(group.log.warn_of_aborted(self.config.memory.aborted_transactions));
             group.log.settled.plan_now();
             if group.trim() > 0 {
                 group.log.give_out(&mut self.outputs);

@@ -16,10 +16,10 @@ use crate::backup::source::{self, Directory, Source, path_of};
 use crate::backup::target::Target;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::shard::boundary::files::GroupFile;
-use hutong_core::shard::log::checkpoint;
+use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{DenseId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 
 /// The node that the files of a backup belong to, whichever nodes they came from.
 pub(super) const BACKUP_NODE: NodeId = NodeId(0);
@@ -123,11 +123,21 @@ impl GroupCopy {
     ) -> Result<()> {
         self.follow(led, pace)?;
         self.journal.trim()?;
-        let Some(bytes) = self.from.checkpoint(led.group)? else { return Ok(()) };
-        let checkpoint = checkpoint::decode(&bytes)
-            .map_err(|why| anyhow!("can't copy group {} of {}: {why}", led.group, self.from))?;
-        target.write(&target.group(led.group)?, "checkpoint", &bytes)?;
+        let Some(checkpoint) = self.copy_checkpoint(led.group, target)? else { return Ok(()) };
         self.end(GroupCut { committed: checkpoint.applied.index, ..led }, pace)
+    }
+
+    /// Copies the checkpoint alone, if there is one.
+    pub fn copy_checkpoint(
+        &self,
+        group: RaftGroupId,
+        target: &Target,
+    ) -> Result<Option<Checkpoint>> {
+        let Some(bytes) = self.from.checkpoint(group)? else { return Ok(None) };
+        let checkpoint = checkpoint::decode(&bytes)
+            .map_err(|why| anyhow!("can't copy group {group} of {}: {why}", self.from))?;
+        target.write(&target.group(group)?, "checkpoint", &bytes)?;
+        Ok(Some(checkpoint))
     }
 
     /// Copies the journal up to the cut.

@@ -17,7 +17,7 @@ pub(super) mod place;
 pub(crate) mod shards;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -77,7 +77,8 @@ impl Order<'_> {
 /// A backup that is complete.
 #[derive(Debug)]
 pub struct Made {
-    pub dir: PathBuf,
+    /// Its directory, or its name in a bucket.
+    pub name: String,
     pub contents: Contents,
     /// How many bytes were read from the cluster.
     pub read: u64,
@@ -126,7 +127,8 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let (contents, has_packs) = backup.finish(&hello, &counted, made_at_ms)?;
     ensure!(!has_packs, HAS_PACKS);
     backup.keep(&contents)?;
-    Ok(Made { dir: place.finish(order.keep)?, contents, read: backup.pace.read(), damage })
+    let name = place.finish(order.keep)?.display().to_string();
+    Ok(Made { name, contents, read: backup.pace.read(), damage })
 }
 
 /// The node that a backup of this node's cluster stands for.

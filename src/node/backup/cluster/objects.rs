@@ -9,18 +9,19 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::group::GroupCopy;
 use super::shards::{Shard, Survey};
 use super::{Backup, Contents, Made, PAUSE};
-use crate::backup::in_bucket::{read_pack, scratch_path};
+use crate::backup::in_bucket::read_pack;
 use crate::backup::live_source::{Limits, Pace};
 use crate::backup::parts::Uploader;
-use crate::backup::source::{Source, path_of};
+use crate::backup::scratch::Scratch;
+use crate::backup::source::path_of;
 use crate::backup::target::{Final, Target};
-use crate::bucket::claims::{self, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, now_ms};
-use crate::bucket::collector::{self, Objects};
+use crate::bucket::claims::{self, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, Objects, now_ms};
+use crate::bucket::collector;
 use crate::data_dir::{group_files, random};
 use crate::disk::budget::DiskBudget;
 use crate::metrics::NodeFacts;
@@ -94,16 +95,15 @@ pub fn back_up(
     own: Option<&Bucket>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Made> {
-    let (scratch, part_bytes, mut read) =
-        (&scratch_path()?, MemorySizes::DEFAULT.packs.pack / 2, 0);
+    let (folder, part_bytes, mut read) = (Scratch::new()?, MemorySizes::DEFAULT.packs.pack / 2, 0);
+    let scratch = &folder.files();
     let order = Order { place, who: Who::Command(own), scratch, limits: asked.limits, part_bytes };
     let (name, contents) = make(&order, &|| asked.survey(), &mut |bytes| {
         read = bytes;
         progress(bytes);
     })?;
     let objects = collector::objects(place)?;
-    if let Some(lost) = name.read(place)?.packs().find(|it| !objects.contains_key(&it.to_string()))
-    {
+    if let Some(lost) = name.read(place)?.missing_packs(&objects).next() {
         anyhow::bail!("the backup {} is made, but {place} lacks its pack {lost}", name.text);
     }
     let all = claims::list(place)?;
@@ -118,7 +118,7 @@ pub fn back_up(
         collector::collect(place, &name, &objects)?;
     }
     Ok(Made {
-        dir: format!("the backup {} in {place}", name.text).into(),
+        name: format!("the backup {} in {place}", name.text),
         contents,
         read,
         damage: Vec::new(),
@@ -196,7 +196,7 @@ fn last_backup(
 
 /// Copies the packs that another place lacks, under their names. It can then be a cluster's bucket.
 fn copy_packs(order: &Order<'_>, claim: &Claim, there: &Objects) -> Result<()> {
-    for name in claim.packs().filter(|name| !there.contains_key(&name.to_string())) {
+    for name in claim.missing_packs(there) {
         let Who::Command(Some(own)) = order.who else {
             anyhow::bail!(
                 "old records of this cluster are in its own bucket: name it with --bucket"
@@ -231,11 +231,9 @@ fn copy(
         .values()
         .map(|it| (it.group.0, packs.get(&it.group).map(|it| it.appended.0), it.term.0));
     let is_current = |it: &Last| {
-        it.contents
-            .groups
-            .iter()
-            .map(|(id, it)| (*id, Some(it.last.index), it.last.term))
-            .eq(ends.clone())
+        let groups = it.contents.groups.iter();
+        it.claim.has_all_progress
+            && groups.map(|(id, it)| (*id, Some(it.last.index), it.last.term)).eq(ends.clone())
     };
     let earlier = match last {
         Some(last) if is_current(&last) && last.claim.parts().all(is_there) => {
@@ -262,8 +260,13 @@ fn copy(
                 .spare(&node.data_dir, found.leader(CATALOG_GROUP)?.0.hello().segment_bytes);
         }
         backup.begin_uploads(&found, earlier.as_ref(), &mut uploader)?;
-        let mut contents = backup.upload_pinned(&found.again()?, &pins, &mut uploader)?;
-        let claim = backup.upload_journals(&contents, &mut uploader)?;
+        // The pins bound what is left, so only the operator's own limit ends it.
+        order.limits.catch_up.inspect(|limit| backup.pace.begin_catching_up(Some(*limit)));
+        let (mut contents, has_all_progress) = backup
+            .upload_pinned(&found.again()?, &pins, &mut uploader)
+            .or_else(|error| backup.pace.check_time().and(Err(error)))?;
+        let mut claim = backup.upload_journals(&contents, &mut uploader)?;
+        claim.has_all_progress = has_all_progress;
         contents.bytes = claim.parts().map(|part| part.bytes).sum();
         anyhow::Ok((claim, contents))
     };
@@ -283,16 +286,9 @@ impl GroupCopy {
     /// Copies the checkpoint, and holds the dense files that there are after that.
     fn hold(&mut self, group: RaftGroupId, target: &Target) -> Result<Needed> {
         let mut needed = Needed::new();
-        if let Some(bytes) = self.from.checkpoint(group)? {
-            let state = checkpoint::decode(&bytes)
-                .map_err(|why| anyhow!("can't copy group {group} of {}: {why}", self.from))?;
-            target.write(&target.group(group)?, "checkpoint", &bytes)?;
-            needed.extend(
-                state
-                    .partitions
-                    .iter()
-                    .map(|it| (it.key, it.log_start().max(state.stores.packs.end(it.key)))),
-            );
+        if let Some(state) = self.copy_checkpoint(group, target)? {
+            let (all, packs) = (state.partitions.iter(), &state.stores.packs);
+            needed.extend(all.map(|it| (it.key, it.log_start().max(packs.end(it.key)))));
         }
         self.dense.hold().map(|_| needed)
     }
@@ -345,12 +341,13 @@ impl Backup<'_> {
     }
 
     /// Cuts the journals, copies them up to there, and uploads the dense files of that moment.
+    /// Also returns whether the cut leaves out no commit of a consumer.
     fn upload_pinned(
         &mut self,
         found: &Survey,
         pins: &RefCell<Pins>,
         uploader: &mut Uploader<'_>,
-    ) -> Result<Contents> {
+    ) -> Result<(Contents, bool)> {
         let shards = self
             .copies
             .values()
@@ -371,8 +368,9 @@ impl Backup<'_> {
         }
         let _ = pins.borrow_mut().set(0);
         pins.borrow_mut().shards.clear();
+        let (hello, has_all) = (found.leader(CATALOG_GROUP)?.0.hello(), cut.has_all_progress());
         let counted = Progress { until: cut.progress, has_whole_transactions: true };
-        Ok(self.finish(found.leader(CATALOG_GROUP)?.0.hello(), &counted, made_at_ms)?.0)
+        Ok((self.finish(hello, &counted, made_at_ms)?.0, has_all))
     }
 
     fn upload_journals(

@@ -29,11 +29,17 @@ const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wr
 pub(crate) struct Shard(Rc<Link>);
 
 struct Link {
-    dial: Box<dyn Fn() -> Result<NodeConnection>>,
     hello: Hello,
-    connection: RefCell<Option<NodeConnection>>,
+    way: Way,
+}
+
+enum Way {
+    Far {
+        dial: Box<dyn Fn() -> Result<NodeConnection>>,
+        connection: RefCell<Option<NodeConnection>>,
+    },
     /// A shard of this process is asked without a connection.
-    own: Option<OwnShard>,
+    Own(OwnShard),
 }
 
 /// What each shard has said of each of its groups.
@@ -54,19 +60,13 @@ impl Shard {
         let dial = Box::new(move || NodeConnection::open_by(&dialer, &host, port, "", timeout));
         let connection = dial()?;
         let hello = connection.hello.clone();
-        Ok(Shard(Rc::new(Link {
-            dial,
-            hello,
-            connection: RefCell::new(Some(connection)),
-            own: None,
-        })))
+        let way = Way::Far { dial, connection: RefCell::new(Some(connection)) };
+        Ok(Shard(Rc::new(Link { hello, way })))
     }
 
     /// A shard of this process.
     pub fn own(shard: OwnShard) -> Result<Shard> {
-        let (dial, hello) =
-            (Box::new(|| Err(anyhow!("a node doesn't dial itself"))), shard.facts()?.hello);
-        Ok(Shard(Rc::new(Link { dial, hello, connection: RefCell::new(None), own: Some(shard) })))
+        Ok(Shard(Rc::new(Link { hello: shard.facts()?.hello, way: Way::Own(shard) })))
     }
 
     pub fn hello(&self) -> &Hello {
@@ -85,13 +85,20 @@ impl Shard {
     }
 
     /// Asks on a new connection if the old one fails, since a node closes those that are silent.
-    fn with<T>(&self, ask: impl Fn(&mut NodeConnection) -> Result<T>) -> Result<T> {
-        let mut kept = self.0.connection.borrow_mut();
+    fn with<T>(
+        &self,
+        ask_own: impl FnOnce(&OwnShard) -> Result<T>,
+        ask: impl Fn(&mut NodeConnection) -> Result<T>,
+    ) -> Result<T> {
+        let (dial, mut kept) = match &self.0.way {
+            Way::Own(own) => return ask_own(own),
+            Way::Far { dial, connection } => (dial, connection.borrow_mut()),
+        };
         if let Some(Ok(answer)) = kept.as_mut().map(&ask) {
             return Ok(answer);
         }
         *kept = None;
-        let mut connection = (self.0.dial)()?;
+        let mut connection = dial()?;
         let is_same = connection.hello.incarnation == self.0.hello.incarnation;
         ensure!(is_same, "{self} has restarted");
         let answer = ask(&mut connection)?;
@@ -100,11 +107,8 @@ impl Shard {
     }
 
     pub fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
-        if let Some(own) = &self.0.own {
-            return own.visit(visit);
-        }
-
-        self.with(|node| node.visit(visit.clone()))?.map_err(|why| anyhow!("{self}: {why}"))
+        let answer = self.with(|own| own.visit(visit).map(Ok), |node| node.visit(visit.clone()))?;
+        answer.map_err(|why| anyhow!("{self}: {why}"))
     }
 
     fn cut(&self, hold_ms: u32) -> Result<Vec<GroupCut>> {
@@ -220,10 +224,10 @@ impl Survey {
 
     fn layout(&self) -> Result<Layout> {
         let (controller, _) = self.leader(CATALOG_GROUP)?;
-        if let Some(own) = &controller.0.own {
-            return Ok(own.facts()?.layout);
-        }
-        let layout = wire::layout(&controller.with(|node| node.ask(&Request::Layout))?)?;
+        let layout = controller.with(
+            |own| Ok(Some(own.facts()?.layout)),
+            |node| Ok(wire::layout(&node.ask(&Request::Layout)?)?),
+        )?;
         layout.with_context(|| format!("{controller} was just started: try again"))
     }
 

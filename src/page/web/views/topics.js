@@ -19,6 +19,7 @@ function name(row) {
   return [
     topicLink(row.name),
     row.mirror && badge("mirror"),
+    row.bucketBytes > 0 && badge(`${size(row.bucketBytes)} in the bucket`),
     row.leaderless > 0 && badge(`${count(row.leaderless)} without leader`, "bad"),
     row.behind > 0 && badge(`${count(row.behind)} under-replicated`, "warn"),
   ];

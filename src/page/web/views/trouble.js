@@ -15,7 +15,7 @@ const named = (nodes) =>
   nodes.length === 1 ? `Node ${nodes} is` : `Nodes ${nodes.join(", ")} are`;
 
 /** `before` is the last answer. A journal is without a leader for a moment in each election. */
-function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }, before) {
+function ofNodes({ nodes, down, full, bucket, journals, leaderless, filling, racks }, before) {
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
@@ -34,6 +34,8 @@ function ofNodes({ nodes, down, full, journals, leaderless, filling, racks }, be
         `${named(full)} out of disk space, so records are refused. Free some space, or shorten`,
         " a topic's retention.",
       ),
+    bucket.length > 0 &&
+      line("warn", `${named(bucket)} in trouble with the bucket: hutong cluster status says why.`),
     racks && line("warn", `Mind the racks: ${visible(racks)}.`),
     ...Object.entries(filling).map(([node, [bytes, all]]) => {
       const far = all ? `: ${size(bytes)} of ${size(all)}` : "";

@@ -7,9 +7,11 @@
 //! A "node" here is one shard with its disks. Usually that is a whole node of the cluster. After
 //! [`Cluster::boot_shards`], they are the shards of a lone node.
 //!
-//! `nodes` starts and kills them. `network`, `disks` and `logins` carry out their outputs.
-//! `clients` and `upkeep` send requests, `journals` and `mending` damage and repair files.
+//! `nodes` starts and kills them. `network`, `disks`, `bucket` and `logins` carry out their
+//! outputs. `clients` and `upkeep` send requests, `journals` and `mending` damage and repair
+//! files.
 
+mod bucket;
 pub(crate) mod clients;
 mod disks;
 mod journals;
@@ -55,8 +57,8 @@ struct Node {
     write_credit: usize,
     /// If set, only this group's journal writes hang.
     stalled: Option<RaftGroupId>,
-    /// How long a journal read takes. `reads` has the reads in progress, with the times at which
-    /// they are done.
+    /// How long a journal read takes. `reads` has the reads and the bucket's requests in progress,
+    /// with the times at which they are done.
     read_ms: u64,
     reads: VecDeque<(u64, Input<MemoryPage>)>,
     /// The checkpoints that are left of removed groups.
@@ -101,6 +103,7 @@ pub struct Cluster {
     /// How many shards have said that they are ready.
     pub ready: usize,
     pub journal_writes: u64,
+    pub bucket: bucket::Bucket,
     pub shard_messages: u64,
     pub audit: Vec<AuditEvent>,
     /// While this is a list, checks of logins wait in it.
@@ -217,6 +220,7 @@ impl Cluster {
                 self.sockets.entry(connection).and_modify(|socket| socket.admitted = true);
             }
             Output::CheckLogin { connection, check } => self.check_login(connection, *check),
+            Output::Bucket(request) => self.ask_bucket(node, *request),
             Output::Audit(event) => self.audit.push(*event),
             Output::Ready => self.ready += 1,
             Output::Log { line, .. } => this.log.push(line),

@@ -61,11 +61,12 @@ impl<P: Page> Admin<'_, P> {
                 .filter(|(number, _)| asked.is_none_or(|numbers| numbers.contains(number)));
             let partitions = mine.filter_map(|(number, placement)| {
                 let log = &self.groups.get(placement.group)?.log;
-                let bytes = log.kept(log.partitions.by_key(placement.key)?).bytes;
+                let partition = log.partitions.by_key(placement.key)?;
+                let described = DescribeLogDirsPartition::default()
+                    .with_partition_index(number)
+                    .with_partition_size(log.kept(partition).bytes as i64);
                 Some(
-                    DescribeLogDirsPartition::default()
-                        .with_partition_index(number)
-                        .with_partition_size(bytes as i64),
+                    log.tiered_size(partition).into_iter().fold(described, |it, size| size.tag(it)),
                 )
             });
             let partitions: Vec<_> = partitions.collect();
@@ -78,9 +79,11 @@ impl<P: Page> Admin<'_, P> {
         let directory = text(&self.config.data_directory);
         let is_full = self.groups.iter().any(|group| group.log.suffers_from_full_disk());
         let code = if is_full { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE };
-        DescribeLogDirsResult::default()
+        let result = DescribeLogDirsResult::default()
             .with_error_code(code.code())
             .with_log_dir(directory)
-            .with_topics(topics)
+            .with_topics(topics);
+        let catalog = &self.control.catalog;
+        self.requests.bucket_health(self.config.bucket, catalog, self.groups).tag(result)
     }
 }

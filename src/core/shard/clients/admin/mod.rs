@@ -38,13 +38,15 @@ use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
 use hutong_protocol::model::time::{Now, Time};
 
 pub mod acls;
-pub mod configs;
+pub mod bucket_health;
+mod configs;
 pub mod describe;
 mod elections;
 pub mod features;
@@ -87,6 +89,8 @@ pub struct AdminRequests {
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
     log_dirs: Vec<(Ticket, DescribeLogDirsRequest)>,
+    /// The findings of the node's threads that look after the bucket. Only shard 0 gets them.
+    pub(crate) bucket: BucketHealth,
     quorum: QuorumRequests,
     /// What the ElectLeaders requests among `requests` wait for.
     elections: BTreeMap<usize, elections::Election>,

@@ -35,7 +35,7 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 const READS_MAX: usize = 32;
 const REMEMBERED_MAX: usize = 16_384;
 
-/// What the cache has of a block.
+/// The state of a block in the cache.
 #[derive(Debug)]
 pub(super) enum Cached<P> {
     Reading,
@@ -60,7 +60,7 @@ pub(super) struct Wish {
     pub rank: Option<(usize, usize)>,
 }
 
-/// What is wrong with a pack.
+/// Why a read of a pack has failed.
 #[derive(Debug)]
 pub(crate) enum Trouble {
     Failure(ObjectFailure),
@@ -124,8 +124,8 @@ impl<P: Page> PackCache<P> {
         }
     }
 
-    /// Reads as many of a client's wishes as its share of the memory allows. The last quarter of
-    /// the memory is kept for the first blocks of jobs that have nothing yet.
+    /// Reads as many of a client's wishes as its share of the memory allows, and at least the first
+    /// one. The last quarter of the memory is kept for jobs that have nothing yet.
     pub fn wish(
         &mut self,
         client: u64,
@@ -171,7 +171,9 @@ impl<P: Page> PackCache<P> {
                 (share, free) = (share - bytes, free - bytes);
                 self.read(run.to_vec(), false, outputs);
             } else {
-                if has_nothing && rank == (0, 0) && free > 0 {
+                // Among many clients, a share is less than a block.
+                let kept = if has_nothing { 0 } else { self.bytes_max / 4 };
+                if rank == (0, 0) && free > kept {
                     self.read(vec![run[at]], false, outputs);
                 } else if has_nothing && rank == (0, 0) {
                     self.release_idle();

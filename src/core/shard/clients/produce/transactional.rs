@@ -70,7 +70,7 @@ impl<P: Page> Produce<'_, P> {
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
         let (protocol, parts) = (protocol_of(header), &[Part::Partition(key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
-        let admitted = admitted(log, &enrolment, self.refusals, self.connections.now());
+        let admitted = admitted(log, &enrolment, self.refusals);
         if admitted == Err(Fault::Busy)
             && batch.base_sequence == 0
             && let Some(leader) = &mut log.leaders.transactions.leader

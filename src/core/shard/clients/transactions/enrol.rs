@@ -19,7 +19,6 @@ use hutong_protocol::limits::{
     TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS, TRANSACTIONAL_ID_BYTES_MAX,
 };
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The parts that a request writes to, by group.
@@ -33,14 +32,13 @@ pub(crate) fn admitted<P: Page>(
     log: &mut Log<P>,
     enrolment: &Enrolment<'_>,
     refusals: &Refusals,
-    now: Time,
 ) -> Result<(u64, Pass), Fault> {
     let leader = log.leaders.transactions.leader.as_mut();
     leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
         match refusals.iter().find(|(group, _)| *group == log.id) {
             Some((_, fault)) => *fault,
             None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
-            None if log.has_too_many_aborted(now) => Fault::TooMany,
+            None if log.had_too_many_aborted() => Fault::TooMany,
             None => Fault::Busy,
         }
     })
@@ -89,7 +87,7 @@ impl<P: Page> Transacting<'_, P> {
         }
         let enrolment = Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
         let log = &mut self.groups.get_mut(group).expect("it coordinates the offsets").log;
-        let admitted = admitted(log, &enrolment, resumed.unwrap_or_default(), self.now.time);
+        let admitted = admitted(log, &enrolment, resumed.unwrap_or_default());
         Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &ticket.header)))
     }
 
@@ -112,7 +110,10 @@ impl<P: Page> Transacting<'_, P> {
             let enrolment =
                 Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
-                !group.log.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
+                !group.log.refuses_records(0)
+                    && !group
+                        .log
+                        .has_too_many_aborted(self.config.memory.aborted_transactions, now.time)
             });
             if let Some(leader) = self.leader(*group).filter(|_| has_room)
                 && leader.admitted(&enrolment).is_none()

@@ -114,7 +114,7 @@ impl<P: Page> Settle<'_, P> {
         }
         self.remove_dead_files();
         self.save_ends();
-        if self.config.bucket == BucketState::None {
+        if self.config.bucket == BucketState::None && self.group.log.needs_bucket(self.catalog) {
             self.complain_of_bucket("the cluster has one, so start this node with its --bucket");
         }
         let (leads, now) = (self.leads(), self.now.time);
@@ -122,13 +122,19 @@ impl<P: Page> Settle<'_, P> {
         log.settled.packed.lost.retain(|it, until| now < *until && log.stores.packs.counts(*it));
         self.load_list(leads);
         self.count_unpacked(&notes);
-        if !leads || self.group.log.refuses_decisions() {
+        if !leads || self.group.log.refuses_packs() {
             return;
         }
         self.record_uploads();
-        self.drop_packs(&notes.emptied);
+        // Only new packs make room on a full disk.
+        let has_room = !self.group.log.refuses_decisions();
+        if has_room {
+            self.drop_packs(&notes.emptied);
+        }
         if self.allowed == Allowed::Compaction && self.has_come(self.plan.bucket.lead.not_before) {
-            self.begin_chore();
+            if has_room {
+                self.begin_chore();
+            }
             self.begin_pack(&notes);
         }
     }

@@ -1,0 +1,108 @@
+//! The lines about the bucket in `hutong cluster status` and `hutong cluster upgrade`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::change::Cluster;
+use super::found::{Found, list};
+use crate::cli::output::human_age;
+use hutong_client::cluster::Cluster as Client;
+use hutong_client::records::now_ms;
+use hutong_client::settings::Described;
+use hutong_client::topic::metadata::name;
+use hutong_client::topic::settings::settings;
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
+use hutong_protocol::model::text::printable;
+
+/// The findings of the node that has seen the newest backup.
+fn newest(found: &Found) -> Option<&BucketHealth> {
+    let all = found.bucket.iter().map(|(_, it)| it).filter(|it| !it.address.is_empty());
+    all.max_by_key(|it| it.backed_up_at_ms)
+}
+
+/// Each problem, with the nodes that have it.
+fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for (node, health) in &found.bucket {
+        health
+            .problems
+            .iter()
+            .for_each(|it| _ = all.entry(printable(it)).or_default().insert(*node));
+    }
+    all
+}
+
+fn silent_owners(found: &Found) -> Vec<String> {
+    newest(found).iter().flat_map(|it| &it.silent_owners).map(|it| format!("{it:016x}")).collect()
+}
+
+/// A paragraph, unless the cluster has no bucket.
+pub(super) fn text(found: &Found) -> Option<String> {
+    let first = newest(found).map(|health| {
+        let backup = match health.backed_up_at_ms {
+            None => String::new(),
+            Some(0) => ", with no backup yet".into(),
+            Some(ms) => {
+                let age = Duration::from_millis(now_ms().saturating_sub(ms).max(0) as u64);
+                format!(", with a backup as of {} ago", human_age(age))
+            }
+        };
+        format!("the bucket is {}{backup}", printable(&health.address))
+    });
+    let silent = Some(silent_owners(found)).filter(|it| !it.is_empty()).map(|owners| {
+        format!(
+            "it keeps the objects of owners that have fallen silent: {}; if they are gone for \
+             good, run 'hutong bucket adopt'",
+            list(&owners)
+        )
+    });
+    let problems = problems(found).into_iter().map(|(problem, nodes)| {
+        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+        format!("{noun} {}: {problem}", list(&Vec::from_iter(nodes)))
+    });
+    let lines = Vec::from_iter(first.into_iter().chain(silent).chain(problems));
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
+/// The same as JSON.
+pub(super) fn json(found: &Found) -> Option<Value> {
+    let problems = problems(found).into_iter();
+    let problems = problems.map(|(problem, nodes)| json!({ "problem": problem, "nodes": nodes }));
+    (!found.bucket.is_empty()).then(|| {
+        json!({
+            "address": newest(found).map(|it| &it.address),
+            "backed_up_at_ms": newest(found).and_then(|it| it.backed_up_at_ms).filter(|ms| *ms > 0),
+            "silent_owners": silent_owners(found),
+            "problems": Vec::from_iter(problems),
+        })
+    })
+}
+
+impl Cluster<'_> {
+    /// A line about the topics whose `remote.storage.enable` had no effect at lower levels.
+    pub(super) fn tiered_topics(&self) -> anyhow::Result<Option<String>> {
+        let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login)?;
+        let names = Vec::from_iter(client.metadata(None)?.topics.iter().map(name));
+        let mut topics = settings(&mut client, &names)?;
+        let has = |all: &[Described], name: &str, word: &str| {
+            let setting = all.iter().find(|it| it.name.as_str() == name);
+            setting
+                .and_then(|it| it.value.as_ref())
+                .is_some_and(|it| it.to_lowercase().contains(word))
+        };
+        topics.retain(|_, all| {
+            all.as_ref().is_some_and(|all| {
+                has(all, "remote.storage.enable", "true") && !has(all, "cleanup.policy", "compact")
+            })
+        });
+        Ok((!topics.is_empty()).then(|| {
+            format!(
+                "these topics have remote.storage.enable=true, so nodes with --bucket move their \
+                 old records there: {}; remote.log.copy.disable=true stops that\n",
+                list(&Vec::from_iter(topics.keys()))
+            )
+        }))
+    }
+}

@@ -1,0 +1,42 @@
+//! The problems with the bucket that a shard knows of, for `hutong cluster status` and the alert.
+
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::shard::boundary::bucket::BucketState;
+use crate::shard::clients::admin::AdminRequests;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
+
+/// Uploads that are later than this are a problem.
+const PACK_DELAY_MS_MAX: u64 = 1_800_000;
+
+impl AdminRequests {
+    /// The findings of the node's own threads, and those of this shard's groups.
+    pub(crate) fn bucket_health<P: Page>(
+        &self,
+        state: BucketState,
+        catalog: &Catalog,
+        groups: &RaftGroups<P>,
+    ) -> BucketHealth {
+        let (mut health, logs) = (self.bucket.clone(), || groups.iter().map(|group| &group.log));
+        if state == BucketState::None && logs().any(|log| log.needs_bucket(catalog)) {
+            health.problems.push("the cluster has a bucket: start this node with --bucket".into());
+        }
+        let lost = logs().find_map(|log| {
+            log.settled.packed.lost.keys().find_map(|it| log.stores.packs.name(log.id, *it))
+        });
+        health.problems.extend(lost.map(|name| {
+            format!("the object {name} is missing or damaged: put it back, or trim its partitions")
+        }));
+        let delays = logs().map(|log| (log.settled.metrics.pack_delay_ms, log.id));
+        health.problems.extend(delays.max().filter(|(ms, _)| *ms > PACK_DELAY_MS_MAX).map(
+            |(ms, group)| {
+                format!(
+                    "the uploads of group {group} are {} minutes late: see the log",
+                    ms / 60_000
+                )
+            },
+        ));
+        health
+    }
+}

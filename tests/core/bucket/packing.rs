@@ -1,0 +1,159 @@
+//! Tests which records go to the bucket, under which names, and when their packs are garbage.
+
+use crate::bucket::*;
+use hutong_core::shard::boundary::bucket::BucketState;
+use hutong_core::shard::peers::visit::Visit;
+use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_testkit::transactions::{Producer as Transactional, Protocol};
+
+#[test]
+fn trap_a_restored_node_reads_the_old_packs_and_writes_under_no_name_of_the_original() {
+    let cluster = &mut tiered(1, &[]);
+    fill(cluster, T, 0..100);
+    rest(cluster);
+    cluster.kill(0);
+    cluster.restore_copy(0).unwrap();
+    cluster.set_bucket(0, BucketState::Unproven);
+    cluster.restart(0);
+    cluster.run_ms(5000);
+    assert_eq!(cluster.shard(0).unwrap().bucket_facts().unwrap().owner, None);
+    let before = cluster.bucket.puts.len();
+    cluster.claim_bucket(0xb);
+    fill(cluster, T, 100..200);
+    rest(cluster);
+    assert!(packed_end(cluster) > 150);
+    assert!(cluster.bucket.puts[before..].iter().all(|name| name.owner == 0xb));
+    assert_has(cluster, T, 0..200);
+}
+
+#[test]
+fn trap_the_setting_of_level_3_only_moves_records_at_level_4_and_none_of_a_compacted_topic() {
+    let level = FeatureLevel(3);
+    let cluster = &mut start(1, |it| (it.formed_level, it.marked_level) = (level, level));
+    cluster.set_bucket(0, BucketState::Unproven);
+    create(cluster, "t", 1, &[TIERED, BRIEF]);
+    create(cluster, "table", 1, &[TIERED, BRIEF, ("cleanup.policy", "compact")]);
+    for offset in 0..100 {
+        crate::cluster::settled::put_into(cluster, "table", &offset.to_string(), Some(b"value"));
+        fill(cluster, T, offset..offset + 1);
+    }
+    rest(cluster);
+    assert_eq!(cluster.bucket.puts, []);
+    cluster.visit(0, &Visit::Raise { to: FeatureLevel::BUCKETS }).unwrap();
+    cluster.claim_bucket(OWNER);
+    cluster.configure(None, "hutong.bucket.pack.ms", "100");
+    cluster.configure(Some("table"), "delete.retention.ms", "1000");
+    rest(cluster);
+    assert!(local_start(cluster) > 70);
+    assert_eq!([-4, -5].map(|it| offset_at(cluster, "table", it)), [Ok(0), Ok(-1)]);
+    assert_has(cluster, T, 0..100);
+}
+
+#[test]
+fn trap_many_aborted_transactions_are_announced_before_they_refuse_new_ones() {
+    let cluster = &mut start(1, |it| it.memory.aborted_transactions = 10);
+    create(cluster, "t", 3, &[TIERED, BRIEF]);
+    let mut producer = Transactional::start(cluster, Protocol::V2);
+    for count in 0..10 {
+        assert_eq!(cluster.said(0, "aborted transactions"), usize::from(count > 5), "{count}");
+        producer.send(cluster, T, "aborted");
+        producer.abort(cluster);
+        rest(cluster);
+    }
+    cluster.assert_said(0, "keep 5 aborted transactions, and refuse new transactions at 10: short");
+    assert!(producer.try_send(cluster, T, "one more").is_err());
+}
+
+#[test]
+fn trap_nothing_is_packed_from_a_damaged_block_on_until_it_is_repaired() {
+    for nodes in [1, 3] {
+        let cluster = &mut tiered(nodes, &[("remote.log.copy.disable", "true")]);
+        fill(cluster, T, 0..100);
+        rest(cluster);
+        let wanted = value_at(40).into_bytes();
+        for file in cluster.dense_files(0).values_mut() {
+            let found = file.windows(wanted.len()).position(|it| it == wanted);
+            found.into_iter().for_each(|at| file[at] ^= 1);
+        }
+        cluster.configure(Some("t"), "remote.log.copy.disable", "false");
+        cluster.run_coarsely_ms(60_000);
+        let end = packed_end(cluster);
+        assert!(if nodes == 1 { end <= 40 } else { end > 70 }, "{nodes} nodes: {end}");
+        assert_has(cluster, T, 0..end);
+    }
+}
+
+#[test]
+fn trap_twenty_changes_of_leader_repeat_few_packs_and_leave_no_orphan() {
+    let cluster = &mut tiered(3, &[]);
+    cluster.bucket.delay_ms = 3000;
+    for change in 0..20 {
+        fill(cluster, T, 60 * change..60 * (change + 1));
+        cluster.hand_over(T, (change as usize + 1) % 3);
+    }
+    cluster.bucket.delay_ms = 0;
+    cluster.run_coarsely_ms(60_000);
+    assert!(local_start(cluster) > 1150);
+    let orphans = cluster.collect_garbage(OWNER);
+    assert!((1..=20 * PACKS_IN_FLIGHT_MAX).contains(&orphans), "{orphans}");
+    assert_has(cluster, T, 0..1200);
+    cluster.delete_topic(cluster.leader(), "t");
+    rest(cluster);
+    cluster.collect_garbage(OWNER);
+    assert_eq!(Vec::from_iter(cluster.bucket.objects.keys()), [] as [&_; 0]);
+}
+
+#[test]
+fn trap_uploads_that_fail_for_long_are_a_problem_and_go_on_under_new_names() {
+    let cluster = &mut tiered(1, &[]);
+    cluster.bucket.is_away = true;
+    fill(cluster, T, 0..100);
+    rest(cluster);
+    cluster.assert_said(0, "the bucket can't be used now: 503");
+    assert_eq!((problems(cluster, 0), local_start(cluster)), (String::new(), 0));
+    cluster.skip_ms(3_600_000);
+    rest(cluster);
+    assert_eq!(problems(cluster, 0), "the uploads of group 0 are 60 minutes late: see the log");
+    cluster.bucket.is_away = false;
+    cluster.run_coarsely_ms(60_000);
+    assert!(problems(cluster, 0).is_empty() && local_start(cluster) > 70);
+    assert_has(cluster, T, 0..100);
+}
+
+#[test]
+fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_records() {
+    for is_on_disk in [true, false] {
+        let cluster = &mut tiered(1, &[]);
+        cluster.configure(Some("t"), "local.retention.ms", if is_on_disk { "-1" } else { "1" });
+        fill(cluster, T, 0..100);
+        rest(cluster);
+        let (name, _) = cluster.bucket.objects.pop_first().unwrap();
+        cluster.visit(0, &Visit::Lost { group: RaftGroupId(0), number: name.number }).unwrap();
+        cluster.configure(Some("t"), "local.retention.ms", "-1");
+        rest(cluster);
+        cluster.assert_said(0, &format!("the object {name} is missing"));
+        assert_eq!(problems(cluster, 0).contains(&name.to_string()), !is_on_disk);
+        cluster.configure(Some("t"), "local.retention.ms", "1");
+        rest(cluster);
+        match is_on_disk {
+            true => assert_has(cluster, T, 0..100),
+            false => assert_eq!(cluster.fetch_once(T, 0, Isolation::Uncommitted).error_code, 56),
+        }
+    }
+}
+
+#[test]
+fn a_node_without_the_bucket_has_a_problem_until_the_cluster_has_given_its_bucket_up() {
+    let cluster = &mut tiered(1, &[]);
+    fill(cluster, T, 0..100);
+    rest(cluster);
+    assert_eq!(problems(cluster, 0), "");
+    cluster.set_bucket(0, BucketState::None);
+    cluster.configure(None, "hutong.backup.enable", "false");
+    assert_eq!(problems(cluster, 0), "the cluster has a bucket: start this node with --bucket");
+    cluster.delete_topic(0, "t");
+    rest(cluster);
+    assert_eq!(problems(cluster, 0), "");
+}
