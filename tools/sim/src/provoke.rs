@@ -66,12 +66,21 @@ impl Plan {
                 (self.groups, self.shards, self.producers, self.think) = (3, 3, 3, 20 * MS);
                 self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
             }
-            Lie::ConfirmsPutEarly | Lie::PacksTooLittle | Lie::CollectsUploads => {
-                (self.retained_percent, self.think) = (0, 10 * MS);
-                self.bucket.iter_mut().for_each(|tiers| tiers.request = 300 * MS);
-            }
-            _ => {}
+            Lie::CountsBytesTwice => (self.retained_percent, self.think) = (100, 10 * MS),
+            _ => self.provoke_in_bucket(lie),
         }
+    }
+
+    fn provoke_in_bucket(&mut self, lie: Lie) {
+        let Some(tiers) = &mut self.bucket else { return };
+        (tiers.request, self.think) = (300 * MS, 10 * MS);
+        if matches!(lie, Lie::ConfirmsPutEarly | Lie::PacksTooLittle | Lie::CollectsUploads) {
+            self.retained_percent = 0;
+            return;
+        }
+        (tiers.grace, tiers.erase_ms, self.retained_percent, self.consumers) =
+            (SECOND, 1000, 20, 3);
+        self.crash_every = if lie == Lie::NamesWithoutToken { 3 * SECOND } else { RARE };
     }
 
     /// Leaves a light load on one group, and no faults of nodes, disks or the network.

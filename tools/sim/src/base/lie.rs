@@ -135,6 +135,22 @@ pub enum Lie {
     PacksTooLittle,
     /// A claim doesn't hold the objects whose records are still to come.
     CollectsUploads,
+    /// A file leaves the disk when its pack is sent, before the record about that is committed.
+    FreesBeforeAdded,
+    /// An index lacks its first pack.
+    IndexesTooLittle,
+    /// Retention by size counts each byte twice.
+    CountsBytesTwice,
+    /// A fetch that has waited for the bucket in vain is told that the partition ends there.
+    EndsAtTimeout,
+    /// A search by time finds nothing where a packed record fits.
+    SearchesDiskAlone,
+    /// The names of objects have no random token.
+    NamesWithoutToken,
+    /// A restored twin has the owner of its original.
+    KeepsOwner,
+    /// The collector takes no notice of a twin's claim.
+    IgnoresTwin,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -173,6 +189,11 @@ pub fn acks(lie: Lie, acks: i16) -> i16 {
 pub fn served(lie: Lie, from: i64, batches: &[u8]) -> &[u8] {
     let is_gap = || BatchHeader::read(batches).is_some_and(|first| first.base_offset > from);
     if lie == Lie::StopsAtGap && is_gap() { &[] } else { batches }
+}
+
+/// The `retention.bytes` with which a new topic reaches the node.
+pub fn retained(lie: Lie, bytes: u64) -> u64 {
+    if lie == Lie::CountsBytesTwice { bytes / 2 } else { bytes }
 }
 
 /// The offset with which a consumer group's commit reaches the node.

@@ -236,5 +236,6 @@ counts! {
         reads: "reads from the bucket",
         gets: "whole objects read",
         failed: "requests failed",
+        removed: "objects removed for a while",
     }
 }

@@ -19,7 +19,7 @@ pub struct Tiers {
     pub request: u64,
     /// The percentage of requests that are slow, and of those that fail.
     pub fault_percent: u64,
-    /// Whether as many downloads are short, or have a flipped bit.
+    /// Whether as many downloads are short or have a flipped bit, and objects get lost.
     pub spoils: bool,
     pub outage_every: u64,
     /// The percentage of looks at a disk that find it short.

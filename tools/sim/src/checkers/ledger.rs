@@ -36,6 +36,8 @@ pub struct History {
     pub records: Vec<Record>,
     /// The position of each record's entry.
     pub entries: Vec<Position>,
+    /// The size of each run, by its last offset.
+    run_bytes: BTreeMap<i64, u64>,
     /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
     keys: BTreeMap<u32, Vec<i64>>,
     pub log_start: i64,
@@ -107,6 +109,11 @@ impl History {
         self.outcomes.get(&record.offset) == Some(&false)
     }
 
+    /// The size of the runs that have records from this offset on.
+    pub fn bytes_from(&self, offset: i64) -> u64 {
+        self.run_bytes.range(offset..).map(|(_, bytes)| bytes).sum()
+    }
+
     fn offsets_of_key(&self, record: &Record) -> &[i64] {
         record.key.and_then(|key| self.keys.get(&key)).map_or(&[], Vec::as_slice)
     }
@@ -139,7 +146,8 @@ struct Journal {
 struct Written {
     position: Position,
     previous_crc: u32,
-    records: Vec<(PartitionKey, Vec<Record>)>,
+    /// The records of each run, and its size.
+    records: Vec<(PartitionKey, Vec<Record>, usize)>,
     log_starts: Vec<(PartitionKey, i64)>,
     letters: Vec<Letter>,
     about_packs: Vec<packs::Record>,
@@ -155,7 +163,7 @@ impl Written {
                     // Only a disk that lies leaves unreadable batches, and other checks find it.
                     let bytes = entry.data(data);
                     let found = wire::stored(bytes).unwrap_or_default();
-                    records.push((run.partition, found));
+                    records.push((run.partition, found, bytes.len()));
                     if has_letters {
                         dead.extend(letters(bytes));
                     }
@@ -201,8 +209,9 @@ impl Ledger {
         for entry in chain.into_iter().rev() {
             self.letters.extend(entry.letters);
             self.about_packs.extend(entry.about_packs.into_iter().map(|it| (group, it)));
-            for (partition, records) in entry.records {
+            for (partition, records, bytes) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
+                history.run_bytes.extend(records.last().map(|it| (it.offset, bytes as u64)));
                 for record in records {
                     for offset in
                         (history.records.len() as i64..record.offset).filter(|_| self.has_gaps)

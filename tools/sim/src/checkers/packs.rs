@@ -1,6 +1,6 @@
 //! Checks the bucket against the committed records about packs, without the core's store or list:
 //!
-//! - An object exists for as long as it counts, and no name is sent twice.
+//! - An object exists for as long as it counts in the cluster or a twin, and no name is sent twice.
 //! - A pack has exactly the committed records.
 //! - Packs cover each partition from its log start to its packed end, as their indexes list them.
 //! - A search by time skips no packed record.
@@ -29,9 +29,13 @@ const CLOCK_SLACK_MS_MAX: i64 = 100_000;
 #[derive(Debug, Default)]
 pub struct Packs {
     pub objects: BTreeMap<Name, Bytes>,
+    /// Those that restored twins need.
+    pub of_twins: BTreeSet<Name>,
     sent: BTreeSet<Name>,
     groups: BTreeMap<RaftGroupId, BTreeMap<u32, Counting>>,
     ends: BTreeMap<PartitionKey, (RaftGroupId, Offset)>,
+    /// The packed ends by the times at which they were committed.
+    ends_at: BTreeMap<(PartitionKey, u64), Offset>,
 }
 
 /// An object that counts. An index has no blocks.
@@ -50,6 +54,11 @@ impl Packs {
         self.ends.get(&key).map_or(Offset(0), |(_, end)| *end)
     }
 
+    /// The same at an earlier time.
+    pub fn end_before(&self, key: PartitionKey, time: u64) -> Offset {
+        self.ends_at.range((key, 0)..(key, time)).next_back().map_or(Offset(0), |(_, end)| *end)
+    }
+
     /// Whether any record was ever packed.
     pub fn has_any(&self) -> bool {
         !self.ends.is_empty()
@@ -65,6 +74,7 @@ impl Packs {
         self.objects.remove(&name);
         match self.of(name.group).any(|it| it.name == name) {
             true => Err(format!("packs: {name} is collected while it counts")),
+            false if self.of_twins.contains(&name) => Err(format!("packs: a twin needs {name}")),
             false => Ok(()),
         }
     }
@@ -111,6 +121,7 @@ impl Checker<'_> {
                 let object = packs.add(*name, &pack.blocks)?;
                 for (key, block) in &pack.blocks {
                     packs.ends.insert(*key, (group, packs.end(*key).max(block.next)));
+                    packs.ends_at.insert((*key, self.now), packs.end(*key));
                 }
                 pack.blocks
                     .iter()
@@ -169,7 +180,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// A search for a timestamp has found this offset.
+    /// A search for a timestamp has passed over the offsets before this one.
     pub fn check_search(&self, id: &PartitionId, timestamp: i64, found: i64) -> Result<(), String> {
         let Some(&key) = self.checks.consensus.placement.keys.get(id) else { return Ok(()) };
         let Some((_, history)) = self.history(key) else { return Ok(()) };

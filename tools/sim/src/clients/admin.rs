@@ -8,6 +8,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, MetadataRequest};
 
 use crate::base::MS;
+use crate::base::lie;
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{What, text};
@@ -58,12 +59,11 @@ impl Admin {
         let by_age = retained && world.random.chance(50);
         let longest = if world.plan.settling.dwells { 60_000 } else { 20_000 };
         let retention_ms = by_age.then(|| world.random.between(1000, longest) as i64);
-        let mut settings = vec![match retained && !by_age {
-            true => {
-                let bytes = world.random.between(1000, 2 * world.plan.segment_bytes);
-                ("retention.bytes", bytes.to_string())
-            }
-            false => ("retention.ms", retention_ms.unwrap_or(-1).to_string()),
+        let most = 2 * world.plan.segment_bytes;
+        let retention_bytes = (retained && !by_age).then(|| world.random.between(1000, most));
+        let mut settings = vec![match retention_bytes {
+            Some(bytes) => ("retention.bytes", lie::retained(world.lie, bytes).to_string()),
+            None => ("retention.ms", retention_ms.unwrap_or(-1).to_string()),
         }];
         if world.random.chance(20) {
             settings.push(("message.timestamp.type", "LogAppendTime".into()));
@@ -77,7 +77,7 @@ impl Admin {
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
         (topic.retained, topic.retention_ms) = (retained, retention_ms);
-        topic.is_tiered = is_tiered;
+        (topic.retention_bytes, topic.is_tiered) = (retention_bytes, is_tiered);
     }
 
     fn delete(&mut self, world: &mut World, id: u64) {

@@ -18,6 +18,8 @@ pub struct Topic {
     pub retained: bool,
     /// Its `retention.ms`, if nothing else limits what it keeps.
     pub retention_ms: Option<i64>,
+    /// The same for its `retention.bytes`.
+    pub retention_bytes: Option<u64>,
     /// Whether its records go to the bucket.
     pub is_tiered: bool,
     /// Set if it belongs to `clients/keyed`.

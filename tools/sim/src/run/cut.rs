@@ -2,8 +2,8 @@
 //! restore would begin with: each offset and each queue's start comes with all records that the
 //! leaders had when it was committed. Any of those may have been acknowledged before it.
 //!
-//! The shards are only looked into, so a run is the same with cuts and without. No transaction is
-//! held then, so their offsets are treated as in the copy of a node.
+//! The shards are only looked into. So no transaction is held, and the offsets of transactions are
+//! treated as in the copy of a node. With a bucket, each backup also becomes a twin.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -80,6 +80,7 @@ impl Run {
         }
         let Some(restored) = cutting.restored(&cut, saved) else { return Ok(()) };
         cutting.run.world.report.counts.backups += 1;
+        cutting.run.world.start_twin(&restored)?;
         cutting.check(&cut, &restored)
     }
 }

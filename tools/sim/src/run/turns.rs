@@ -129,7 +129,8 @@ impl Run {
                 // A node can't tell a repaired tail from a lost one, so it must ask for a snapshot.
                 let is_shorter =
                     world.hosts[node].was_overwritten && line.contains("was on disk up to");
-                let has_lost = world.lost.is_some_and(|(hit, _)| hit == node);
+                let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
+                    || world.names_removed_object(&line);
                 consensus::alarm(node, &line, has_lost || is_shorter)?;
             }
             Output::Bucket(request) => world.ask_bucket(place, *request)?,

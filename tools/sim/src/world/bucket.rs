@@ -1,9 +1,10 @@
 //! The bucket with its faults, and the part of the nodes' threads that look after it: they draw an
 //! owner, tell the shards whether the bucket answers, and collect garbage.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use kafka_protocol::messages::fetch_response::PartitionData;
 
 use crate::base::{BucketStep, Event, Lie, MS, PartitionId, Place, SECOND, Tiers};
 use crate::kafka::{Asked, What};
@@ -11,10 +12,12 @@ use crate::machine::Host;
 use crate::world::World;
 use hutong_core::packs::Name;
 use hutong_core::packs::claims::Held;
+use hutong_core::packs::record::{decode_index, encode_index};
 use hutong_core::shard::boundary::bucket::{
     BucketEvent, BucketRequest, BucketState, ObjectFailure,
 };
 use hutong_core::shard::input::Input;
+use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::peers::backup_wire::GroupPacks;
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -27,7 +30,7 @@ const SEARCH_WAIT: u64 = 21 * SECOND;
 /// The queues of a shard wait one after the other.
 const QUEUE_WAIT: u64 = 10 * FETCH_WAIT;
 
-/// What is under way around the bucket. `checkers/packs` has its objects.
+/// The requests, outages and claims of the bucket. `checkers/packs` has its objects.
 #[derive(Debug, Default)]
 pub struct Bucket {
     last_number: u64,
@@ -40,6 +43,10 @@ pub struct Bucket {
     misled_at: BTreeMap<usize, u64>,
     /// The claims with their times, oldest first.
     claims: VecDeque<(u64, Vec<GroupPacks>)>,
+    /// Garbage that a slow collector has found, and will delete at any later time.
+    doomed: BTreeSet<Name>,
+    /// Objects that somebody has removed. They are put back when the faults stop.
+    removed: BTreeSet<Name>,
 }
 
 impl World {
@@ -63,17 +70,28 @@ impl World {
         let (delay, number) = (self.random.around(mean), self.bucket.last_number + 1);
         self.bucket.last_number = number;
         if let BucketRequest::Put { name, bytes } = &request {
-            self.checks.packs.sends(*name)?;
+            let token = if self.lie == Lie::NamesWithoutToken { 0 } else { name.token };
+            self.checks.packs.sends(Name { token, ..*name })?;
+            let bytes = self.bend_upload(place.node, *name, bytes);
             let is_late = self.lie == Lie::ConfirmsPutEarly || fails && self.random.chance(30);
             if is_late || !fails || self.random.chance(50) {
                 let at = self.now + self.random.below(if is_late { 20 * SECOND } else { delay });
-                self.bucket.landing.insert(number, (*name, bytes.clone()));
+                self.bucket.landing.insert(number, (*name, bytes));
                 self.events.push(at, Event::Bucket(BucketStep::Land { number }));
             }
         }
         self.bucket.requests.insert(number, (place, self.hosts[place.node].life, request, fails));
         self.events.push(self.now + delay, Event::Bucket(BucketStep::Answer { number }));
         Ok(())
+    }
+
+    fn bend_upload(&mut self, node: usize, name: Name, bytes: &Bytes) -> Bytes {
+        if self.lie == Lie::FreesBeforeAdded {
+            self.hosts[node].disk.dense.files.retain(|(group, _), _| *group != name.group);
+            self.hosts[node].unchecked.insert(name.group);
+        }
+        let index = (self.lie == Lie::IndexesTooLittle).then(|| decode_index(name, bytes));
+        index.flatten().map_or(bytes.clone(), |packs| encode_index(name, &packs[1..]).into())
     }
 
     /// Something happens around the bucket.
@@ -88,6 +106,11 @@ impl World {
                 let (node, until) = (self.random_node(), self.now + self.random.around(2 * SECOND));
                 let hit = if self.random.chance(50) { node..node + 1 } else { 0..self.hosts.len() };
                 self.bucket.away_until.extend(hit.map(|node| (node, until)));
+                let objects = &self.checks.packs.objects;
+                let lost = objects.keys().nth(self.random.below(1 + objects.len() as u64) as usize);
+                if let Some(name) = lost.filter(|_| self.plan.bucket.is_some_and(|it| it.spoils)) {
+                    self.report.bucket.removed += u64::from(self.bucket.removed.insert(*name));
+                }
             }
             BucketStep::Outage => {}
             BucketStep::Tick => {
@@ -128,7 +151,8 @@ impl World {
 
     fn download(&mut self, node: usize, name: Name, at: [u64; 2]) -> Result<Bytes, ObjectFailure> {
         let is_spoiled = self.tiers().spoils && self.has_bucket_fault();
-        let object = self.checks.packs.objects.get(&name);
+        let is_removed = self.is_loaded() && self.bucket.removed.contains(&name);
+        let object = self.checks.packs.objects.get(&name).filter(|_| !is_removed);
         if is_spoiled || object.is_none() {
             self.bucket.misled_at.insert(node, self.now);
             self.trace.event(self.now, &[81], || format!("bucket: {name} is spoiled or gone"));
@@ -191,10 +215,65 @@ impl World {
                 held.add_future(owner, &claim.iter().map(|it| (it.group, it.next)).collect());
             }
         }
-        let packs = &mut self.checks.packs;
-        let garbage = Vec::from_iter(packs.objects.keys().copied().filter(|it| !held.has(*it)));
-        self.report.bucket.collected += garbage.len() as u64;
-        garbage.into_iter().try_for_each(|name| packs.delete(name))
+        let is_loaded = self.is_loaded();
+        let (packs, doomed) = (&mut self.checks.packs, &mut self.bucket.doomed);
+        if !is_loaded {
+            packs.of_twins.clear();
+        } else if self.lie != Lie::IgnoresTwin {
+            packs.of_twins.iter().for_each(|name| held.add(name.group, name.span()));
+        }
+        doomed.extend(packs.objects.keys().filter(|it| !held.has(**it)));
+        let garbage = doomed.extract_if(.., |_| !is_loaded || self.random.chance(50));
+        Vec::from_iter(garbage).into_iter().try_for_each(|name| {
+            self.report.bucket.collected += 1;
+            packs.delete(name)
+        })
+    }
+
+    /// A backup is restored beside the cluster. It claims its objects until the faults stop.
+    pub fn start_twin(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
+        let (packs, doomed) = (&mut self.checks.packs, &self.bucket.doomed);
+        let original = packs.objects.keys().next().filter(|_| self.lie == Lie::KeepsOwner);
+        for (group, state) in groups {
+            if let Some(owner) = state.stores.packs.owner.or(original.map(|it| it.owner)) {
+                return Err(format!("packs: a twin keeps the owner {owner:016x}"));
+            }
+            // A real backup claims them before its cut.
+            let names = state.stores.packs.spans().flat_map(|span| span.names(*group));
+            packs.of_twins.extend(names.filter(|name| !doomed.contains(name)));
+        }
+        Ok(())
+    }
+
+    /// Whether a line of the log is about an object that somebody has removed.
+    pub fn names_removed_object(&self, line: &str) -> bool {
+        self.bucket.removed.iter().any(|name| line.contains(&name.to_string()))
+    }
+
+    /// The high watermark that a consumer is told.
+    pub(super) fn end_told(&self, partition: &PartitionId, from: i64, part: &PartitionData) -> i64 {
+        let has_none = || part.records.as_ref().is_none_or(Bytes::is_empty);
+        let ends = self.lie == Lie::EndsAtTimeout && has_none() && self.is_packed(partition, from);
+        if ends { from } else { part.high_watermark }
+    }
+
+    /// The offset up to which a search by time has found nothing. If it has no result, that is all
+    /// which its leader had packed before.
+    pub(super) fn passed_over(
+        &self,
+        asked: &Asked,
+        partition: &PartitionId,
+        found: i64,
+        stops_at_transactions: bool,
+    ) -> i64 {
+        let has_none = found < 0 || self.lie == Lie::SearchesDiskAlone;
+        let knows_all = self.has_led_since(asked.place.node, partition, asked.sent_at);
+        match self.checks.consensus.placement.keys.get(partition) {
+            Some(key) if has_none && knows_all && !stops_at_transactions => {
+                self.checks.packs.end_before(*key, asked.sent_at).0
+            }
+            _ => found,
+        }
     }
 
     /// Whether a node may have to read the bucket for this offset.

@@ -369,4 +369,44 @@ mod packs {
     fn collecting_an_object_whose_record_is_on_its_way() {
         breaks(bucket(1), Lie::CollectsUploads, 3, "isn't in the bucket");
     }
+
+    #[test]
+    fn freeing_blocks_before_their_pack_counts() {
+        breaks(bucket(1), Lie::FreesBeforeAdded, 2, "isn't on the disk");
+    }
+
+    #[test]
+    fn leaving_a_pack_out_of_an_index() {
+        breaks(bucket(1), Lie::IndexesTooLittle, 2, "is in no pack");
+    }
+
+    #[test]
+    fn counting_bytes_twice() {
+        breaks(bucket(1), Lie::CountsBytesTwice, 2, "bytes from");
+    }
+
+    #[test]
+    fn taking_a_timeout_for_the_end() {
+        breaks(bucket(1), Lie::EndsAtTimeout, 2, "and is now");
+    }
+
+    #[test]
+    fn searching_only_the_disk() {
+        breaks(bucket(1), Lie::SearchesDiskAlone, 2, "a search for");
+    }
+
+    #[test]
+    fn naming_objects_without_a_token() {
+        breaks(bucket(1), Lie::NamesWithoutToken, 2, "is sent twice");
+    }
+
+    #[test]
+    fn restoring_with_the_old_owner() {
+        breaks(bucket(1), Lie::KeepsOwner, 2, "keeps the owner");
+    }
+
+    #[test]
+    fn ignoring_the_claim_of_a_twin() {
+        breaks(bucket(1), Lie::IgnoresTwin, 1, "a twin needs");
+    }
 }

@@ -302,12 +302,13 @@ impl World {
             let batches = lie::served(self.lie, *from, part.records.as_deref().unwrap_or_default());
             let is_keyed = self.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some());
             let has_gaps = is_keyed || committed;
+            let high_watermark = self.end_told(partition, *from, part);
             let checked = FetchedPart {
                 partition: *partition,
                 from: *from,
-                high_watermark: part.high_watermark,
+                high_watermark,
                 committed,
-                end: if committed { part.last_stable_offset } else { part.high_watermark },
+                end: if committed { part.last_stable_offset } else { high_watermark },
                 log_start: part.log_start_offset,
                 // The checks of these records allow no gaps.
                 records: if has_gaps { Vec::new() } else { wire::records(batches)? },
@@ -419,7 +420,8 @@ impl World {
                     visibility.told(node, *partition, Some(offset), None)?
                 }
                 (ErrorCode::NONE, _) => {
-                    self.checker().check_search(partition, timestamp, offset)?
+                    let passed = self.passed_over(asked, partition, offset, committed);
+                    self.checker().check_search(partition, timestamp, passed)?
                 }
                 (ErrorCode::KAFKA_STORAGE_ERROR, _) if self.may_lack(asked, partition, 0) => {}
                 (ErrorCode::REQUEST_TIMED_OUT, 0..) if self.is_packed(partition, 0) => {}
