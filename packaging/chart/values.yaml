@@ -76,8 +76,19 @@ monitoring:
   enabled: false
   labels: {}
 
+# For old records and automatic backups: docs/operate/bucket.md.
+bucket:
+  # Such as s3://NAME/PREFIX?region=eu-west-1. It may also have endpoint, ca and credentials.
+  url: ""
+  # Its keys become variables, such as AWS_ACCESS_KEY_ID, and files in /etc/hutong/bucket.
+  secret: ""
+  # An account of yours for credentials=web-identity or container.
+  serviceAccount: ""
+  # An owner or a backup in the bucket. Pods with empty volumes begin with it, so unset it once they run.
+  restore: ""
+
 backup:
-  # A volume claim of yours. Without it there are no backups.
+  # A volume claim of yours, for backups outside of the bucket.
   claim: ""
   schedule: "17 3 * * *"
   keep: 7

@@ -6,12 +6,13 @@
 source tests/steps/tools.sh
 
 # start_store garage|seaweedfs|azurite: installs and starts a store with an empty bucket, exports its keys, and sets
-# $bucket, $endpoint and $store_pid. It takes ports of its own, and leaves $port as it is.
+# $bucket, $endpoint and $store_pid. It takes ports of its own, and leaves $port as it is. Garage listens on
+# $store_host, if that is set.
 start_store() {
     local port home
     need curl
     take_ports
-    home=$scratch/store-$port bucket=s3://hutong/test endpoint=http://127.0.0.1:$port
+    home=$scratch/store-$port bucket=s3://hutong/test endpoint=http://${store_host:-127.0.0.1}:$port
     mkdir "$home"
     case $1 in
     garage | seaweedfs)
@@ -68,7 +69,7 @@ rpc_public_addr = "127.0.0.1:$((port + 1))"
 rpc_secret = "$AWS_SECRET_ACCESS_KEY"
 [s3_api]
 s3_region = "us-east-1"
-api_bind_addr = "127.0.0.1:$port"
+api_bind_addr = "${endpoint#http://}"
 END
     run_store "${garage[@]}" server
     await_store "${garage[@]}" status &&

@@ -130,3 +130,40 @@ test_life() {
     "$HUTONG_BIN" cluster verify "$(kubectl get pvc backups --output 'jsonpath={.spec.volumeName}')/$name"
     helm uninstall $name
 }
+
+has_all() { kubectl exec hutong-0 -- hutong consume events --until-end | cmp - sent; }
+
+test_bucket() {
+    name=hutong
+    step "bucket: old records leave the volumes"
+    scratch=$work store_host=$api start_store garage
+    export BUCKET="$bucket?endpoint=$endpoint" OWNER
+    env | grep ^AWS_ >keys.env
+    kubectl delete pvc --selector app.kubernetes.io/instance=hutong
+    cp values.yaml usual.yaml
+    sed -i 's/^{/{shards: 1, serve: {journal-bytes: 32Mi, segment-bytes: 32Mi}, /' values.yaml
+    as_written 1
+    as_written 7
+    in_pod cluster config set hutong.bucket.pack.ms=1s
+    in_pod topic create events --partitions 1 --config={remote.storage.enable=true,local.retention.ms=1s}
+    seq -f %0999.0f 120000 >sent
+    kubectl exec -i hutong-0 -- hutong produce events <sent
+    eventually says 'MiB in the bucket' in_pod topic list
+    in_pod cluster backup "$BUCKET"
+    step "bucket: a backup on a volume has the packs, too"
+    kubectl create --filename - <<<'{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "packs"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
+    deploy --set backup.claim=packs
+    kubectl create job packs --from cronjob/hutong-backup
+    kubectl wait --for condition=Complete job/packs --timeout 240s
+    "$HUTONG_BIN" cluster verify "file://$work/$(kubectl get pvc packs --output 'jsonpath={.spec.volumeName}')"
+    step "bucket: all volumes are lost"
+    helm uninstall hutong --wait --cascade foreground
+    kubectl delete pvc --selector app.kubernetes.io/instance=hutong
+    OWNER=$("$HUTONG_BIN" bucket status "$BUCKET" --json | jq -r '.owners[0].owner')
+    as_written 8
+    has_nodes 3
+    has_all
+    helm uninstall hutong
+    mv usual.yaml values.yaml
+}

@@ -30,6 +30,35 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 {{- end }}
 {{- end }}
 
+{{/* A pod that uses the bucket has these volumes. Commands need room for the journals of a backup in /tmp. */}}
+{{- define "hutong.bucketVolumes" -}}
+- {name: tmp, emptyDir: {}}
+{{- with .Values.bucket.secret }}
+- name: bucket
+  secret: {secretName: {{ quote . }}, defaultMode: 0440}
+{{- end }}
+{{- end }}
+
+{{- define "hutong.bucketMounts" -}}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.bucket.secret }}
+- {name: bucket, mountPath: /etc/hutong/bucket}
+{{- end }}
+{{- end }}
+
+{{- define "hutong.bucketKeys" -}}
+{{ with .Values.bucket.secret }}, {secretRef: {name: {{ quote . }} }}{{ end }}
+{{- end }}
+
+{{/* The variables of a node's container. */}}
+{{- define "hutong.nodeVariables" -}}
+envFrom: [{configMapRef: {name: {{ include "hutong.name" . }} }}{{ include "hutong.bucketKeys" . }}]
+env:
+  - name: NODE
+    valueFrom:
+      fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+{{- end }}
+
 {{- define "hutong.jobPod" -}}
 metadata:
   labels:
@@ -45,11 +74,15 @@ spec:
 resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
 {{- end }}
 
-{{/* A pod that runs `commands` one after the other. It may have a `volume` at /work. */}}
+{{/* A pod that runs `commands` one after the other. It may have a `volume` at /work, and use the `bucket`. */}}
 {{- define "hutong.commands" -}}
 {{- $root := .root -}}
+{{- $bucket := and .bucket $root.Values.bucket.url -}}
 {{ include "hutong.jobPod" $root }}
   automountServiceAccountToken: false
+  {{- with and $bucket $root.Values.bucket.serviceAccount }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   {{- range $kind, $commands := dict "initContainers" (initial .commands) "containers" (list (last .commands)) }}
   {{- if $commands }}
   {{ $kind }}:
@@ -57,11 +90,12 @@ resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
     - name: {{ first . }}
       args: {{ toJson . }}
       {{- include "hutong.jobContainer" $root | nindent 6 }}
-      envFrom: [{configMapRef: {name: {{ include "hutong.name" $root }}, optional: true}}]
+      envFrom: [{configMapRef: {name: {{ include "hutong.name" $root }}, optional: true}}{{ if $bucket }}{{ include "hutong.bucketKeys" $root }}{{ end }}]
       env:
         {{- include "hutong.login" $root | nindent 8 }}
       volumeMounts:
         - {name: work, mountPath: /work}
+        {{- if $bucket }}{{ include "hutong.bucketMounts" $root | nindent 8 }}{{ end }}
         {{- if not $root.Values.open }}
         - {name: tls, mountPath: /etc/hutong/tls}
         {{- end }}
@@ -70,6 +104,7 @@ resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
   {{- end }}
   volumes:
     - {{ merge (dict "name" "work") (.volume | default (dict "emptyDir" dict)) | toJson }}
+    {{- if $bucket }}{{ include "hutong.bucketVolumes" $root | nindent 4 }}{{ end }}
     {{- if not $root.Values.open }}
     - name: tls
       secret: {secretName: {{ include "hutong.secret" (list $root "tls") }}, items: [{key: ca.crt, path: ca.crt}]}

@@ -10,6 +10,10 @@ spec:
       backoffLimit: 2
       template:
         {{- $backup := list "cluster" "backup" (print "/work/" (include "hutong.name" $)) (print "--keep=" $.Values.backup.keep) }}
+        {{- with $.Values.bucket.url }}
+        {{- /* A plain directory can't hold the records that are in the bucket. */}}
+        {{- $backup = list "cluster" "backup" "file:///work" (print "--bucket=" .) (last $backup) }}
+        {{- end }}
         {{- $volume := dict "persistentVolumeClaim" (dict "claimName" .) }}
-        {{- include "hutong.commands" (dict "root" $ "commands" (list $backup) "volume" $volume) | nindent 8 }}
+        {{- include "hutong.commands" (dict "root" $ "commands" (list $backup) "volume" $volume "bucket" true) | nindent 8 }}
 {{- end }}

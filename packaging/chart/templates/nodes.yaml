@@ -2,6 +2,8 @@
 {{- $host := print $name "-$(NODE)." }}
 {{- $outside := .Values.outside.domain }}
 {{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
+{{- $bucket := .Values.bucket }}
+{{- if and (not $bucket.url) (or $bucket.secret $bucket.restore) }}{{ fail "bucket.secret and bucket.restore need bucket.url" }}{{ end }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
 # A container reads these when it starts. So growing restarts no pod. And the job of a failed upgrade, which Helm leaves
 # behind, can't apply its old file over a newer one.
@@ -53,6 +55,9 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       automountServiceAccountToken: false
+      {{- with $bucket.serviceAccount }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- include "hutong.pod" . | nindent 6 }}
       {{- if .Values.onePodPerMachine }}
       affinity:
@@ -72,14 +77,22 @@ spec:
             matchLabels:
               {{- include "hutong.nodeLabels" $ | nindent 14 }}
       {{- end }}
+      {{- with $bucket.restore }}
+      initContainers:
+        - name: restore
+          {{- include "hutong.container" $ | nindent 10 }}
+          {{- include "hutong.nodeVariables" $ | nindent 10 }}
+          args: [cluster, restore, {{ quote $bucket.url }}, hutong-data, --if-new, --backup={{ . }}, --node-id=$(NODE), --peers=$(PEERS)]
+          resources:
+            {{- toYaml $.Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/hutong}
+            {{- include "hutong.bucketMounts" $ | nindent 12 }}
+      {{- end }}
       containers:
         - name: hutong
           {{- include "hutong.container" . | nindent 10 }}
-          envFrom: [{configMapRef: {name: {{ $name }} }}]
-          env:
-            - name: NODE
-              valueFrom:
-                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+          {{- include "hutong.nodeVariables" . | nindent 10 }}
             {{- with .Values.zoneLabel }}
             - name: ZONE
               valueFrom:
@@ -113,6 +126,9 @@ spec:
             {{- if .Values.zoneLabel }}
             - --rack=$(ZONE)
             {{- end }}
+            {{- with $bucket.url }}
+            - {{ print "--bucket=" . | quote }}
+            {{- end }}
             {{- range $option, $value := .Values.serve }}
             {{- if kindIs "invalid" $value }}{{ continue }}{{ end }}
             {{- /* Only JSON writes a large number without an exponent. */}}
@@ -133,9 +149,11 @@ spec:
             {{- range $secrets }}
             - {name: {{ . }}, mountPath: /etc/hutong/{{ . }}}
             {{- end }}
-      {{- with $secrets }}
+            {{- if $bucket.url }}{{ include "hutong.bucketMounts" . | nindent 12 }}{{ end }}
+      {{- if or $secrets $bucket.url }}
       volumes:
-        {{- range . }}
+        {{- if $bucket.url }}{{ include "hutong.bucketVolumes" . | nindent 8 }}{{ end }}
+        {{- range $secrets }}
         - name: {{ . }}
           secret: {secretName: {{ include "hutong.secret" (list $ .) }}, defaultMode: 0440}
         {{- end }}
