@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 
 use crate::certificate::Certificate;
-use crate::child::{Process, go_on, output_of, pinned};
-use crate::disk::{Disk, Kind};
+use crate::child::{Process, Scratch, go_on, output_of, pinned};
+use crate::disk::{Disk, Kind, files};
 use crate::kafka::Node;
 use crate::load::{Load, Table};
 use crate::run::Place;
@@ -20,6 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(100);
 
+/// All topics go to the bucket, and leave the disk at once.
+const TIERING: [&str; 2] =
+    ["--set=hutong.remote.storage.enable=true", "--set=log.local.retention.ms=1s"];
+
 /// All that is fixed when a broker starts. Rows with the same setup can share a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
@@ -28,6 +32,7 @@ pub struct Setup {
     pub nodes: usize,
     /// Options of `hutong serve`.
     pub serve: &'static str,
+    pub has_bucket: bool,
 }
 
 impl Setup {
@@ -37,7 +42,7 @@ impl Setup {
         let by_topic = system == System::KafkaFlush && load.table != Table::Transactions;
         let system = if by_topic { System::Kafka } else { system };
         let serve = if system.is_hutong() { load.serve } else { "" };
-        Setup { system, disk: load.disk, nodes: load.nodes, serve }
+        Setup { system, disk: load.disk, nodes: load.nodes, serve, has_bucket: load.has_bucket }
     }
 }
 
@@ -51,6 +56,7 @@ pub struct Broker {
     pub at: String,
     // The disk is dropped after the processes that write to it.
     pub disk: Disk,
+    bucket: Option<Scratch>,
 }
 
 impl Broker {
@@ -68,7 +74,9 @@ impl Broker {
         let tls = setup.system.has_tls().then(|| Certificate::below(place.work.path()));
         let mut login = vec!["--bootstrap".to_owned(), at.join(",")];
         login.extend(tls.iter().flat_map(|tls| ["--ssl-ca".to_owned(), tls.ca()]));
-        let mut broker = Broker { setup, nodes: Vec::new(), login, at: at.join(","), disk };
+        let bucket = setup.has_bucket.then(|| Scratch::new(place.work.path().join("bucket")));
+        let (nodes, bucket) = (Vec::new(), bucket.transpose()?);
+        let mut broker = Broker { setup, nodes, login, at: at.join(","), disk, bucket };
         let cpus = match setup.nodes {
             1 => place.args.broker_cpu.to_string(),
             _ => format!("{},{}", place.args.broker_cpu, place.args.load_cpu),
@@ -79,6 +87,11 @@ impl Broker {
                 let mut command = hutong(place, setup.system, &at, index, tls);
                 command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
                 command.args(setup.serve.split_whitespace());
+                if let Some(bucket) = &broker.bucket {
+                    command
+                        .args(TIERING)
+                        .arg(format!("--bucket=file://{}", bucket.path().display()));
+                }
                 command
             } else if setup.system.is_nats() {
                 let nats = place.nats.as_ref().context("NATS wasn't installed")?;
@@ -133,6 +146,12 @@ impl Broker {
     /// CPU seconds that all nodes have used.
     pub fn cpu_seconds(&self) -> f64 {
         self.nodes.iter().map(Process::cpu_seconds).sum()
+    }
+
+    /// The bytes in its bucket.
+    pub fn uploaded(&self) -> f64 {
+        let objects = self.bucket.iter().flat_map(|bucket| files(bucket.path()));
+        objects.flat_map(std::fs::metadata).map(|it| it.len() as f64).sum()
     }
 
     /// Makes the topic of a load. The client makes a stream of NATS by itself.

@@ -53,6 +53,8 @@ pub struct Load {
     pub serve: &'static str,
     /// A thousandth of the records goes to a compacted topic with this `max.compaction.lag.ms`.
     pub deadline: Option<u64>,
+    /// Whether Hutong's records move to a bucket, which is a folder on the machine's own disk.
+    pub has_bucket: bool,
     pub partitions: u32,
     pub record_bytes: u32,
     /// Records in a request of `hutong-load`, or in a transaction.
@@ -86,6 +88,7 @@ const JAVA: Load = Load {
     nodes: 1,
     serve: "",
     deadline: None,
+    has_bucket: false,
     partitions: 24,
     record_bytes: 1024,
     records: 1,
@@ -356,6 +359,17 @@ pub const ALL: &[Load] = &[
     DEADLINE,
     Load { name: "deadline-30s", title: "the same with 30 s", deadline: Some(30_000), ..DEADLINE },
     JOURNALS,
+    Load {
+        name: "bucket",
+        title: "45,000 records/s with a bucket, from second 70",
+        has_bucket: true,
+        rate: 45_000,
+        // Uploads come a segment at a time.
+        round: 30.0,
+        systems: ALONE,
+        by_default: false,
+        ..RENTED
+    },
     Load {
         name: "replay-ext4",
         title: "as `replay`",

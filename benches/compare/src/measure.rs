@@ -36,6 +36,7 @@ struct Sample {
     machine_cpu: f64,
     network: f64,
     disk_read: f64,
+    uploaded: f64,
 }
 
 /// Runs a load, and fills in the row.
@@ -63,6 +64,7 @@ pub fn measure(
             machine_cpu: busy_cpu_seconds(),
             network: loopback_bytes(),
             disk_read: broker.disk.bytes().unwrap_or_default()[0],
+            uploaded: broker.uploaded(),
         });
         // Kafka's old records would be in no page cache either.
         if load.reader == Reader::Replay && began.elapsed().as_secs_f64() >= lead {
@@ -200,6 +202,7 @@ fn window(
         (Figure::Rate, Some(rate(tag))),
         (Figure::Megabytes, Some(megabytes(tag))),
         (Figure::Backlog, backlog),
+        (Figure::Uploaded, load.has_bucket.then(|| per_second(|it| it.uploaded) / 1e6)),
         (Figure::ReplayRead, backlog.filter(|_| is_replay).map(|backlog| read / backlog)),
         (Figure::P50, latency(tag, 0.5)),
         (Figure::P99, latency(tag, 0.99)),

@@ -129,8 +129,9 @@ fn cell(row: &Row, figure: Figure) -> String {
         Some(_) if is_main => ranged(figure).unwrap_or_default(),
         Some(measured) => shown(figure, measured.all),
     };
-    match ranged(Figure::Backlog) {
-        Some(backlog) if is_rate => format!("{text}, and {backlog} read"),
+    match (ranged(Figure::Backlog), ranged(Figure::Uploaded)) {
+        (Some(backlog), _) if is_rate => format!("{text}, and {backlog} read"),
+        (_, Some(uploaded)) if is_rate => format!("{text}, and {uploaded} uploaded"),
         _ => text,
     }
 }

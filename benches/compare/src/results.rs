@@ -70,6 +70,8 @@ pub enum Figure {
     Megabytes,
     /// MB of a backlog that were read in a second.
     Backlog,
+    /// MB that went to the bucket in a second.
+    Uploaded,
     /// From due to acknowledged.
     P50,
     P99,

@@ -1,9 +1,10 @@
 //! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `costs`, `cluster`, `tls`, `turns`, `settling` and `queues`. The last
-//! one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
+//! benches are in `rates`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket` and `queues`.
+//! The last one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
 
+mod bucket;
 mod cluster;
 mod costs;
 mod disks;
@@ -53,6 +54,7 @@ enum Bench {
     Settling(settling::Settling),
     Queues(queues::Queues),
     Turns(turns::Turns),
+    Bucket(bucket::Bucket),
 }
 
 /// Runs `hutong-bench` with the arguments of this process.
@@ -72,6 +74,7 @@ pub fn main() -> ExitCode {
         Bench::Tls(it) => rig::within(|| it.run()),
         Bench::Settling(it) => rig::within(|| it.run()),
         Bench::Turns(it) => rig::within(|| it.run()),
+        Bench::Bucket(it) => rig::within(|| it.run()),
         Bench::Queues(it) => rig::within(|| it.run()),
     };
     // Ctrl-C also reaches the nodes, so the error may tell of their end instead.
