@@ -18,6 +18,9 @@ const DESCRIPTORS_OF_SHARD: u64 = 288;
 const DESCRIPTORS_OF_NODE: u64 = 128;
 /// The largest memory block that is taken from the kept memory. glibc allows no more.
 const KEPT_BLOCK_BYTES: usize = 32 << 20;
+/// The same on a node with a bucket. Packs and parts of backups are larger, and pass through
+/// several threads. Each of those would keep the most that it has ever held.
+const KEPT_BLOCK_BYTES_WITH_BUCKET: usize = 2 << 20;
 /// How much longer than others the time slice of a thread of low priority is. Any amount will do.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
 
@@ -103,14 +106,15 @@ fn thread_scheduling() -> Option<libc::sched_attr> {
 /// Tells the allocator to keep large blocks. Frames that don't fit the pools come from it. To page
 /// in a new megabyte costs as much as writing it.
 pub fn keep_large_blocks() {
-    keep_freed_memory(ALLOCATOR_KEPT_BYTES_MAX);
+    keep_freed_memory(ALLOCATOR_KEPT_BYTES_MAX, false);
 }
 
 /// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
-pub(crate) fn keep_freed_memory(bytes: usize) {
+pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
+    let block = if has_bucket { KEPT_BLOCK_BYTES_WITH_BUCKET } else { KEPT_BLOCK_BYTES };
     // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, block.min(bytes) as i32);
         libc::mallopt(libc::M_TRIM_THRESHOLD, bytes as i32);
     }
 }

@@ -103,7 +103,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // This must happen before any thread starts, since threads inherit it.
     let signals = block_signals()?;
     end_process_on_panic();
-    host::keep_freed_memory(asked.limits.allocator_kept_bytes());
+    host::keep_freed_memory(asked.limits.allocator_kept_bytes(), asked.bucket.is_some());
     host::raise_open_files();
     choose_io(asked.io)?;
     // If the file can't be read, `DataDir::open` says why.
