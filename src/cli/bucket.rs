@@ -189,7 +189,7 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
 }
 
 fn adopt(bucket: &Bucket, gone: u64, by: u64) -> anyhow::Result<()> {
-    // A cluster whose bucket is lost adopts itself, in a new one.
+    // A cluster adopts itself in a new bucket, or after a copy of it has shared its owner.
     if gone != by {
         let names = claims::list(bucket)?;
         let last = |owner: u64| {
@@ -207,5 +207,11 @@ fn adopt(bucket: &Bucket, gone: u64, by: u64) -> anyhow::Result<()> {
         );
     }
     ClaimName::of(by, now_ms(), ADOPTION, gone).write(bucket, &Claim::default())?;
-    print(&format!("{by:016x} has taken over {gone:016x} in {bucket}\n"))
+    print(&match gone == by {
+        true => format!(
+            "{bucket} is now marked for {by:016x}: 'hutong cluster status' shows whether that is \
+             the cluster's owner\n"
+        ),
+        false => format!("{by:016x} has taken over {gone:016x} in {bucket}\n"),
+    })
 }

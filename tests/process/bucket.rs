@@ -1,8 +1,10 @@
 //! Runs the manual's page on buckets and the commands around one, with a directory as the bucket.
 
-use crate::broker::{Scratch, free_ports};
+use crate::broker::{Broker, Scratch, free_ports};
 use crate::full_disk::SmallDisk;
-use crate::program::{Ran, block, shell};
+use crate::program::{Ran, ask, block, shell};
+use hutong_bucket::{Address, Bucket, Options};
+use hutong_node::bucket::claims::{self, ADOPTION, Claim, ClaimName};
 
 /// Goes on behind the page, with a node that lacks the packed records on its disk.
 const FAULTS: &str = r#"
@@ -127,9 +129,10 @@ fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_
         await compgen -G 'tmp/hutong-backup-*/files'
         kill -9 $killed; wait $killed || true
         rm -f bucket/claims/*-begun-*
+        hutong cluster backup "$store" --per-second 1MiB --catch-up-for 1 2>late || true
+        grep -q "hasn't caught up with the producers in 1 s" late
         hutong cluster backup "$store"
         [[ -z $(ls tmp) ]]
-        says '^0 B were read' cluster backup "$store"
         claims=(bucket/claims/*-backup-*)
         old=${claims[0]##*/} owner=${claims[0]:14:16}
 
@@ -167,6 +170,41 @@ fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_
 }
 
 #[test]
+fn a_copy_of_the_data_directory_deletes_no_pack_of_its_original() {
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.interval.ms=1s hutong.bucket.grace.ms=1s
+        hutong topic create events "${tiered[@]}"
+        await has_metric 'bucket_ready 1'
+        stop
+        cp -a data copy
+        serve --bucket "$store"
+        hutong produce events <sent
+        await is_freed
+        await grep '"spans":\[\[' -r bucket/claims --include '*-cluster-*'
+        stop
+
+        data=copy serve --bucket "$store"
+        await says "a copy of this cluster's data directories" cluster status
+        hutong produce events <sent
+        await compgen -G 'bucket/claims/*-split-*'
+        hutong cluster restore "$store" restored 2>refusal || true
+        grep -q 'two clusters have made backups' refusal
+        stop
+
+        serve --bucket "$store"
+        await says "a copy of this cluster's data directories" cluster status
+        hutong consume events --until-end | cmp - sent
+        $(grep -o "hutong bucket adopt [^']*" said)
+        is_alone() { [[ -z $(compgen -G 'bucket/claims/*-split-*') ]]; }
+        await is_alone
+        await has_metric 'bucket_problems.* 0$'
+        hutong consume events --until-end | cmp - sent
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
 fn a_disk_that_has_filled_up_while_the_bucket_was_away_takes_records_again_by_itself() {
     let Some(disk) = SmallDisk::mount() else { return };
     let script = r#"
@@ -189,4 +227,26 @@ fn a_disk_that_has_filled_up_while_the_bucket_was_away_takes_records_again_by_it
     "#;
     let data = disk.path().join("data");
     run(&format!("{FUNCTIONS}data={}{script}", data.display()), &Scratch::new()).ok();
+}
+
+#[test]
+fn a_second_place_reuses_only_a_backup_with_all_commits_and_is_collected_after_an_adoption() {
+    let (broker, place) = (Broker::small(1, &[]), Scratch::new());
+    broker.with_topic("t", 1, &[]);
+    let url = format!("file://{}", place.path.display());
+    let is_reused =
+        || ask(&broker.address(), &format!("cluster backup {url}")).ok().contains("\n0 B");
+    assert!(!is_reused() && is_reused());
+    let bucket = Bucket::open(&Address::parse(&url, &Options::default()).unwrap()).unwrap();
+    let last = claims::list(&bucket).unwrap().pop().unwrap();
+    // So it is when a consumer commits between the two places of a cut.
+    let mut claim = last.read(&bucket).unwrap();
+    claim.has_all_progress = false;
+    last.write(&bucket, &claim).unwrap();
+    assert!(!is_reused() && is_reused());
+
+    let garbage = "0000000000000007/0/00000000-0000000000000000";
+    bucket.put(garbage, "pack".into()).unwrap();
+    ClaimName::of(last.owner, 0, ADOPTION, 7).write(&bucket, &Claim::default()).unwrap();
+    assert!(is_reused() && !place.path.join(garbage).exists());
 }

@@ -23,7 +23,7 @@ fn newest(found: &Found) -> Option<&BucketHealth> {
 }
 
 /// Each problem, with the nodes that have it.
-fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
+pub(super) fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     for (node, health) in &found.bucket {
         health

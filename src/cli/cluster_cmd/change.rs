@@ -168,6 +168,10 @@ impl Cluster<'_> {
             looks = if has_all { looks + 1 } else { 0 };
             looks == 2
         })?;
+        let problems = self.look().map(|found| super::bucket::problems(&found)).unwrap_or_default();
+        for (problem, _) in problems.iter().filter(|(_, nodes)| nodes.contains(&(node.0 as i32))) {
+            crate::cli::complain(&format!("node {node}: {problem}"));
+        }
         // The node finds the others even if they can't find it. But this machine may only lack a
         // route to the nodes' listener, so it is no failure.
         if let Err(why) = self.who_is_at(&args.node.host, args.node.port)

@@ -12,7 +12,7 @@ use super::live_source::Pace;
 use super::parts::sha256;
 use super::scratch::Scratch;
 use super::target::Target;
-use crate::bucket::claims::{self, Claim, ClaimName, Part};
+use crate::bucket::claims::{self, Claim, ClaimName, Part, SPLIT};
 use crate::bucket::collector;
 use hutong_bucket::Bucket;
 use hutong_core::dense::Directory;
@@ -63,6 +63,12 @@ impl InBucket {
                 .is_subset(&claims::family(&all, name.owner)),
             "{bucket} has the backups of several owners: name one with --backup, as 'hutong bucket \
              status' shows them"
+        );
+        ensure!(
+            found.is_empty() || claims::since_adoption(&all, name.owner).all(|it| it.kind != SPLIT),
+            "two clusters have made backups as the owner {:016x}, since one is a copy of the \
+             other's data directories: give the whole name of one with --backup",
+            name.owner
         );
         let folder = Scratch::new()?;
         Ok(InBucket {

@@ -23,6 +23,8 @@ pub const BACKUP: &str = "backup";
 pub const AUTOMATIC: &str = "automatic";
 /// Its owner has taken over the one that stands in the place of RANDOM.
 pub const ADOPTION: &str = "adoption";
+/// Two clusters were found to have its owner. Neither deletes anything, until one adopts itself.
+pub const SPLIT: &str = "split";
 
 /// An owner that has written a claim within this time may still run.
 pub const ALIVE_MS: i64 = 3_600_000;
@@ -117,6 +119,14 @@ pub fn family(all: &[ClaimName], owner: u64) -> BTreeSet<u64> {
     family
 }
 
+/// The claims of an owner since an operator last said that only one cluster has it.
+pub(crate) fn since_adoption(all: &[ClaimName], owner: u64) -> impl Iterator<Item = &ClaimName> {
+    let own = all.iter().filter(move |it| it.owner == owner);
+    let adoptions = own.clone().filter(|it| it.kind == ADOPTION && it.random == owner);
+    let since = adoptions.map(|it| it.stored_at_ms).max();
+    own.filter(move |it| Some(it.stored_at_ms) > since)
+}
+
 /// The other owners that have stopped writing claims, and that nobody has taken over.
 pub(crate) fn silent_owners(all: &[ClaimName], owner: u64) -> Vec<u64> {
     let mut last = BTreeMap::<u64, i64>::new();
@@ -189,6 +199,22 @@ impl Claim {
         self.spans.iter().map(|&(group, owner, token, first, last)| {
             (RaftGroupId(group), Span { owner, token, first, last })
         })
+    }
+
+    /// Whether both have another object under the same number, which no single history does.
+    pub(crate) fn contradicts(&self, other: &Claim) -> bool {
+        let ends = BTreeMap::from_iter(other.spans().map(|(group, it)| ((group, it.last), it)));
+        self.spans().any(|(group, own)| {
+            let later = ends.range((group, own.first)..=(group, u32::MAX)).map(|(_, it)| it);
+            let mut same_numbers = later.take_while(|it| it.first <= own.last);
+            same_numbers.any(|it| (it.owner, it.token) != (own.owner, own.token))
+        })
+    }
+
+    /// Whether its cluster has numbered more objects in some group than the other one.
+    pub(crate) fn is_ahead_of(&self, other: &Claim) -> bool {
+        let known = |group| other.next.as_ref().and_then(|it| it.get(group)).copied();
+        self.next.iter().flatten().any(|(group, next)| *next > known(group).unwrap_or(0))
     }
 
     /// Its packs and indexes.

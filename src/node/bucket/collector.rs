@@ -6,9 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
-use crate::bucket::claims::{self, AUTOMATIC, BEGUN, CLUSTER, ClaimName, Needs, Objects};
+use crate::bucket::claims::{
+    self, AUTOMATIC, BEGUN, CLUSTER, Claim, ClaimName, Needs, Objects, SPLIT,
+};
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::packs::Name;
 
@@ -58,6 +60,29 @@ pub fn needs(bucket: &Bucket) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>)> 
     bail!("the claims in {bucket} keep changing: try again")
 }
 
+/// Fails unless the owner's earlier claims can be of the cluster that has just written `own`. A copy
+/// of data directories has the same owner, and would delete the packs of its original while that is
+/// down. A proof of that is noted in the bucket, since it goes when either drops the pack.
+pub(crate) fn check_alone(bucket: &Bucket, owner: u64, own: &Claim) -> Result<()> {
+    let (all, mut is_behind) = (claims::list(bucket)?, false);
+    let mut is_split = claims::since_adoption(&all, owner).any(|name| name.kind == SPLIT);
+    for name in claims::since_adoption(&all, owner).filter(|name| name.kind == CLUSTER) {
+        let Some(earlier) = (!is_split).then(|| name.read(bucket)).transpose()? else { break };
+        is_behind |= earlier.is_ahead_of(own);
+        if earlier.contradicts(own) {
+            ClaimName::new(owner, SPLIT)?.write(bucket, &Claim::default())?;
+            is_split = true;
+        }
+    }
+    ensure!(
+        !is_split && !is_behind,
+        "a copy of this cluster's data directories, or their original, has written to {bucket}, so \
+         nothing is deleted there. Once the other one is gone for good, run 'hutong bucket adopt \
+         {bucket} {owner:016x} --by {owner:016x}'"
+    );
+    Ok(())
+}
+
 /// Removes the claims of an owner that are older than its `newest` by the grace time. The last
 /// automatic backup stays if it `keeps_last`, since later ones may have failed.
 pub(crate) fn expire(
@@ -74,7 +99,7 @@ pub(crate) fn expire(
     let last = automatic.max_by_key(|name| (name.owner == newest.owner, name.stored_at_ms));
     for name in all.iter().filter(|name| Some(*name) != last) {
         let kept_ms = match name.kind.as_str() {
-            CLUSTER | AUTOMATIC => grace_ms,
+            CLUSTER | AUTOMATIC | SPLIT => grace_ms,
             BEGUN => grace_ms.max(BEGUN_MS_MIN),
             _ => continue,
         };

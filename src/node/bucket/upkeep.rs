@@ -129,6 +129,7 @@ impl Upkeep {
                 let line = complain(&mut told, format!("records stay on this disk: {why}"));
                 let mut health = self.link.health();
                 (health.is_ready, health.failed_check) = (false, Some(line));
+                health.backed_up_at_ms.take_if(|_| found == BucketState::Unproven);
                 found
             });
             let is_ready = found == BucketState::Ready { owner };
@@ -249,12 +250,13 @@ impl Upkeep {
         };
         let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
         let objects = collector::objects(bucket)?;
-        collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
-        collector::collect(bucket, &name, &objects)?;
         // The leaders report these, and upload them again if they can.
         for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
             found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
         }
+        collector::check_alone(bucket, owner, &claim)?;
+        collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
+        collector::collect(bucket, &name, &objects)?;
         made.transpose().map(drop).context("no backup was made")
     }
 }

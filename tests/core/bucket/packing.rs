@@ -129,18 +129,24 @@ fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_record
         cluster.configure(Some("t"), "local.retention.ms", if is_on_disk { "-1" } else { "1" });
         fill(cluster, T, 0..100);
         rest(cluster);
-        let (name, _) = cluster.bucket.objects.pop_first().unwrap();
+        let (name, pack) = cluster.bucket.objects.pop_first().unwrap();
         cluster.visit(0, &Visit::Lost { group: RaftGroupId(0), number: name.number }).unwrap();
         cluster.configure(Some("t"), "local.retention.ms", "-1");
         rest(cluster);
         cluster.assert_said(0, &format!("the object {name} is missing"));
+        cluster.assert_said(0, ". To give it up, trim partition 0 of topic t before ");
         assert_eq!(problems(cluster, 0).contains(&name.to_string()), !is_on_disk);
         cluster.configure(Some("t"), "local.retention.ms", "1");
         rest(cluster);
-        match is_on_disk {
-            true => assert_has(cluster, T, 0..100),
-            false => assert_eq!(cluster.fetch_once(T, 0, Isolation::Uncommitted).error_code, 56),
+        if !is_on_disk {
+            assert_eq!(cluster.fetch_once(T, 0, Isolation::Uncommitted).error_code, 56);
+            cluster.bucket.objects.insert(name, pack);
+            rest(cluster);
+            // The cache may answer one more fetch with the error, which consumers retry.
+            cluster.fetch_once(T, 0, Isolation::Uncommitted);
         }
+        assert_has(cluster, T, 0..100);
+        assert_eq!(problems(cluster, 0), "");
     }
 }
 

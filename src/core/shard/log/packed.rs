@@ -34,8 +34,24 @@ pub struct Packed {
     pub list: Option<PackList>,
     /// A follower keeps the list until this time.
     pub list_until: Time,
-    /// The objects that were found missing or damaged, and until when that is believed.
-    pub lost: BTreeMap<u32, Time>,
+    /// The objects that were found lost, and until when that is believed.
+    pub lost: BTreeMap<u32, (Loss, Time)>,
+}
+
+/// How an object is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    Missing,
+    Damaged,
+}
+
+impl Loss {
+    pub fn name(self) -> &'static str {
+        match self {
+            Loss::Missing => "missing",
+            Loss::Damaged => "damaged",
+        }
+    }
 }
 
 impl Packed {
@@ -93,6 +109,11 @@ impl Packed {
     /// Returns whether more may leave the disk now.
     pub(super) fn on_checkpoint_written(&mut self) -> bool {
         self.saving.take().map(|saving| self.saved = saving).is_some()
+    }
+
+    /// A part of an object was read, so it isn't missing. Another part may still be damaged.
+    pub(crate) fn on_found(&mut self, number: u32) {
+        self.lost.retain(|it, (loss, _)| (*it, *loss) != (number, Loss::Missing));
     }
 
     /// The list, once all indexes were read.

@@ -5,6 +5,7 @@ use crate::packs::Record;
 use crate::shard::Shard;
 use crate::shard::boundary::bucket::{BucketEvent, ObjectFailure};
 use crate::shard::clients::fetch::Trouble;
+use crate::shard::log::packed::Loss;
 use crate::shard::peers::visit::Visit;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -29,11 +30,12 @@ impl<P: Page> Shard<P> {
                     return;
                 };
                 self.settle(name.group, now, |it| match trouble {
-                    Trouble::Failure(ObjectFailure::Away(why)) => it.complain_of_bucket(&why),
-                    Trouble::Failure(ObjectFailure::Missing) => {
-                        it.on_lost(name.number, "is missing")
+                    None => it.group.log.settled.packed.on_found(name.number),
+                    Some(Trouble::Failure(ObjectFailure::Away(why))) => it.complain_of_bucket(&why),
+                    Some(Trouble::Failure(ObjectFailure::Missing)) => {
+                        it.on_lost(name.number, Loss::Missing)
                     }
-                    Trouble::Damage => it.on_lost(name.number, "is damaged"),
+                    Some(Trouble::Damage) => it.on_lost(name.number, Loss::Damaged),
                 });
             }
             BucketEvent::State(state) => {

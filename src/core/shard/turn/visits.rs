@@ -10,6 +10,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
+use crate::shard::log::packed::Loss;
 use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
@@ -129,7 +130,7 @@ impl<P: Page> Shard<P> {
                 }
             }
             Visit::Lost { group, number } => {
-                _ = self.settle(group, now, |it| it.on_lost(number, "is missing"))
+                _ = self.settle(group, now, |it| it.on_lost(number, Loss::Missing))
             }
             _ => {}
         }

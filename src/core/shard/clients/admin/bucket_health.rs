@@ -22,11 +22,17 @@ impl AdminRequests {
         if state == BucketState::None && logs().any(|log| log.needs_bucket(catalog)) {
             health.problems.push("the cluster has a bucket: start this node with --bucket".into());
         }
-        let lost = logs().find_map(|log| {
-            log.settled.packed.lost.keys().find_map(|it| log.stores.packs.name(log.id, *it))
+        let mut lost = logs().flat_map(|log| {
+            let all = log.settled.packed.lost.iter();
+            all.filter_map(|(it, (loss, _))| Some((log.stores.packs.name(log.id, *it)?, *loss)))
         });
-        health.problems.extend(lost.map(|name| {
-            format!("the object {name} is missing or damaged: put it back, or trim its partitions")
+        health.problems.extend(lost.next().map(|(name, loss)| {
+            format!(
+                "the object {name} was found {} in the last half hour ({} lost in all): the log \
+                 says what to do, and 'hutong cluster verify' whether it is back",
+                loss.name(),
+                1 + lost.count()
+            )
         }));
         let delays = logs().map(|log| (log.settled.metrics.pack_delay_ms, log.id));
         health.problems.extend(delays.max().filter(|(ms, _)| *ms > PACK_DELAY_MS_MAX).map(

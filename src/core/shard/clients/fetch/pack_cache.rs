@@ -230,7 +230,7 @@ impl<P: Page> PackCache<P> {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         outputs: &mut VecDeque<Output<P>>,
-    ) -> Option<(Name, Trouble)> {
+    ) -> Option<(Name, Option<Trouble>)> {
         let (mut run, is_second) = self.reads.remove(&read)?;
         let (name, start) = (run[0].name, run[0].of.block.extent().0);
         self.is_failing = matches!(result, Err(ObjectFailure::Away(_)));
@@ -245,8 +245,9 @@ impl<P: Page> PackCache<P> {
             self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
             false
         });
-        run.first()?;
-        if self.is_failing {
+        if run.is_empty() {
+            return Some((name, None));
+        } else if self.is_failing {
             self.not_before = self.now + FAILURE_PAUSE;
             run.iter().for_each(|wish| _ = self.entries.remove(&wish.of.place()));
         } else if result.is_ok() && !is_second {
@@ -255,6 +256,6 @@ impl<P: Page> PackCache<P> {
         } else {
             run.iter().for_each(|wish| self.put(&wish.of, Cached::Lost, self.now + FAILURE_PAUSE));
         }
-        Some((name, result.map_or_else(Trouble::Failure, |_| Trouble::Damage)))
+        Some((name, Some(result.map_or_else(Trouble::Failure, |_| Trouble::Damage))))
     }
 }

@@ -149,13 +149,14 @@ impl<P: Page> Fetches<P> {
         }
     }
 
-    /// A read from the bucket is over. Returns what is wrong with its pack.
+    /// A read from the bucket is over. Returns its pack and what is wrong with that, unless the
+    /// read is repeated.
     pub(crate) fn on_pack_read(
         &mut self,
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         context: &mut FetchContext<'_, P>,
-    ) -> Option<(Name, Trouble)> {
+    ) -> Option<(Name, Option<Trouble>)> {
         self.cold.next_look = Some(Time(0));
         self.source.packs.on_read(read, result, context.outputs)
     }

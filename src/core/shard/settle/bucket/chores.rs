@@ -140,7 +140,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// The blocks that count in a pack.
-    fn blocks_in(&self, number: u32) -> BTreeMap<PartitionKey, Vec<Block>> {
+    pub(super) fn blocks_in(&self, number: u32) -> BTreeMap<PartitionKey, Vec<Block>> {
         let packs = self
             .group
             .log

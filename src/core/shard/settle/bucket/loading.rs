@@ -10,6 +10,7 @@ use crate::journal::page::Page;
 use crate::packs::record::decode_index;
 use crate::packs::{Name, PackList};
 use crate::shard::boundary::bucket::BucketRequest;
+use crate::shard::log::packed::Loss;
 use crate::shard::settle::{PAUSE, Settle};
 use hutong_protocol::model::time::Time;
 
@@ -65,7 +66,7 @@ impl<P: Page> Settle<'_, P> {
             }
         } else {
             self.plan.bucket.loading.failed.insert(name.number, self.now.time + PAUSE);
-            object.into_iter().for_each(|_| self.on_lost(name.number, "is damaged"));
+            object.into_iter().for_each(|_| self.on_lost(name.number, Loss::Damaged));
         }
         self.load_list(false);
     }

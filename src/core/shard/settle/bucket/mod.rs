@@ -25,9 +25,10 @@ use crate::replicated::{Batch, Store};
 use crate::shard::boundary::bucket::{BucketRequest, BucketState, ObjectFailure};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::packed::Loss;
 use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::settle::notes::ForBucket;
-use crate::shard::settle::{Allowed, Backoff, COMPLAINT_PAUSE, Settle};
+use crate::shard::settle::{Allowed, Backoff, COMPLAINT_PAUSE, Settle, named};
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
@@ -36,6 +37,9 @@ pub(super) use freeing::leaves_soon;
 
 /// How long an object counts as lost, unless it is found lost again.
 const LOST_FOR: Duration = Duration::from_secs(1800);
+
+/// How many partitions of a lost pack the log names. A full pack has no more large blocks.
+const NAMED_MAX: usize = 128;
 
 /// The state of a group's work with the bucket.
 #[derive(Debug, Default)]
@@ -119,7 +123,10 @@ impl<P: Page> Settle<'_, P> {
         }
         let (leads, now) = (self.leads(), self.now.time);
         let log = &mut self.group.log;
-        log.settled.packed.lost.retain(|it, until| now < *until && log.stores.packs.counts(*it));
+        log.settled
+            .packed
+            .lost
+            .retain(|it, (_, until)| now < *until && log.stores.packs.counts(*it));
         self.load_list(leads);
         self.count_unpacked(&notes);
         if !leads || self.group.log.refuses_packs() {
@@ -156,7 +163,7 @@ impl<P: Page> Settle<'_, P> {
     pub(crate) fn on_object(&mut self, name: Name, result: Result<Bytes, ObjectFailure>) {
         match &result {
             Ok(_) => {}
-            Err(ObjectFailure::Missing) => self.on_lost(name.number, "is missing"),
+            Err(ObjectFailure::Missing) => self.on_lost(name.number, Loss::Missing),
             Err(ObjectFailure::Away(why)) => self.complain_of_bucket(why),
         }
         match self.plan.bucket.loading.asked.remove(&name.number) {
@@ -166,17 +173,32 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// An object is missing or damaged.
-    pub(crate) fn on_lost(&mut self, number: u32, what: &str) {
+    pub(crate) fn on_lost(&mut self, number: u32, loss: Loss) {
         let log = &mut self.group.log;
         let Some(name) = log.stores.packs.name(log.id, number) else { return };
         self.plan.bucket.lead.chores.to_mend.insert(number);
-        if log.settled.packed.lost.insert(number, self.now.time + LOST_FOR).is_none() {
+        if log.settled.packed.lost.insert(number, (loss, self.now.time + LOST_FOR)).is_none() {
             log.settled.plan_now();
             let line = format!(
-                "the object {name} {what} in the bucket. Unless the leader can write it anew, its \
-                 consumers get KAFKA_STORAGE_ERROR: check --bucket, or put the object back"
+                "the object {name} is {} in the bucket. Unless the leader can write it anew, its \
+                 consumers get KAFKA_STORAGE_ERROR: check --bucket, or put the object back{}",
+                loss.name(),
+                self.trims_past(number)
             );
             self.log(LogLevel::Error, &line);
+        }
+    }
+
+    /// Says how to give up the records of a pack, if this member has the list of them.
+    fn trims_past(&self, number: u32) -> String {
+        let all = self.blocks_in(number);
+        let trims = all.iter().take(NAMED_MAX).filter_map(|(key, blocks)| {
+            Some(format!("{} before {}", named(self.catalog, *key), blocks.last()?.next))
+        });
+        let more = (all.len() > NAMED_MAX).then(|| format!("{} partitions in all", all.len()));
+        match Vec::from_iter(trims.chain(more)).join(", ") {
+            trims if trims.is_empty() => trims,
+            trims => format!(". To give it up, trim {trims}"),
         }
     }
 

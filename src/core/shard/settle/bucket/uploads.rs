@@ -13,6 +13,7 @@ use crate::journal::page::Page;
 use crate::packs::record::encode_index;
 use crate::packs::{Index, Name, Pack, Record};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
+use crate::shard::log::packed::Loss;
 use crate::shard::settle::{Backoff, Settle, settings};
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
@@ -134,7 +135,7 @@ impl<P: Page> Settle<'_, P> {
             self.upload(|it| matches!(it.stage, Stage::Making)).map(|it| (it.name, it.replaces));
         match (stop, failed) {
             (Stop::Rotten(key, block), _) => self.on_rotten(key, &block),
-            (Stop::Io(_), Some((_, Some(old)))) => self.on_lost(old, "is damaged"),
+            (Stop::Io(_), Some((_, Some(old)))) => self.on_lost(old, Loss::Damaged),
             (Stop::Io(_), _) => {}
         }
         failed.into_iter().for_each(|(name, _)| self.give_up_from(name));
