@@ -14,7 +14,7 @@ const GIB: f64 = 1024.0 * MIB;
 const JOURNAL_BYTES: f64 = 256.0 * MIB;
 const SEGMENT_BYTES: f64 = 128.0 * MIB;
 /// Batches of 16 KiB, which is the default of Kafka's producer.
-const LOAD: &str = "--batch-records 16 --record-bytes 1000 --connections 4 --in-flight 16";
+const LOAD: &str = "--batch-records 16 --record-bytes 1000 --connections 4";
 
 /// Counts the requests to a bucket, which is a directory here, and the bytes that it costs and
 /// saves. Needs room for six times --gib
