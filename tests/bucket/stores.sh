@@ -10,7 +10,8 @@ source tests/steps/tools.sh
 # $store_host, if that is set.
 start_store() {
     local port home
-    need curl
+    # The test of the chart calls this where no package can be installed.
+    command -v curl >/dev/null || need curl
     take_ports
     home=$scratch/store-$port bucket=s3://hutong/test endpoint=http://${store_host:-127.0.0.1}:$port
     mkdir "$home"

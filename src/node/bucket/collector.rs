@@ -60,9 +60,10 @@ pub fn needs(bucket: &Bucket) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>)> 
     bail!("the claims in {bucket} keep changing: try again")
 }
 
-/// Fails unless the owner's earlier claims can be of the cluster that has just written `own`. A copy
-/// of data directories has the same owner, and would delete the packs of its original while that is
-/// down. A proof of that is noted in the bucket, since it goes when either drops the pack.
+/// Fails unless the owner's earlier claims can be of the cluster that has just written `own`.
+///
+/// A copy of data directories has the same owner, and would delete the packs of its original while
+/// that is down. A proof of that is noted in the bucket, since it goes when either drops the pack.
 pub(crate) fn check_alone(bucket: &Bucket, owner: u64, own: &Claim) -> Result<()> {
     let (all, mut is_behind) = (claims::list(bucket)?, false);
     let mut is_split = claims::since_adoption(&all, owner).any(|name| name.kind == SPLIT);
