@@ -27,6 +27,7 @@ use crate::net::connection::Connection;
 use crate::net::frames::{Budget, Budgets, READ_BYTES};
 use crate::net::unauthenticated::Unauthenticated;
 use crate::os::clock::Clock;
+use crate::os::disk_memory::release_idle_memory;
 use crate::os::executor::sleep;
 use crate::os::host;
 use crate::os::logging::Complaints;
@@ -220,6 +221,7 @@ impl ShardIo {
             return;
         }
         self.next_sweep.set(now + SWEEP_PERIOD);
+        release_idle_memory();
         for connection in self.connections.borrow().values() {
             connection.sweep(now, self);
         }

@@ -13,7 +13,8 @@ use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap_anonymous, m
 
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// The size of a huge page.
+pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// Zeroed memory that is aligned for O_DIRECT.
 pub struct AlignedMemory {
@@ -56,6 +57,18 @@ impl AlignedMemory {
     /// The first byte, for an owner that hands out parts of the memory and never borrows all of it.
     pub fn as_ptr(&self) -> *mut u8 {
         self.start
+    }
+
+    /// Gives the huge page with this index back to the system. It reads as zeros afterwards.
+    ///
+    /// # Safety
+    /// Nothing may use that page meanwhile.
+    pub(super) unsafe fn release_huge_page(&self, index: usize) {
+        assert!((index + 1) * HUGE_PAGE_BYTES <= self.bytes, "the page is part of the memory");
+        let page = NonNull::new(self.start.wrapping_add(index * HUGE_PAGE_BYTES).cast());
+        let page = page.expect("a mapping has an address");
+        // SAFETY: it lies within the mapping, and the caller has no use for its content.
+        let _ = unsafe { madvise(page, HUGE_PAGE_BYTES, MmapAdvise::MADV_DONTNEED) };
     }
 
     /// The content.

@@ -4,6 +4,7 @@
 //! Each thread has its own. Blocks have sizes of 4 KiB times a power of two. A block is split off a
 //! larger one, and merged with its neighbour when both are free (a buddy allocator). A buffer only
 //! keeps the part of its block that it needs. When all memory is in use, another region is added.
+//! One small buffer can keep a region, so its idle pages go back to the system one by one.
 //!
 //! Huge pages matter, because the kernel finds and holds each page of a buffer for each write. They
 //! gain more than buffers that are registered with io_uring, and don't count as locked memory
@@ -13,7 +14,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::aligned::AlignedMemory;
+use super::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// The size of the smallest block.
@@ -23,6 +24,13 @@ const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
 const ORDER_MAX: usize = 13;
 const BLOCK_UNITS_MAX: usize = 1 << ORDER_MAX;
 const BLOCK_BYTES_MAX: usize = UNIT_BYTES * BLOCK_UNITS_MAX;
+/// The order of a block that is one huge page, and how many of them a region has.
+const PAGE_ORDER: usize = (HUGE_PAGE_BYTES / UNIT_BYTES).ilog2() as usize;
+const PAGES: usize = BLOCK_BYTES_MAX / HUGE_PAGE_BYTES;
+/// After how many calls of [`release_idle_memory`] an unused page goes back to the system.
+const IDLE_LOOKS: u8 = 10;
+/// How many pages one call releases, at most. A shard waits for that.
+const RELEASED_PAGES_MAX: usize = 8;
 
 thread_local! {
     /// The regions of this thread.
@@ -34,11 +42,13 @@ struct Blocks {
     free: [BTreeSet<u32>; ORDER_MAX + 1],
     /// How many units belong to buffers.
     in_use: u32,
+    /// For each huge page, after how many more idle looks it is released. At 0 it takes no memory.
+    looks_left: [u8; PAGES],
 }
 
 impl Blocks {
     fn new(units: usize) -> Blocks {
-        let mut blocks = Blocks { free: Default::default(), in_use: 0 };
+        let mut blocks = Blocks { free: Default::default(), in_use: 0, looks_left: [0; PAGES] };
         let mut at = 0;
         for order in (0..=ORDER_MAX).rev() {
             while at + (1 << order) <= units {
@@ -74,6 +84,18 @@ impl Blocks {
         }
     }
 
+    /// Notes that these units take memory.
+    fn touch(&mut self, at: u32, units: u32) {
+        let (first, last) = (at >> PAGE_ORDER, (at + units - 1) >> PAGE_ORDER);
+        self.looks_left[first as usize..=last as usize].fill(IDLE_LOOKS);
+    }
+
+    /// Whether no buffer has a part of this huge page.
+    fn is_free(&self, page: usize) -> bool {
+        let at = (page << PAGE_ORDER) as u32;
+        (PAGE_ORDER..=ORDER_MAX).any(|order| self.free[order].contains(&(at >> order << order)))
+    }
+
     fn add_free(&mut self, mut at: u32, mut order: usize) {
         while order < ORDER_MAX && self.free[order].remove(&(at ^ (1 << order))) {
             at &= !(1 << order);
@@ -97,9 +119,35 @@ impl Region {
     }
 
     fn take(self: &Rc<Self>, units: u32, len: usize) -> Option<DiskBuffer> {
-        let at = self.blocks.borrow_mut().take(units)?;
+        let mut blocks = self.blocks.borrow_mut();
+        let at = blocks.take(units)?;
+        blocks.touch(at, units);
         Some(DiskBuffer { region: self.clone(), at, units, len })
     }
+}
+
+/// Gives the pages of this thread that have long been unused back to the system. It is called once
+/// a second. Without it, a shard would keep the most memory that it has ever needed.
+pub(crate) fn release_idle_memory() {
+    let mut released = 0;
+    REGIONS.with_borrow(|regions| {
+        for region in regions {
+            let blocks = &mut *region.blocks.borrow_mut();
+            for page in 0..PAGES {
+                match blocks.looks_left[page] {
+                    0 => {}
+                    _ if !blocks.is_free(page) => blocks.looks_left[page] = IDLE_LOOKS,
+                    1 if released == RELEASED_PAGES_MAX => {}
+                    1 => {
+                        // SAFETY: the page is free, so no buffer and no operation has a part of it.
+                        unsafe { region.memory.release_huge_page(page) };
+                        (blocks.looks_left[page], released) = (0, released + 1);
+                    }
+                    _ => blocks.looks_left[page] -= 1,
+                }
+            }
+        }
+    });
 }
 
 /// Aligned memory, which belongs to the thread that took it.
@@ -235,6 +283,25 @@ mod tests {
             assert_eq!(REGIONS.with_borrow(Vec::len), 3);
             drop(buffers);
             assert_eq!(REGIONS.with_borrow(Vec::len), 1, "one is kept");
+        });
+    }
+
+    #[test]
+    fn idle_pages_go_back_to_the_system_and_those_of_buffers_stay() {
+        own_thread(|| {
+            let filled = |bytes| {
+                let mut buffer = DiskBuffer::take(bytes);
+                buffer.bytes_mut().fill(7);
+                buffer
+            };
+            let is_all = |buffer: &DiskBuffer, byte| buffer.bytes().iter().all(|it| *it == byte);
+            let kept = [filled(4096), filled(3 << 20)];
+            for (looks, byte) in [(IDLE_LOOKS - 1, 7), (IDLE_LOOKS, 0)] {
+                drop(filled(8 << 20));
+                (0..looks).for_each(|_| release_idle_memory());
+                assert!(is_all(&DiskBuffer::take(8 << 20), byte), "after {looks} looks");
+            }
+            assert!(kept.iter().all(|buffer| is_all(buffer, 7)));
         });
     }
 

@@ -142,8 +142,6 @@ fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_record
             assert_eq!(cluster.fetch_once(T, 0, Isolation::Uncommitted).error_code, 56);
             cluster.bucket.objects.insert(name, pack);
             rest(cluster);
-            // The cache may answer one more fetch with the error, which consumers retry.
-            cluster.fetch_once(T, 0, Isolation::Uncommitted);
         }
         assert_has(cluster, T, 0..100);
         assert_eq!(problems(cluster, 0), "");

@@ -139,7 +139,8 @@ impl<P: Page> Fetches<P> {
     /// Begins a turn.
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) {
-        (self.source.wallclock, self.source.packs.now) = (now.wallclock, now.time);
+        self.source.wallclock = now.wallclock;
+        self.source.packs.begin_turn(now.time);
     }
 
     /// Handles a Fetch request.

@@ -22,6 +22,13 @@ const RESERVED_FOR: Duration = Duration::from_secs(10);
 /// The same while another job has no memory at all.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
 
+/// How long a block stays after that, for the next consumer. Without this limit, the cache would
+/// only grow, and be full for ever after one replay.
+const KEPT_FOR: Duration = Duration::from_secs(20);
+
+/// How often the cache looks for blocks whose time is up.
+const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
+
 /// The pause after a failed read, and before a lost block is read again.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -70,7 +77,9 @@ pub(crate) enum Trouble {
 /// The packed blocks in a shard's memory.
 #[derive(Debug)]
 pub(super) struct PackCache<P> {
-    pub now: Time,
+    now: Time,
+    /// When it next looks for blocks whose time is up. An empty cache doesn't.
+    next_expiry: Time,
     /// Whether the last read has failed.
     pub is_failing: bool,
     not_before: Time,
@@ -90,6 +99,7 @@ impl<P> PackCache<P> {
         let (now, not_before, entries, reads, depths, readers) = Default::default();
         PackCache {
             now,
+            next_expiry: Time::NEVER,
             is_failing: false,
             not_before,
             bytes_max,
@@ -103,6 +113,25 @@ impl<P> PackCache<P> {
 }
 
 impl<P: Page> PackCache<P> {
+    #[inline]
+    pub fn begin_turn(&mut self, now: Time) {
+        self.now = now;
+        if now >= self.next_expiry {
+            self.expire();
+        }
+    }
+
+    #[cold]
+    fn expire(&mut self) {
+        self.entries.retain(|_, entry| match entry.cached {
+            Cached::Reading => true,
+            Cached::Intact(_) => self.now < entry.reserved_until + KEPT_FOR,
+            Cached::Lost => self.now < entry.reserved_until,
+        });
+        self.next_expiry =
+            if self.entries.is_empty() { Time::NEVER } else { self.now + EXPIRY_PAUSE };
+    }
+
     pub fn get(&self, of: &BlockOf) -> Option<&Cached<P>> {
         self.entries.get(&of.place()).map(|entry| &entry.cached)
     }
@@ -134,7 +163,6 @@ impl<P: Page> PackCache<P> {
         outputs: &mut VecDeque<Output<P>>,
     ) {
         let (now, until) = (self.now, self.now + RESERVED_FOR);
-        self.entries.retain(|_, it| !matches!(it.cached, Cached::Lost) || now < it.reserved_until);
         self.readers.retain(|_, until| now < *until);
         self.readers.extend((self.readers.len() < REMEMBERED_MAX).then_some((client, until)));
         wishes.sort_unstable_by_key(|wish| wish.of.place());
@@ -206,6 +234,7 @@ impl<P: Page> PackCache<P> {
     }
 
     fn put(&mut self, of: &BlockOf, cached: Cached<P>, reserved_until: Time) {
+        self.next_expiry = self.next_expiry.min(self.now + EXPIRY_PAUSE);
         self.entries
             .insert(of.place(), Entry { cached, bytes: of.block.read_bytes(), reserved_until });
     }
