@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::backup::Limits;
 use crate::backup::cluster::objects::{self, Order, Who};
@@ -249,14 +249,19 @@ impl Upkeep {
             part_bytes: self.part_bytes,
         };
         let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
-        let objects = collector::objects(bucket)?;
-        // The leaders report these, and upload them again if they can.
-        for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
-            found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
+        let collect = || {
+            let objects = collector::objects(bucket)?;
+            // The leaders report these, and upload them again if they can.
+            for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
+                found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
+            }
+            collector::check_alone(bucket, owner, &claim)?;
+            collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
+            collector::collect(bucket, &name, &objects)
+        };
+        match (made.transpose().context("no backup was made"), collect()) {
+            (Err(backup), Err(collector)) => bail!("{backup:#}. Besides, {collector:#}"),
+            (made, collected) => made.and(collected),
         }
-        collector::check_alone(bucket, owner, &claim)?;
-        collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
-        collector::collect(bucket, &name, &objects)?;
-        made.transpose().map(drop).context("no backup was made")
     }
 }
