@@ -72,6 +72,41 @@ fn a_consumer_in_order_is_five_times_as_fast_as_one_block_at_a_time() {
 }
 
 #[test]
+fn a_consumer_of_many_partitions_reads_many_blocks_with_each_request() {
+    const PARTITIONS: i32 = 200;
+    const RECORDS: i64 = 8;
+    let cluster = &mut start(1, |it| {
+        it.memory.packs =
+            PackSizes { pack: 128 << 10, index_lines: 4096, cache: 256 << 10, ..SIZES };
+    });
+    create(cluster, "t", PARTITIONS, &[TIERED, BRIEF]);
+    for offset in 0..RECORDS {
+        (0..PARTITIONS).for_each(|partition| fill(cluster, ("t", partition), offset..offset + 1));
+    }
+    rest(cluster);
+    cluster.bucket.delay_ms = 5;
+    let mut wanted = Vec::from_iter((0..PARTITIONS).map(|partition| (partition, 0)));
+    let connection = cluster.new_connection(0);
+    while !wanted.is_empty() {
+        let request = fetch_from("t", &wanted).with_max_bytes(8 << 10);
+        let answer = cluster.send_on(connection, 12, &request).answer(cluster);
+        let mut served = Vec::new();
+        for (told, (partition, next)) in answer.responses[0].partitions.iter().zip(&mut wanted) {
+            let (values, after) = values_in(told, *next, Isolation::Uncommitted);
+            served.extend((!values.is_empty()).then_some(*partition));
+            *next = after;
+        }
+        // Clients move the partitions that were served to the end.
+        wanted.retain(|it| it.1 < RECORDS);
+        wanted.sort_by_key(|it| served.contains(&it.0));
+        assert!(cluster.now_ms() < 3_600_000, "{} partitions starve", wanted.len());
+    }
+    // An eighth of the cache, which is nine blocks, may share a request.
+    let (gets, blocks) = (cluster.bucket.gets.len(), PARTITIONS as usize * RECORDS as usize);
+    assert!(5 * gets <= blocks, "{gets} requests for {blocks} blocks");
+}
+
+#[test]
 fn trap_a_thousand_cold_partitions_all_get_their_turn_in_little_memory_beside_a_hot_one() {
     read_beside_a_hot_partition(1000, false);
 }

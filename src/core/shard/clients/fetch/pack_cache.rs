@@ -153,13 +153,15 @@ impl<P: Page> PackCache<P> {
         }
     }
 
-    /// Reads as many of a client's wishes as its share of the memory allows, and at least the first
-    /// one. The last quarter of the memory is kept for jobs that have nothing yet.
+    /// Reads as many of a client's wishes as its share of the memory allows. The last quarter of the
+    /// memory is kept for jobs that have nothing yet. A job gets at least its first wish, unless it
+    /// `is_fed` with other blocks. Then it waits for room, since a single block costs a request.
     pub fn wish(
         &mut self,
         client: u64,
         mut wishes: Vec<Wish>,
         has_nothing: bool,
+        mut is_fed: bool,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         let (now, until) = (self.now, self.now + RESERVED_FOR);
@@ -167,13 +169,15 @@ impl<P: Page> PackCache<P> {
         self.readers.extend((self.readers.len() < REMEMBERED_MAX).then_some((client, until)));
         wishes.sort_unstable_by_key(|wish| wish.of.place());
         wishes.dedup_by_key(|wish| wish.of.place());
-        let mut share = self.bytes_max / 4 * 3 / self.readers.len();
+        let whole_share = self.bytes_max / 4 * 3 / self.readers.len();
+        let mut share = whole_share;
         let cell_bytes = (self.bytes_max / 8).min(share / 2).max(1) as u64;
         wishes.retain(|wish| {
             let Some(entry) = self.entries.get_mut(&wish.of.place()) else { return true };
             if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share {
                 entry.reserved_until = until;
             }
+            is_fed |= matches!(entry.cached, Cached::Reading);
             share = share.saturating_sub(entry.bytes);
             false
         });
@@ -198,6 +202,8 @@ impl<P: Page> PackCache<P> {
             } else if bytes <= share && bytes + self.bytes_max / 4 <= free {
                 (share, free) = (share - bytes, free - bytes);
                 self.read(run.to_vec(), false, outputs);
+            } else if is_fed && bytes <= whole_share {
+                break;
             } else {
                 // Among many clients, a share is less than a block.
                 let kept = if has_nothing { 0 } else { self.bytes_max / 4 };

@@ -70,7 +70,7 @@ impl<P: Page> Fetches<P> {
                 if cache.is_failing { LOOK_PAUSE } else { wait },
             ),
         };
-        cache.wish(client, wishes, has_nothing, context.outputs);
+        cache.wish(client, wishes, has_nothing, job.progress.reads.is_fed, context.outputs);
         if !is_cold {
             return false;
         }

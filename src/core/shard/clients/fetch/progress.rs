@@ -52,6 +52,8 @@ pub(crate) struct Reads {
     pub waiting: usize,
     /// Whether a part has come to records that are only in the bucket.
     pub has_packed: bool,
+    /// Whether a part has taken some of those.
+    pub is_fed: bool,
     /// The size of all blocks that it has used or waits for.
     pub bytes: usize,
 }

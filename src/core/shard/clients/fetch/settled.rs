@@ -139,6 +139,7 @@ impl<P: Page> RecordSource<P> {
                 let (before, goes_on) = (reader.bytes, reader.take_block(page, &block));
                 *taken += reader.bytes - before;
                 reads.bytes += block.read_bytes();
+                reads.is_fed |= reader.bytes > before;
                 if reader.next_offset() >= block.next {
                     self.packs.on_taken(&of, !reader.is_search());
                 }
