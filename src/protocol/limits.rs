@@ -631,7 +631,14 @@ pub struct PackSizes {
     pub cache: usize,
 }
 
-/// How many packs a node makes and uploads at a time.
+impl PackSizes {
+    /// A full pack grows up to this size, to take blocks that lie between its own on the disk.
+    pub const fn pack_max(&self) -> usize {
+        2 * self.pack
+    }
+}
+
+/// How many packs a node makes and uploads at a time. One that has grown counts twice.
 pub const PACKS_IN_FLIGHT_MAX: usize = 4;
 
 /// How long a shard keeps its files for a backup that has fallen silent, and for how many backups.

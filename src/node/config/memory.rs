@@ -127,9 +127,9 @@ impl Demand {
         // Beside a copy, two other lanes each gather blocks in a quarter of its memory.
         let mut jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
         if self.has_bucket {
-            // Besides the uploads, there are the blocks of the next pack, and a part of a backup.
-            jobs += (PACKS_IN_FLIGHT_MAX + 2) * sizes.packs.pack;
-            of_shard += sizes.packs.cache + sizes.packs.pack;
+            // Besides the uploads, there are the next pack, its blocks, and a part of a backup.
+            jobs += PACKS_IN_FLIGHT_MAX * sizes.packs.pack + 2 * sizes.packs.pack_max();
+            of_shard += sizes.packs.cache + sizes.packs.pack_max();
         }
         (NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group).div_ceil(3) * 4
     }

@@ -147,14 +147,14 @@ struct Queue {
     jobs: VecDeque<Waiting>,
     /// How many steps were done since its last one began.
     waited: u64,
-    /// Each pack that is still in memory has a handle of this.
+    /// Each pack that is still in memory has a handle of this, and a large one has two.
     packs: Arc<()>,
 }
 
 /// The bytes of a pack, which count until its upload is over.
 struct CountedPack {
     bytes: bytes::Bytes,
-    _count: Arc<()>,
+    _handles: Vec<Arc<()>>,
 }
 
 impl AsRef<[u8]> for CountedPack {
@@ -191,9 +191,10 @@ impl Queue {
         let Some((job, report_to)) = self.jobs.front_mut() else { return };
         let Some(mut report) = job.step(files, clock.now().wallclock) else { return };
         if let Ok(Done::Packed(_, bytes)) = &mut report.outcome {
+            let is_large = matches!(&job.task, Task::Pack(it) if it.is_large);
             *bytes = bytes::Bytes::from_owner(CountedPack {
                 bytes: bytes.clone(),
-                _count: self.packs.clone(),
+                _handles: vec![self.packs.clone(); 1 + usize::from(is_large)],
             });
         }
         let is_last = report.is_last();

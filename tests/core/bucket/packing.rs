@@ -148,6 +148,39 @@ fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_record
     }
 }
 
+/// Writes small runs to 16 partitions in turn. Returns how many bytes jobs have read and copied for
+/// a byte of the segments that have left the journal.
+fn costs_of_packing(pack_bytes: usize, settings: Settings<'_>) -> (f64, f64) {
+    let cluster = &mut start(1, |it| {
+        (it.segment_bytes, it.journal_cache_bytes) = (1 << 20, 1 << 20);
+        it.memory.packs = PackSizes { pack: pack_bytes, index_lines: 4096, ..SIZES };
+    });
+    create(cluster, "t", 16, &[&[TIERED], settings].concat());
+    for offset in 0..128 {
+        (0..16).for_each(|partition| fill(cluster, ("t", partition), offset..offset + 1));
+    }
+    rest(cluster);
+    let ((read, copied), packed) = (cluster.take_job_bytes(0), packed_end(cluster));
+    assert!(packed > 90, "{packed}");
+    (0..16).for_each(|partition| assert_has(cluster, ("t", partition), 0..128));
+    let settled = (16 * 4096 * packed) as f64;
+    (read as f64 / settled, copied as f64 / settled)
+}
+
+#[test]
+fn small_runs_that_soon_leave_the_disk_are_read_once_and_not_copied() {
+    let (read, copied) = costs_of_packing(600 << 10, &[BRIEF]);
+    assert!(read < 1.25 && copied == 0.0, "{read} read, {copied} copied");
+}
+
+#[test]
+fn small_runs_are_copied_if_they_stay_or_many_packs_would_read_the_same_pages() {
+    for (pack_bytes, settings) in [(600 << 10, &[][..]), (128 << 10, &[BRIEF])] {
+        let (_, copied) = costs_of_packing(pack_bytes, settings);
+        assert!(copied > 0.8, "{copied} copied with packs of {pack_bytes} bytes");
+    }
+}
+
 #[test]
 fn a_node_without_the_bucket_has_a_problem_until_the_cluster_has_given_its_bucket_up() {
     let cluster = &mut tiered(1, &[]);

@@ -27,14 +27,16 @@ pub struct Pack {
     old: Option<Bytes>,
     /// The size of the new one, at most.
     pub bytes: usize,
+    /// Whether it is so much larger than a full pack that it counts as two.
+    pub is_large: bool,
     unread: VecDeque<(PartitionKey, Block)>,
     read: BTreeMap<(PartitionKey, Offset), (Block, Bytes)>,
     writer: Option<Writer>,
 }
 
 impl Pack {
-    /// A task that makes the pack with this number.
-    pub fn new(number: DenseId, sources: Vec<Source>, old: Option<Bytes>) -> Pack {
+    /// A task that makes the pack with this number. `full` is the size of a full one.
+    pub fn new(number: DenseId, sources: Vec<Source>, old: Option<Bytes>, full: usize) -> Pack {
         let blocks = sources.iter().flat_map(|it| it.blocks.iter().map(|block| (it.key, *block)));
         let mut unread = Vec::from_iter(blocks);
         unread.sort_by_key(|(_, block)| (block.file, block.first_byte()));
@@ -46,6 +48,7 @@ impl Pack {
             sources,
             old,
             bytes,
+            is_large: batch_bytes > full + full / 4,
             unread: unread.into(),
             read: BTreeMap::new(),
             writer: None,

@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
+
 use crate::dense::jobs::Task;
 use crate::dense::jobs::keep::{Compacted, Keep};
 use crate::dense::jobs::settle::{Settler, Stretch};
 use crate::dense::manifest::File;
-use crate::dense::outline::Run;
+use crate::dense::outline::{Outline, Run};
 use crate::dense::remains::Erasure;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
@@ -17,7 +19,9 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::settle::bucket::leaves_soon;
 use crate::shard::settle::{COMPLAINT_PAUSE, Settle, settings};
-use hutong_protocol::limits::{KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES};
+use hutong_protocol::limits::{
+    DENSE_BLOCK_BYTES, KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES, SMALL_RUN_BYTES,
+};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, SegmentId};
 use hutong_protocol::model::position::{Offset, Position};
@@ -82,7 +86,10 @@ impl<P: Page> Settle<'_, P> {
         let all_bytes = runs.map(|runs| runs.iter().map(|run| u64::from(run.bytes)).sum());
         let outline = settled.outlines.take(segment);
         let is_dense = match &outline {
-            Some(outline) => 2 * all_bytes.unwrap_or(outline.large_bytes) >= stretch.segment_bytes,
+            Some(Outline { runs, large_bytes, .. }) => {
+                let leaving = runs.as_deref().map_or(0, |runs| self.small_bytes_for_packs(runs));
+                2 * all_bytes.unwrap_or(large_bytes + leaving) >= stretch.segment_bytes
+            }
             None => self.is_mostly_records(stretch),
         };
         let has_time = self.now.time >= self.plan.keeping.no_copies_until;
@@ -96,6 +103,22 @@ impl<P: Page> Settle<'_, P> {
         let copied = if has_time { Erasure::InSpareTime } else { Erasure::ByDeadline };
         self.begin_keeping(stretch, settlers, outline.and_then(|it| it.runs), copied, is_urgent);
         None
+    }
+
+    /// The size of the small runs that need no copy, since they soon go to the bucket. A pack reads
+    /// the runs between its own, too. So a copy pays if very many partitions lie between each other.
+    fn small_bytes_for_packs(&self, runs: &[Run]) -> u64 {
+        if self.owner().is_none() {
+            return 0;
+        }
+        let (mut small, sizes) = (FxHashMap::<_, usize>::default(), self.config.memory.packs);
+        for run in runs.iter().filter(|run| (run.bytes as usize) < SMALL_RUN_BYTES) {
+            *small.entry(run.key).or_default() += run.bytes as usize;
+        }
+        small.retain(|key, _| leaves_soon(self.catalog, *key));
+        let first_blocks = small.values().map(|it| DENSE_BLOCK_BYTES.min(*it).max(sizes.block));
+        let pays = first_blocks.sum::<usize>() <= 2 * sizes.pack_max();
+        if pays { small.values().sum::<usize>() as u64 } else { 0 }
     }
 
     /// Begins to copy partitions with a deadline out of the first segment of the stretch, without

@@ -14,7 +14,7 @@ use crate::partition::Partition;
 use crate::shard::settle::ages::prune;
 use crate::shard::settle::notes::ForBucket;
 use crate::shard::settle::{Settle, settings};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
@@ -117,22 +117,37 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    /// Takes blocks in the order in which they lie on the disk, until a pack is full. In a kept
-    /// segment, blocks of the same time lie between each other.
+    /// Where a block lies on the disk, if a pack has `taken` these blocks of its partition. In a
+    /// kept segment, a partition's blocks divide the file about evenly. Their timestamps would be a
+    /// worse guess, since producers choose them.
+    fn place_of(&self, key: PartitionKey, block: &Block, taken: &[Block]) -> (DenseId, u64) {
+        if !block.is_scattered() {
+            return (block.file, block.at);
+        }
+        let is_in_file = |it: &&Block| it.file == block.file;
+        let rest = self.group.log.settled.manifest.blocks_from(key, block.first);
+        let before = taken.iter().rev().take_while(is_in_file).count() as u64;
+        let all = before + rest.iter().take_while(is_in_file).count() as u64;
+        (block.file, ((before + 1) << 32) / all.max(1))
+    }
+
+    /// Takes blocks in the order in which they lie on the disk, until a pack is full. It goes on
+    /// with those that lie between its last one, or else the next pack would read the same pages.
     fn choose_blocks(&self, keys: &[PartitionKey]) -> BTreeMap<PartitionKey, Vec<Block>> {
         let sizes = self.config.memory.packs;
         let partitions = keys.iter().filter_map(|key| self.group.log.partitions.by_key(*key));
         let mut rows = Vec::from_iter(partitions.map(|it| (it.key, self.unpacked(it).peekable())));
-        let place = |it: &Block, row: usize| {
-            Reverse((it.file, if it.is_scattered() { it.max_timestamp } else { it.at as i64 }, row))
-        };
-        let firsts =
-            rows.iter_mut().enumerate().filter_map(|(row, it)| Some(place(it.1.peek()?, row)));
+        let firsts = rows.iter_mut().enumerate().filter_map(|(row, (key, blocks))| {
+            Some(Reverse((self.place_of(*key, blocks.peek()?, &[]), row)))
+        });
         let (mut next, mut chosen) = (BinaryHeap::from_iter(firsts), BTreeMap::<_, Vec<_>>::new());
-        let (mut bytes, mut count) = (0, 0);
-        while let Some(Reverse((.., row))) =
-            next.pop().filter(|_| bytes < sizes.pack && count < 4 * sizes.index_lines)
-        {
+        let (mut bytes, mut count, mut last) = (0, 0, None);
+        while let Some(Reverse((place, row))) = next.pop() {
+            let is_beside = last.replace(place) == Some(place);
+            let bytes_max = if is_beside { sizes.pack_max() } else { sizes.pack };
+            if bytes >= bytes_max || count >= 4 * sizes.index_lines {
+                break;
+            }
             let (key, blocks) = &mut rows[row];
             let own = chosen.entry(*key).or_default();
             let enough = bytes + if own.is_empty() { sizes.block } else { 1 };
@@ -140,7 +155,7 @@ impl<P: Page> Settle<'_, P> {
                 (bytes, count) = (bytes + block.bytes as usize, count + 1);
                 own.push(block);
             }
-            next.extend(blocks.peek().map(|block| place(block, row)));
+            next.extend(blocks.peek().map(|block| Reverse((self.place_of(*key, block, own), row))));
         }
         chosen
     }

@@ -95,10 +95,9 @@ impl<P: Page> Settle<'_, P> {
             blocks.values().flatten().filter(|_| old.is_none()).map(|it| it.file).collect();
         work.lead.uploads.all.push_back(Upload { name, replaces, ends, stage: Stage::Making });
         let sources = blocks.into_iter().map(|(key, blocks)| self.source(key, blocks)).collect();
-        self.run(
-            Task::Pack(pack::Pack::new(DenseId(name.number), sources, old)),
-            self.is_disk_short(),
-        );
+        let task =
+            pack::Pack::new(DenseId(name.number), sources, old, self.config.memory.packs.pack);
+        self.run(Task::Pack(task), self.is_disk_short());
     }
 
     /// Uploads an index of these packs.
