@@ -3,6 +3,9 @@
 //! A file is opened when it is first needed, and stays open. When there are too many, the unused
 //! ones are closed. Dense files have a smaller limit of their own, so that a consumer that goes
 //! through thousands of them doesn't close the segments that are being written.
+//!
+//! A file that is only read is closed once it is idle. A late read may open a file just before it
+//! is removed, and would hold its disk space for ever.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -43,7 +46,16 @@ pub enum Durability {
 enum Slot {
     /// The channel is disconnected when the task that opens the file is done.
     Opening(flume::Receiver<Infallible>),
-    Open(Rc<DirectFile>),
+    Open(Rc<DirectFile>, Use),
+}
+
+/// Why a file stays open, from the weakest reason on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Use {
+    /// It was only read, and not since the last [`JournalFiles::close_idle`].
+    Idle,
+    Read,
+    Write,
 }
 
 /// The open files of one shard.
@@ -70,10 +82,13 @@ impl JournalFiles {
     }
 
     /// Returns the file, and opens it first if necessary.
-    pub async fn get(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
+    pub async fn get(&self, key: FileKey, purpose: Use) -> Result<Rc<DirectFile>, IoFailure> {
         loop {
-            let opening = match self.slots.borrow().get(&key) {
-                Some(Slot::Open(file)) => return Ok(file.clone()),
+            let opening = match self.slots.borrow_mut().get_mut(&key) {
+                Some(Slot::Open(file, used)) => {
+                    *used = purpose.max(*used);
+                    return Ok(file.clone());
+                }
                 Some(Slot::Opening(opening)) => opening.clone(),
                 None => break,
             };
@@ -92,7 +107,7 @@ impl JournalFiles {
         // be taken for a later one with its name.
         if matches!(slots.get(&key), Some(Slot::Opening(it)) if it.same_channel(&opening)) {
             match &opened {
-                Ok(file) => slots.insert(key, Slot::Open(file.clone())),
+                Ok(file) => slots.insert(key, Slot::Open(file.clone(), purpose)),
                 Err(_) => slots.remove(&key),
             };
         }
@@ -108,6 +123,18 @@ impl JournalFiles {
     pub(crate) fn forget_group(&self, group: RaftGroupId) {
         self.slots.borrow_mut().retain(|key, _| match key {
             FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
+        });
+    }
+
+    /// Closes the files that were only read, and not since the last call.
+    pub(crate) fn close_idle(&self) {
+        self.slots.borrow_mut().retain(|_, slot| match slot {
+            Slot::Open(_, Use::Idle) => !is_unused(slot),
+            Slot::Open(_, used @ Use::Read) => {
+                *used = Use::Idle;
+                true
+            }
+            _ => true,
         });
     }
 
@@ -146,7 +173,7 @@ impl JournalFiles {
 }
 
 fn is_unused(slot: &Slot) -> bool {
-    matches!(slot, Slot::Open(open) if Rc::strong_count(open) == 1)
+    matches!(slot, Slot::Open(open, _) if Rc::strong_count(open) == 1)
 }
 
 #[cfg(test)]
@@ -167,18 +194,43 @@ mod tests {
             let is_open = |key| files.slots.borrow().contains_key(&key);
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
             fs::write(group_dir(&dir, group).join("vote"), []).unwrap();
-            files.get(FileKey::Vote(group)).await.unwrap();
+            files.get(FileKey::Vote(group), Use::Write).await.unwrap();
             for file in (0..=OPEN_FILES_MAX as u32).map(DenseId) {
                 fs::write(dense_path(&dir, group, file), []).unwrap();
-                files.get(FileKey::Dense(group, file)).await.unwrap();
+                files.get(FileKey::Dense(group, file), Use::Read).await.unwrap();
                 assert!(files.slots.borrow().len() <= OPEN_DENSE_MAX + 1);
             }
             assert!(is_open(FileKey::Vote(group)));
             let key = FileKey::Dense(group, DenseId(0));
-            let readers = zip(files.get(key), files.get(key));
+            let readers = zip(files.get(key, Use::Read), files.get(key, Use::Read));
             let ((first, second), ()) = zip(readers, async { files.forget(key) }).await;
             assert!(first.is_ok() && second.is_ok() && !is_open(key));
         };
         start_executor("open", None, test).unwrap().join().unwrap();
+    }
+
+    #[test]
+    fn a_segment_that_a_late_read_has_opened_is_closed_and_one_that_is_written_stays_open() {
+        let test = || async {
+            let dir = TempDir::default();
+            let (group, files) = (RaftGroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            fs::create_dir_all(group_dir(&dir, group)).unwrap();
+            let keys = [0, 1, 2].map(SegmentId).map(|segment| {
+                fs::write(segment_path(&dir, group, segment), []).unwrap();
+                FileKey::Segment(group, segment)
+            });
+            let [removed, held, written] = keys;
+            files.forget(removed);
+            files.get(removed, Use::Read).await.unwrap();
+            let _reading = files.get(held, Use::Read).await.unwrap();
+            for purpose in [Use::Read, Use::Write, Use::Read] {
+                files.get(written, purpose).await.unwrap();
+            }
+            for open in [[true; 3], [false, true, true], [false, true, true]] {
+                files.close_idle();
+                assert_eq!(keys.map(|key| files.slots.borrow().contains_key(&key)), open);
+            }
+        };
+        start_executor("idle", None, test).unwrap().join().unwrap();
     }
 }

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use super::shard_io::ShardIo;
 use crate::disk::failure::failure;
-use crate::disk::journal_files::{Durability, FileKey};
+use crate::disk::journal_files::{Durability, FileKey, Use};
 use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileJob;
 use crate::os::direct_file::DirectFile;
@@ -90,7 +90,7 @@ async fn write_page(
     at: u64,
     page: JournalPage,
 ) -> Result<Rc<DirectFile>, IoFailure> {
-    let file = io.files.get(key).await?;
+    let file = io.files.get(key, Use::Write).await?;
     let bytes = page.bytes().len();
     io.counters.journal_writes.up();
     io.counters.journal_written_bytes.add(bytes as u64);

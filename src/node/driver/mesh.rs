@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::shard_io::ShardIo;
-use crate::disk::journal_files::FileKey;
+use crate::disk::journal_files::{FileKey, Use};
 use crate::mail::{ShardMail, Unsent};
 use crate::os::channel;
 use crate::os::executor::spawn_local;
@@ -92,7 +92,7 @@ fn open_then_report(
     let io = io.clone();
     spawn_local(async move {
         let result = match made {
-            Ok(()) => io.files.get(FileKey::Segment(group, segment)).await.map(|_| ()),
+            Ok(()) => io.files.get(FileKey::Segment(group, segment), Use::Write).await.map(|_| ()),
             failed => failed,
         };
         io.inbox.push(Input::SegmentCreated { group, segment, result });

@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 use super::flush_task::failed;
 use super::shard_io::ShardIo;
 use crate::disk::budget::DiskUser;
-use crate::disk::journal_files::FileKey;
+use crate::disk::journal_files::{FileKey, Use};
 use crate::disk::journal_page::JournalPage;
 use crate::net::frames::{Budget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
@@ -104,7 +104,7 @@ async fn read_page(
     bytes: usize,
 ) -> Result<JournalPage, IoFailure> {
     // The file is opened first, since it may be removed during the wait.
-    let file = io.files.get(key).await?;
+    let file = io.files.get(key, Use::Read).await?;
     let _reservation = match io.read_gate.as_ref().filter(|_| user == DiskUser::Readers) {
         Some(gate) => Some(gate.pass(io, bytes).await),
         None => None,

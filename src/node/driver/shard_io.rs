@@ -222,6 +222,7 @@ impl ShardIo {
         }
         self.next_sweep.set(now + SWEEP_PERIOD);
         release_idle_memory();
+        self.files.close_idle();
         for connection in self.connections.borrow().values() {
             connection.sweep(now, self);
         }
