@@ -52,7 +52,7 @@ enum Slot {
 /// Why a file stays open, from the weakest reason on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Use {
-    /// It was only read, and not since the last [`JournalFiles::close_idle`].
+    /// It was only read, and not since the last look for idle files.
     Idle,
     Read,
     Write,

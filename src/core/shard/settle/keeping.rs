@@ -106,7 +106,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// The size of the small runs that need no copy, since they soon go to the bucket. A pack reads
-    /// the runs between its own, too. So a copy pays if very many partitions lie between each other.
+    /// the runs between its own, too. So a copy pays if many partitions lie between each other.
     fn small_bytes_for_packs(&self, runs: &[Run]) -> u64 {
         if self.owner().is_none() {
             return 0;

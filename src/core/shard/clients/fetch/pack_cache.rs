@@ -153,7 +153,7 @@ impl<P: Page> PackCache<P> {
         }
     }
 
-    /// Reads as many of a client's wishes as its share of the memory allows. The last quarter of the
+    /// Reads as many of a client's wishes as its share allows. The last quarter of the cache's
     /// memory is kept for jobs that have nothing yet. A job gets at least its first wish, unless it
     /// `is_fed` with other blocks. Then it waits for room, since a single block costs a request.
     pub fn wish(
