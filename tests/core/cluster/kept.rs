@@ -106,6 +106,17 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
 }
 
 #[test]
+fn blocks_that_were_read_stay_in_memory_for_a_minute() {
+    let mut cluster = cluster(1);
+    let count = fill(&mut cluster, 6, |_, _| ());
+    let first = read(&mut cluster, &["a"], count);
+    cluster.run_coarsely_ms(50_000);
+    assert_eq!(read(&mut cluster, &["a"], count), 0);
+    cluster.run_coarsely_ms(11_000);
+    assert!(2 * read(&mut cluster, &["a"], count) > first);
+}
+
+#[test]
 fn below_level_3_and_without_hard_links_the_records_are_copied() {
     for (level, complaints) in [(FeatureLevel(2), 0), (FeatureLevel::NEWEST, 1)] {
         let mut cluster = cluster_at(level, 1);

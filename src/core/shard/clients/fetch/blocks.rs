@@ -1,6 +1,7 @@
 //! Blocks of dense files that are read for consumers, and those that were read last.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use crate::dense::Block;
 use crate::dense::gather::Read;
@@ -11,6 +12,11 @@ use crate::shard::clients::fetch::progress::Reads;
 use crate::shard::clients::fetch::sweeps::Sweeps;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::time::Time;
+
+/// How long a block stays in memory. Without this limit, the blocks of files that are long deleted
+/// would slowly fill the cache.
+const KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// A block of a partition.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +47,8 @@ enum Reading {
 #[derive(Debug)]
 pub struct Blocks<P> {
     kept: BTreeMap<Place, P>,
-    /// The kept blocks, oldest first.
-    order: VecDeque<Place>,
+    /// The kept blocks, oldest first, and when each expires.
+    order: VecDeque<(Place, Time)>,
     kept_bytes: usize,
     kept_bytes_max: usize,
     reads_max: usize,
@@ -72,6 +78,20 @@ impl<P> Blocks<P> {
 }
 
 impl<P: Page> Blocks<P> {
+    /// Drops the blocks whose time is up.
+    #[inline]
+    pub fn begin_turn(&mut self, now: Time) {
+        while self.order.front().is_some_and(|(_, until)| now >= *until) {
+            self.drop_oldest();
+        }
+    }
+
+    #[cold]
+    fn drop_oldest(&mut self) {
+        let page = self.order.pop_front().and_then(|(place, _)| self.kept.remove(&place));
+        self.kept_bytes -= page.map_or(0, |it| it.bytes().len());
+    }
+
     /// The intact bytes of a block, if it is in memory.
     pub fn get(&self, of: &BlockOf) -> Option<&P> {
         self.kept.get(&of.place())
@@ -158,15 +178,13 @@ impl<P: Page> Blocks<P> {
     }
 
     /// Keeps a block that was read. Returns who has waited for it.
-    pub(crate) fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<PartId> {
-        if let Some(page) = page {
+    pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<P>) -> Vec<PartId> {
+        if let Some(page) = page.filter(|_| self.get(of).is_none()) {
             self.kept_bytes += page.bytes().len();
-            while self.kept_bytes > self.kept_bytes_max
-                && let Some(oldest) = self.order.pop_front()
-            {
-                self.kept_bytes -= self.kept.remove(&oldest).map_or(0, |it| it.bytes().len());
+            while self.kept_bytes > self.kept_bytes_max && !self.order.is_empty() {
+                self.drop_oldest();
             }
-            self.order.push_back(of.place());
+            self.order.push_back((of.place(), now + KEPT_FOR));
             self.kept.insert(of.place(), page);
         }
         self.waiters.remove(&of.place()).unwrap_or_default()

@@ -140,6 +140,7 @@ impl<P: Page> Fetches<P> {
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) {
         self.source.wallclock = now.wallclock;
+        self.source.blocks.begin_turn(now.time);
         self.source.packs.begin_turn(now.time);
     }
 
@@ -301,7 +302,7 @@ impl<P: Page> Fetches<P> {
         let mut damaged = Vec::new();
         for (of, page) in self.source.blocks.on_read(read, page, context.outputs) {
             let has_failed = page.is_none();
-            for id in self.source.blocks.arrive(&of, page) {
+            for id in self.source.blocks.arrive(now, &of, page) {
                 let progress = &mut self.jobs[id.job].progress;
                 self.source.on_block(id, progress, &of, has_failed, &mut context.for_reading());
                 self.run(id.job, now, context);
