@@ -21,6 +21,8 @@ const KEPT_BLOCK_BYTES: usize = 32 << 20;
 /// The same on a node with a bucket. Packs and parts of backups are larger, and pass through
 /// several threads. Each of those would keep the most that it has ever held.
 const KEPT_BLOCK_BYTES_WITH_BUCKET: usize = 2 << 20;
+/// How much freed memory each thread keeps on such a node. A pack is made of smaller blocks.
+const KEPT_BYTES_WITH_BUCKET: usize = 8 << 20;
 /// How much longer than others the time slice of a thread of low priority is. Any amount will do.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
 
@@ -112,6 +114,7 @@ pub fn keep_large_blocks() {
 /// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
 pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
     let block = if has_bucket { KEPT_BLOCK_BYTES_WITH_BUCKET } else { KEPT_BLOCK_BYTES };
+    let bytes = if has_bucket { KEPT_BYTES_WITH_BUCKET.min(bytes) } else { bytes };
     // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, block.min(bytes) as i32);
