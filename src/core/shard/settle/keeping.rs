@@ -87,8 +87,8 @@ impl<P: Page> Settle<'_, P> {
         let outline = settled.outlines.take(segment);
         let is_dense = match &outline {
             Some(Outline { runs, large_bytes, .. }) => {
-                let leaving = runs.as_deref().map_or(0, |runs| self.small_bytes_for_packs(runs));
-                2 * all_bytes.unwrap_or(large_bytes + leaving) >= stretch.segment_bytes
+                let leaving = || runs.as_deref().map_or(0, |it| self.small_bytes_for_packs(it));
+                2 * all_bytes.unwrap_or_else(|| large_bytes + leaving()) >= stretch.segment_bytes
             }
             None => self.is_mostly_records(stretch),
         };
