@@ -60,6 +60,18 @@ fn trap_reads_that_take_longer_than_a_fetch_waits_are_not_begun_again() {
 }
 
 #[test]
+fn a_block_stays_for_the_next_consumer_but_not_for_ever() {
+    let cluster = &mut cold(100);
+    assert_has(cluster, T, 0..100);
+    let gets = cluster.bucket.gets.len();
+    assert_has(cluster, T, 0..100);
+    assert_eq!(cluster.bucket.gets.len(), gets);
+    cluster.run_coarsely_ms(31_000);
+    assert_has(cluster, T, 0..100);
+    assert_eq!(cluster.bucket.gets.len(), 2 * gets);
+}
+
+#[test]
 fn a_consumer_in_order_is_five_times_as_fast_as_one_block_at_a_time() {
     let cluster = &mut cold(3000);
     cluster.bucket.delay_ms = 30;
@@ -73,6 +85,17 @@ fn a_consumer_in_order_is_five_times_as_fast_as_one_block_at_a_time() {
 
 #[test]
 fn a_consumer_of_many_partitions_reads_many_blocks_with_each_request() {
+    // Java's client moves the partitions that were served to the end.
+    read_many_partitions(|wanted, served| wanted.sort_by_key(|it| served.contains(&it.0)));
+}
+
+#[test]
+fn the_order_in_which_a_consumer_names_its_partitions_costs_no_requests() {
+    read_many_partitions(|wanted, _| wanted.rotate_left(1));
+    read_many_partitions(|_, _| {});
+}
+
+fn read_many_partitions(reorder: fn(&mut [(i32, i64)], &[i32])) {
     const PARTITIONS: i32 = 200;
     const RECORDS: i64 = 8;
     let cluster = &mut start(1, |it| {
@@ -96,9 +119,8 @@ fn a_consumer_of_many_partitions_reads_many_blocks_with_each_request() {
             served.extend((!values.is_empty()).then_some(*partition));
             *next = after;
         }
-        // Clients move the partitions that were served to the end.
+        reorder(&mut wanted, &served);
         wanted.retain(|it| it.1 < RECORDS);
-        wanted.sort_by_key(|it| served.contains(&it.0));
         assert!(cluster.now_ms() < 3_600_000, "{} partitions starve", wanted.len());
     }
     // An eighth of the cache, which is nine blocks, may share a request.

@@ -22,8 +22,8 @@ const RESERVED_FOR: Duration = Duration::from_secs(10);
 /// The same while another job has no memory at all.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a block stays after that, for the next consumer. Without this limit, the cache would
-/// only grow, and be full for ever after one replay.
+/// How long a block stays after its reservation, for the next consumer. Without this limit, the
+/// cache would only grow, and be full for ever after one replay.
 const KEPT_FOR: Duration = Duration::from_secs(20);
 
 /// How often the cache looks for blocks whose time is up.
@@ -63,8 +63,12 @@ struct Entry<P> {
 pub(super) struct Wish {
     pub name: Name,
     pub of: BlockOf,
-    /// Lower ranks are read first. A block without one is only read with its neighbours.
-    pub rank: Option<(usize, usize)>,
+    /// How many blocks of its partition come before it, and when that was last served. Lower ranks
+    /// are read first. So partitions advance together, as they lie in the packs, in whatever order
+    /// a client names them. A block without a rank is only read with its neighbours.
+    pub rank: Option<(usize, Time)>,
+    /// Whether the job would have taken it by now.
+    pub is_awaited: bool,
 }
 
 /// Why a read of a pack has failed.
@@ -88,8 +92,9 @@ pub(super) struct PackCache<P> {
     /// The blocks of each read, and whether it is the second attempt.
     reads: BTreeMap<u64, (Vec<Wish>, bool)>,
     last_read: u64,
-    /// How many blocks are read ahead from an offset that a consumer has reached in order.
-    depths: FxHashMap<(PartitionKey, Offset), usize>,
+    /// How many blocks are read ahead from an offset that a consumer has reached in order, and
+    /// when it got there.
+    depths: FxHashMap<(PartitionKey, Offset), (usize, Time)>,
     /// Until when each client counts as one of those that share the memory.
     readers: FxHashMap<u64, Time>,
 }
@@ -136,48 +141,51 @@ impl<P: Page> PackCache<P> {
         self.entries.get(&of.place()).map(|entry| &entry.cached)
     }
 
-    /// How many blocks are read from this one on.
-    pub fn depth(&self, of: &BlockOf) -> usize {
-        self.depths.get(&(of.key, of.block.first)).copied().unwrap_or(1)
+    /// How many blocks are read from this one on, and when the block before it was taken.
+    pub fn depth(&self, of: &BlockOf) -> (usize, Time) {
+        self.depths.get(&(of.key, of.block.first)).copied().unwrap_or((1, Time(0)))
     }
 
     /// A reader is done with a block. If it `goes_on`, twice as much is read ahead for it.
     pub fn on_taken(&mut self, of: &BlockOf, goes_on: bool) {
         self.entries.entry(of.place()).and_modify(|entry| entry.reserved_until = self.now);
         if goes_on {
-            let depth = DEPTH_MAX.min(2 * self.depth(of));
+            let depth = DEPTH_MAX.min(2 * self.depth(of).0);
             if self.depths.len() >= REMEMBERED_MAX {
                 self.depths.clear();
             }
-            self.depths.insert((of.key, of.block.next), depth);
+            self.depths.insert((of.key, of.block.next), (depth, self.now));
         }
     }
 
     /// Reads as many of a client's wishes as its share allows. The last quarter of the cache's
-    /// memory is kept for jobs that have nothing yet. A job gets at least its first wish, unless it
-    /// `is_fed` with other blocks. Then it waits for room, since a single block costs a request.
+    /// memory is kept for jobs that have nothing yet. A job gets at least the first block that it
+    /// awaits, unless it `is_fed` with other blocks or has a read under way. Then it waits for
+    /// room, since a single block costs a request.
     pub fn wish(
         &mut self,
         client: u64,
         mut wishes: Vec<Wish>,
         has_nothing: bool,
-        mut is_fed: bool,
+        is_fed: bool,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         let (now, until) = (self.now, self.now + RESERVED_FOR);
         self.readers.retain(|_, until| now < *until);
         self.readers.extend((self.readers.len() < REMEMBERED_MAX).then_some((client, until)));
+        let awaited = wishes.iter().find(|wish| wish.is_awaited).copied();
         wishes.sort_unstable_by_key(|wish| wish.of.place());
         wishes.dedup_by_key(|wish| wish.of.place());
         let whole_share = self.bytes_max / 4 * 3 / self.readers.len();
         let mut share = whole_share;
         let cell_bytes = (self.bytes_max / 8).min(share / 2).max(1) as u64;
+        let mut is_reading = false;
         wishes.retain(|wish| {
             let Some(entry) = self.entries.get_mut(&wish.of.place()) else { return true };
             if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share {
                 entry.reserved_until = until;
             }
-            is_fed |= matches!(entry.cached, Cached::Reading);
+            is_reading |= matches!(entry.cached, Cached::Reading);
             share = share.saturating_sub(entry.bytes);
             false
         });
@@ -191,26 +199,25 @@ impl<P: Page> PackCache<P> {
                 && one.at / cell_bytes == next.at / cell_bytes
                 && next.at <= one.at + u64::from(one.bytes) + GAP_BYTES_MAX
         });
-        let first_of =
-            |run: &[Wish]| (0..run.len()).filter_map(|at| Some((run[at].rank?, at))).min();
-        let mut runs = Vec::from_iter(runs.filter_map(|run| Some((first_of(run)?, run))));
-        runs.sort_by_key(|(first, _)| *first);
-        for ((rank, at), run) in runs {
+        let rank_of = |run: &[Wish]| run.iter().filter_map(|wish| wish.rank).min();
+        let mut runs = Vec::from_iter(runs.filter_map(|run| Some((rank_of(run)?, run))));
+        runs.sort_by_key(|(rank, _)| *rank);
+        for (_, run) in runs {
             let bytes: usize = run.iter().map(|wish| wish.of.block.read_bytes()).sum();
             if self.reads.len() >= READS_MAX || now < self.not_before {
                 break;
             } else if bytes <= share && bytes + self.bytes_max / 4 <= free {
-                (share, free) = (share - bytes, free - bytes);
+                (share, free, is_reading) = (share - bytes, free - bytes, true);
                 self.read(run.to_vec(), false, outputs);
-            } else if is_fed && bytes <= whole_share {
+            } else if (is_fed || is_reading) && bytes <= whole_share {
                 break;
             } else {
                 // Among many clients, a share is less than a block.
                 let kept = if has_nothing { 0 } else { self.bytes_max / 4 };
-                if rank == (0, 0) && free > kept {
-                    self.read(vec![run[at]], false, outputs);
-                } else if has_nothing && rank == (0, 0) {
-                    self.release_idle();
+                match awaited.filter(|it| self.get(&it.of).is_none()) {
+                    Some(awaited) if free > kept => self.read(vec![awaited], false, outputs),
+                    Some(_) if has_nothing => self.release_idle(),
+                    _ => {}
                 }
                 break;
             }

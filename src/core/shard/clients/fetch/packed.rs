@@ -93,7 +93,7 @@ impl<P: Page> Fetches<P> {
     /// The packed blocks from each part's next offset on, as far as the disk lacks them.
     fn wishes(&mut self, id: JobId, context: &FetchContext<'_, P>) -> Vec<Wish> {
         let parts = &self.jobs[id].progress.parts;
-        let (mut wishes, mut turn) = (Vec::new(), 0);
+        let mut wishes = Vec::new();
         let ahead_max = (WISHES_MAX / parts.len()).clamp(1, DEPTH_MAX + DEPTH_MAX / 2);
         for part in parts {
             let group = part.group_id.and_then(|id| context.groups.get(id));
@@ -112,15 +112,15 @@ impl<P: Page> Fetches<P> {
             });
             let mut blocks = blocks.map(|&block| BlockOf { group: log.id, key, block }).peekable();
             let Some(first) = blocks.peek().filter(|it| it.block.first <= next) else { continue };
-            let depth = if reader.is_search() { 1 } else { self.source.packs.depth(first) };
+            let (depth, served) =
+                if reader.is_search() { (1, Time(0)) } else { self.source.packs.depth(first) };
             for (nth, of) in blocks.take(if depth > 1 { ahead_max } else { 1 }).enumerate() {
                 let name =
                     log.stores.packs.name(log.id, of.block.file.0).filter(|_| of.block.bytes > 0);
-                let rank =
-                    (nth < depth).then_some((nth, if part.is_cold { turn } else { parts.len() }));
-                wishes.extend(name.map(|name| Wish { name, of, rank }));
+                let (rank, is_awaited) =
+                    ((nth < depth).then_some((nth, served)), part.is_cold && nth == 0);
+                wishes.extend(name.map(|name| Wish { name, of, rank, is_awaited }));
             }
-            turn += usize::from(part.is_cold);
         }
         wishes
     }
