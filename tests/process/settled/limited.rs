@@ -10,7 +10,7 @@ use super::PATIENCE;
 use super::files::wait_until_trimmed;
 use super::stream::{COMPACTED, Client, PER_BATCH, Stream};
 use crate::broker::Broker;
-use crate::raw::{FETCH, RawClient, fetch, frame_of};
+use crate::raw::{FETCH, RawClient, fetch, frame_of, list_offsets};
 use crate::waiting::wait_until;
 use hutong_testkit::or_skip;
 
@@ -82,6 +82,11 @@ fn a_node_takes_settles_compacts_and_serves_more_than_its_memory_limit() {
             scope.spawn(move || assert!(!client.fetched(1).is_empty()));
         }
     });
+    // So do these searches by time, if each keeps its batches until all are done.
+    let mut search = list_offsets("a", 0, 1);
+    search.topics[0].partitions = vec![search.topics[0].partitions[0].clone(); 2000];
+    let found = RawClient::connect(&address).call(4, &search).topics.remove(0).partitions;
+    assert_eq!(found.iter().filter(|it| (it.error_code, it.offset) == (0, 0)).count(), 2000);
     wait_until("values are compacted away", PATIENCE, || {
         keyed.fetch(client, 0).unwrap().iter().zip(0..).any(|(offset, next)| *offset != next)
     });

@@ -10,7 +10,6 @@ use crate::metadata::{PartitionPlacement, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_queues::ReadFor;
-use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use crate::shard::clients::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -37,7 +36,7 @@ pub struct Job<P> {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Fetch(Fetch),
-    ListOffsets(Ticket, ListOffsets),
+    ListOffsets(Ticket),
     Queue(ReadFor),
 }
 

@@ -50,6 +50,9 @@ const LEADER_EPOCH_FROM: i16 = 4;
 pub struct ListOffsets {
     response: ListOffsetsResponse,
     lookups: Vec<Lookup>,
+    version: i16,
+    /// How much the lookups may still decompress.
+    bytes_left: u64,
 }
 
 /// A partition whose offset must be looked up in its batches.
@@ -133,7 +136,8 @@ pub(crate) fn on_list_offsets<P: Page>(
         );
     }
     let response = ListOffsetsResponse::default().with_topics(topics);
-    let list = ListOffsets { response, lookups };
+    let list =
+        ListOffsets { response, lookups, version: ticket.version(), bytes_left: LOOKUP_BYTES_MAX };
     if places.is_empty() {
         list.answer::<P>(ticket, &[], context.connections);
     } else {
@@ -246,51 +250,40 @@ fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Off
 }
 
 impl ListOffsets {
-    /// Fills in the results of the lookups, and sends the response.
+    /// Fills in the result of a lookup that has its batches, and drops them. A request may name
+    /// thousands of partitions, whose batches wouldn't fit into memory together.
+    #[cold]
+    pub(super) fn conclude<P: Page>(&mut self, at: usize, part: &mut FetchPartition<P>) {
+        let (lookup, from) = (self.lookups[at], part.from().0);
+        let mut pieces = part.reader.iter_mut().flat_map(|it| std::mem::take(&mut it.pieces));
+        let found = pieces.find_map(|piece| match lookup.wanted {
+            Wanted::From(since) => first_from(piece.bytes(), from, since, &mut self.bytes_left),
+            Wanted::Largest => largest(piece.bytes(), from, &mut self.bytes_left),
+        });
+        if let Some((offset, timestamp, epoch)) = found.filter(|it| it.0 < lookup.end.0) {
+            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
+            (answer.offset, answer.timestamp) = (offset, timestamp);
+            name_epoch(answer, self.version, epoch);
+        }
+    }
+
+    /// Fills in the errors of the lookups, and sends the response.
     pub fn answer<P: Page>(
         mut self,
         ticket: Ticket,
-        found: &[FetchPartition<P>],
+        parts: &[FetchPartition<P>],
         connections: &mut Connections<P>,
     ) {
-        let mut bytes_left = LOOKUP_BYTES_MAX;
-        for (lookup, part) in self.lookups.iter().zip(found) {
-            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
-            if !part.error.is_none() {
-                answer.error_code = part.error.code();
-                continue;
-            }
-            if let Some((offset, timestamp, epoch)) = look(lookup, part, &mut bytes_left)
-                && offset < lookup.end.0
-            {
-                answer.offset = offset;
-                answer.timestamp = timestamp;
-                name_epoch(answer, ticket.version(), epoch);
-            }
+        for (lookup, part) in self.lookups.iter().zip(parts) {
+            self.response.topics[lookup.topic].partitions[lookup.partition].error_code =
+                part.error.code();
         }
         connections.respond(ticket, &self.response);
     }
 }
 
-/// Finds the requested record in the batches that were read. Returns its offset, its timestamp and
-/// its leader epoch.
-fn look<P: Page>(
-    lookup: &Lookup,
-    part: &FetchPartition<P>,
-    bytes_left: &mut u64,
-) -> Option<(i64, i64, i32)> {
-    let pieces = &part.reader.as_ref()?.pieces;
-    let from = part.from().0;
-    pieces.iter().find_map(|piece| {
-        let records = piece.bytes();
-        match lookup.wanted {
-            Wanted::From(timestamp) => first_from(records, from, timestamp, bytes_left),
-            Wanted::Largest => largest(records, from, bytes_left),
-        }
-    })
-}
-
-/// The first record from offset `from` on that has this timestamp or a later one.
+/// The first record from offset `from` on that has this timestamp or a later one. Returns its
+/// offset, its timestamp and its leader epoch.
 fn first_from(
     records: &[u8],
     from: i64,

@@ -203,8 +203,9 @@ impl<P: Page> Fetches<P> {
         context.connections.hold(ticket.id);
         let of_lookup =
             |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
-        let progress = Progress::new(lookups.into_iter().map(of_lookup).collect(), None);
-        let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket, request), progress));
+        let mut progress = Progress::new(lookups.into_iter().map(of_lookup).collect(), None);
+        progress.lookups = Some(Box::new(request));
+        let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket), progress));
         self.run(id, now, context);
     }
 
@@ -351,7 +352,8 @@ impl<P: Page> Fetches<P> {
                 let response = fetch_response(&job, fetch, context);
                 context.connections.answer_parts(fetch.ticket.id, response);
             }
-            Purpose::ListOffsets(ticket, request) => {
+            Purpose::ListOffsets(ticket) => {
+                let request = job.progress.lookups.expect("it has begun with them");
                 request.answer(ticket, &job.progress.parts, context.connections);
             }
             Purpose::Queue(reader) => self.found.push((reader, Found::of(job.progress))),

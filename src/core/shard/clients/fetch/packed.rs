@@ -63,7 +63,7 @@ impl<P: Page> Fetches<P> {
         let wait = Duration::from_millis(wait_ms as u64);
         let (client, timeout) = match &job.purpose {
             Purpose::Fetch(fetch) => (fetch.ticket.connection().0, wait),
-            Purpose::ListOffsets(ticket, _) => (ticket.connection().0, SEARCH_TIMEOUT),
+            Purpose::ListOffsets(ticket) => (ticket.connection().0, SEARCH_TIMEOUT),
             // Other queues wait for their turns meanwhile.
             Purpose::Queue(_) => (
                 !u64::from(job.progress.parts[0].asked.key.0),

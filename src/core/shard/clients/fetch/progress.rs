@@ -6,6 +6,7 @@ use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::behind::Behind;
+use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader};
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
@@ -36,6 +37,8 @@ pub struct Progress<P> {
     pub reads: Reads,
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
+    /// The response in which the parts of a ListOffsets request leave their results.
+    pub lookups: Option<Box<ListOffsets>>,
 }
 
 /// How many bytes all parts together should have.
@@ -62,7 +65,17 @@ impl<P: Page> Progress<P> {
     /// Nothing of these parts is read yet.
     pub fn new(parts: Vec<FetchPartition<P>>, budget: Option<Budget>) -> Progress<P> {
         let (behind, reads) = Default::default();
-        Progress { budget, parts, at: 0, taken: 0, first: usize::MAX, behind, reads, lacking: 0 }
+        Progress {
+            budget,
+            parts,
+            at: 0,
+            taken: 0,
+            first: usize::MAX,
+            behind,
+            reads,
+            lacking: 0,
+            lookups: None,
+        }
     }
 
     /// Begins again from the first part. The parts must have dropped their readers.

@@ -6,7 +6,7 @@
 //! watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
-use crate::journal::page::{Page, align_up};
+use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::partition::index::Place;
 use crate::shard::clients::fetch::chunks::{Chunks, Then};
@@ -352,19 +352,13 @@ impl<P: Page> PartitionReader<P> {
         let Goal::Timestamp(wanted) = self.goal else {
             return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
         };
-        // The batches are copied, because a request may search thousands of partitions. Two are
-        // enough: the log start may cut the wanted record off the first one.
-        let records = &page.bytes()[place];
-        let late = record_batch::batches(records)
+        // Two batches are enough: the log start may cut the wanted record off the first one.
+        let late = record_batch::batches(&page.bytes()[place.clone()])
             .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
         for (range, _) in late.take(2) {
-            let end = range.len();
-            let page = P::build(align_up(end), |into| {
-                into[..end].copy_from_slice(&records[range]);
-                into[end..].fill(0);
-            });
-            self.bytes += end;
-            self.pieces.push(Piece { page, start: 0, end });
+            let (start, end) = (place.start + range.start, place.start + range.end);
+            self.bytes += range.len();
+            self.pieces.push(Piece { page: page.clone(), start, end });
         }
         self.next = block.next;
         self.bytes == 0

@@ -188,6 +188,9 @@ impl<P: Page> RecordSource<P> {
         {
             reader.sift(from, partition);
         }
+        if let Some(lookups) = &mut progress.lookups {
+            lookups.conclude(id.part, &mut progress.parts[id.part]);
+        }
     }
 
     fn take_journal(
