@@ -123,6 +123,22 @@ fn trap_uploads_that_fail_for_long_are_a_problem_and_go_on_under_new_names() {
 }
 
 #[test]
+fn a_pack_that_was_lost_and_put_back_loses_its_deleted_records_though_nobody_reads_it() {
+    let cluster = &mut tiered(1, &[]);
+    cluster.set(None, "hutong.bucket.erase.ms", "1000").unwrap();
+    fill(cluster, T, 0..100);
+    rest(cluster);
+    let (name, pack) = cluster.bucket.objects.pop_first().unwrap();
+    cluster.delete_records(0, "t", 1);
+    rest(cluster);
+    assert_eq!(cluster.said(0, "is missing in the bucket"), 1);
+    cluster.bucket.objects.insert(name, pack);
+    cluster.run_coarsely_ms(40_000);
+    assert_eq!(problems(cluster, 0), "");
+    assert_has(cluster, T, 1..100);
+}
+
+#[test]
 fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_records() {
     for is_on_disk in [true, false] {
         let cluster = &mut tiered(1, &[]);

@@ -2,6 +2,7 @@
 //! anew, makes indexes, and replaces lost objects if it can. It uploads one object at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -9,6 +10,7 @@ use crate::dense::Block;
 use crate::journal::page::Page;
 use crate::packs::Record;
 use crate::shard::boundary::bucket::BucketRequest;
+use crate::shard::settle::bucket::LOST_FOR;
 use crate::shard::settle::{PAUSE, Settle};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::{Time, Wallclock};
@@ -128,11 +130,15 @@ impl<P: Page> Settle<'_, P> {
         } else if chores.old.is_none() && self.may_repack {
             let has_records =
                 |number: &&u32| list.packs().get(number).is_some_and(|it| it.live_blocks > 0);
-            let next = chores
-                .to_repack
-                .iter()
-                .filter(has_records)
-                .find(|it| !packed.lost.contains_key(it));
+            // A lost pack may have been put back, and its deleted records have a deadline.
+            let erase_ms = self.catalog.broker_config().bucket.erase_ms;
+            let backoff = Duration::from_millis((erase_ms / SPARSE_PART) as u64).max(10 * PAUSE);
+            let is_due = |it: &&u32| {
+                packed.lost[*it].1.since(self.now.time) <= LOST_FOR.saturating_sub(backoff)
+            };
+            let wanted = || chores.to_repack.iter().filter(has_records);
+            let next =
+                wanted().find(|it| !packed.lost.contains_key(it)).or_else(|| wanted().find(is_due));
             let Some(name) = next.and_then(|number| store.name(log.id, *number)) else { return };
             chores.old = Some((name.number, None));
             self.request(BucketRequest::Get { name });
