@@ -157,11 +157,11 @@ fn too_small(limit: ByteSize, demand: &Demand) -> String {
     ];
     let helping = smaller.iter().filter(|(_, demand)| demand.least_limit() < needed);
     format!(
-        "the memory limit of {limit} is too small for {} with {}{}, so the kernel may kill this \
-         node under load: raise the limit to {}{}",
+        "the memory limit of {limit} is too small for {} with {}, so the kernel may kill this node \
+         under load: raise the limit to {}{}",
         counted(demand.shards as f64, "shard"),
-        counted(demand.groups as f64, "group"),
-        if demand.has_bucket { " and a bucket" } else { "" },
+        counted(demand.groups as f64, "group")
+            + if demand.has_bucket { " and a bucket" } else { "" },
         ByteSize(needed as u64),
         helping.map(|(cure, _)| *cure).collect::<String>(),
     )

@@ -22,16 +22,15 @@ use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::Ticket;
-use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
-use crate::shard::clients::fetch::progress::{FetchPartition, readable_end};
+use crate::shard::clients::fetch::lookups::{Lookup, Lookups, Wanted, name_epoch};
+use crate::shard::clients::fetch::progress::readable_end;
 use crate::shard::clients::fetch::reader::Goal;
 use crate::shard::log::settled::Settled;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
-use hutong_protocol::kafka::{record_batch, records_end};
-use hutong_protocol::limits::LOOKUP_BYTES_MAX;
+use hutong_protocol::kafka::records_end;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Time;
 
@@ -41,35 +40,6 @@ const EARLIEST: i64 = -2;
 const LARGEST_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
-
-/// The first version of ListOffsets whose response has the leader epoch.
-const LEADER_EPOCH_FROM: i16 = 4;
-
-/// The response, and where in it the results of the lookups belong.
-#[derive(Debug)]
-pub struct ListOffsets {
-    response: ListOffsetsResponse,
-    lookups: Vec<Lookup>,
-    version: i16,
-    /// How much the lookups may still decompress.
-    bytes_left: u64,
-}
-
-/// A partition whose offset must be looked up in its batches.
-#[derive(Clone, Copy, Debug)]
-struct Lookup {
-    topic: usize,
-    partition: usize,
-    wanted: Wanted,
-    /// The client may not see records from this offset on.
-    end: Offset,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Wanted {
-    From(i64),
-    Largest,
-}
 
 /// The result for a partition, or where to look for it.
 enum Found {
@@ -136,20 +106,11 @@ pub(crate) fn on_list_offsets<P: Page>(
         );
     }
     let response = ListOffsetsResponse::default().with_topics(topics);
-    let list =
-        ListOffsets { response, lookups, version: ticket.version(), bytes_left: LOOKUP_BYTES_MAX };
     if places.is_empty() {
-        list.answer::<P>(ticket, &[], context.connections);
+        context.connections.respond(ticket, &response);
     } else {
-        fetches.on_list_offsets(now, ticket, list, places, context);
-    }
-}
-
-/// Adds the leader epoch of the offset. After a change of leaders, the consumer uses it to ask
-/// whether the records that it has read still exist.
-fn name_epoch(answer: &mut ListOffsetsPartitionResponse, version: i16, epoch: i32) {
-    if version >= LEADER_EPOCH_FROM {
-        answer.leader_epoch = epoch;
+        let lookups = Lookups::new(response, lookups, ticket.version());
+        fetches.on_list_offsets(now, ticket, lookups, places, context);
     }
 }
 
@@ -247,80 +208,6 @@ fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Off
     let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());
     let all = blocks.iter().map(|block| (block.max_timestamp, block.first)).chain(recent);
     all.min_by_key(|(timestamp, _)| std::cmp::Reverse(*timestamp))
-}
-
-impl ListOffsets {
-    /// Fills in the result of a lookup that has its batches, and drops them. A request may name
-    /// thousands of partitions, whose batches wouldn't fit into memory together.
-    #[cold]
-    pub(super) fn conclude<P: Page>(&mut self, at: usize, part: &mut FetchPartition<P>) {
-        let (lookup, from) = (self.lookups[at], part.from().0);
-        let mut pieces = part.reader.iter_mut().flat_map(|it| std::mem::take(&mut it.pieces));
-        let found = pieces.find_map(|piece| match lookup.wanted {
-            Wanted::From(since) => first_from(piece.bytes(), from, since, &mut self.bytes_left),
-            Wanted::Largest => largest(piece.bytes(), from, &mut self.bytes_left),
-        });
-        if let Some((offset, timestamp, epoch)) = found.filter(|it| it.0 < lookup.end.0) {
-            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
-            (answer.offset, answer.timestamp) = (offset, timestamp);
-            name_epoch(answer, self.version, epoch);
-        }
-    }
-
-    /// Fills in the errors of the lookups, and sends the response.
-    pub fn answer<P: Page>(
-        mut self,
-        ticket: Ticket,
-        parts: &[FetchPartition<P>],
-        connections: &mut Connections<P>,
-    ) {
-        for (lookup, part) in self.lookups.iter().zip(parts) {
-            self.response.topics[lookup.topic].partitions[lookup.partition].error_code =
-                part.error.code();
-        }
-        connections.respond(ticket, &self.response);
-    }
-}
-
-/// The first record from offset `from` on that has this timestamp or a later one. Returns its
-/// offset, its timestamp and its leader epoch.
-fn first_from(
-    records: &[u8],
-    from: i64,
-    timestamp: i64,
-    bytes_left: &mut u64,
-) -> Option<(i64, i64, i32)> {
-    let dated =
-        record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp >= timestamp);
-    let found = dated.into_iter().find_map(|(range, batch)| {
-        let found = record_batch::find_timestamp(&records[range], from, timestamp, bytes_left);
-        found.map(|(offset, at)| (offset, at, batch.leader_epoch))
-    });
-    // Records without a timestamp count as old as their place in the log. So they are late enough
-    // here, because otherwise the index wouldn't have led to these batches.
-    found.or_else(|| {
-        let mut undated = record_batch::batches(records).filter(|(_, it)| it.max_timestamp < 0);
-        let (_, batch) = undated.find(|(_, batch)| batch.last_offset() >= from)?;
-        Some((batch.base_offset.max(from), timestamp, batch.leader_epoch))
-    })
-}
-
-/// The record with the largest timestamp from offset `from` on, or the first one of several. Only
-/// batches that can have a larger timestamp than the one found so far are searched.
-fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64, i32)> {
-    let mut best: Option<(i64, i64, i32)> = None;
-    let mut batches: Vec<_> = record_batch::batches(records).collect();
-    batches.sort_by_key(|(_, batch)| std::cmp::Reverse(batch.max_timestamp));
-    for (range, batch) in batches {
-        if batch.max_timestamp < 0 || best.is_some_and(|best| best.1 >= batch.max_timestamp) {
-            break;
-        }
-        let found = record_batch::max_timestamp_record(&records[range], from, bytes_left);
-        if let Some((offset, at)) = found.filter(|found| best.is_none_or(|best| found.1 > best.1)) {
-            best = Some((offset, at, batch.leader_epoch));
-        }
-    }
-    best
 }
 
 /// Answers an OffsetForLeaderEpoch request.

@@ -40,7 +40,7 @@ use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::incremental::Route;
 use crate::shard::clients::fetch::job::{Job, Purpose};
-use crate::shard::clients::fetch::list_offsets::ListOffsets;
+use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::progress::{FetchPartition, Progress};
 use crate::shard::clients::fetch::reader::Goal;
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
@@ -66,6 +66,7 @@ mod incremental;
 mod job;
 pub mod list_offsets;
 mod long_poll;
+mod lookups;
 mod pack_cache;
 mod packed;
 mod progress;
@@ -196,7 +197,7 @@ impl<P: Page> Fetches<P> {
         &mut self,
         now: Time,
         ticket: Ticket,
-        request: ListOffsets,
+        request: Lookups,
         lookups: Vec<(PartitionPlacement, Goal, Offset)>,
         context: &mut FetchContext<'_, P>,
     ) {
@@ -353,8 +354,9 @@ impl<P: Page> Fetches<P> {
                 context.connections.answer_parts(fetch.ticket.id, response);
             }
             Purpose::ListOffsets(ticket) => {
-                let request = job.progress.lookups.expect("it has begun with them");
-                request.answer(ticket, &job.progress.parts, context.connections);
+                let lookups = job.progress.lookups.expect("it has begun with them");
+                let response = lookups.finish(job.progress.parts.iter().map(|part| part.error));
+                context.connections.respond(ticket, &response);
             }
             Purpose::Queue(reader) => self.found.push((reader, Found::of(job.progress))),
         }

@@ -6,7 +6,7 @@ use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::behind::Behind;
-use crate::shard::clients::fetch::list_offsets::ListOffsets;
+use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader};
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
@@ -38,7 +38,7 @@ pub struct Progress<P> {
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
     /// The response in which the parts of a ListOffsets request leave their results.
-    pub lookups: Option<Box<ListOffsets>>,
+    pub lookups: Option<Box<Lookups>>,
 }
 
 /// How many bytes all parts together should have.
@@ -105,6 +105,16 @@ impl<P: Page> Progress<P> {
                 self.taken -= reader.bytes;
                 reader.begin_again(part.asked.offset);
             }
+        }
+    }
+
+    /// Hands the batches that a part has just found to its lookup, if it is one.
+    #[inline]
+    pub(super) fn conclude(&mut self, at: usize) {
+        if let Some(lookups) = &mut self.lookups
+            && let FetchPartition { reader: Some(reader), asked, .. } = &mut self.parts[at]
+        {
+            lookups.conclude(at, asked.offset, std::mem::take(&mut reader.pieces));
         }
     }
 

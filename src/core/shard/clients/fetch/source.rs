@@ -188,9 +188,7 @@ impl<P: Page> RecordSource<P> {
         {
             reader.sift(from, partition);
         }
-        if let Some(lookups) = &mut progress.lookups {
-            lookups.conclude(id.part, &mut progress.parts[id.part]);
-        }
+        progress.conclude(id.part);
     }
 
     fn take_journal(

@@ -1,0 +1,120 @@
+//! Finds the records that a ListOffsets request wants in the batches that were read for it.
+
+use kafka_protocol::messages::ListOffsetsResponse;
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
+
+use crate::journal::page::Page;
+use crate::shard::clients::fetch::reader::Piece;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::LOOKUP_BYTES_MAX;
+use hutong_protocol::model::position::Offset;
+
+/// The first version of ListOffsets whose response has the leader epoch.
+const LEADER_EPOCH_FROM: i16 = 4;
+
+/// The response, and where in it the results of the lookups belong.
+#[derive(Debug)]
+pub struct Lookups {
+    response: ListOffsetsResponse,
+    lookups: Vec<Lookup>,
+    version: i16,
+    /// How much the lookups may still decompress.
+    bytes_left: u64,
+}
+
+/// A partition whose offset must be looked up in its batches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookup {
+    pub topic: usize,
+    pub partition: usize,
+    pub wanted: Wanted,
+    /// The client may not see records from this offset on.
+    pub end: Offset,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wanted {
+    From(i64),
+    Largest,
+}
+
+impl Lookups {
+    pub(super) fn new(response: ListOffsetsResponse, lookups: Vec<Lookup>, version: i16) -> Self {
+        Lookups { response, lookups, version, bytes_left: LOOKUP_BYTES_MAX }
+    }
+
+    /// Fills in the result of a lookup that has its batches, and drops them. A request may name
+    /// thousands of partitions, whose batches wouldn't fit into memory together.
+    #[cold]
+    pub(super) fn conclude<P: Page>(&mut self, at: usize, from: Offset, pieces: Vec<Piece<P>>) {
+        let lookup = self.lookups[at];
+        let found = pieces.iter().find_map(|piece| match lookup.wanted {
+            Wanted::From(since) => first_from(piece.bytes(), from.0, since, &mut self.bytes_left),
+            Wanted::Largest => largest(piece.bytes(), from.0, &mut self.bytes_left),
+        });
+        if let Some((offset, timestamp, epoch)) = found.filter(|it| it.0 < lookup.end.0) {
+            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
+            (answer.offset, answer.timestamp) = (offset, timestamp);
+            name_epoch(answer, self.version, epoch);
+        }
+    }
+
+    /// The response, with the error of each lookup.
+    pub(super) fn finish(mut self, errors: impl Iterator<Item = ErrorCode>) -> ListOffsetsResponse {
+        for (lookup, error) in self.lookups.iter().zip(errors) {
+            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
+            answer.error_code = error.code();
+        }
+        self.response
+    }
+}
+
+/// Adds the leader epoch of the offset. After a change of leaders, the consumer uses it to ask
+/// whether the records that it has read still exist.
+pub(super) fn name_epoch(answer: &mut ListOffsetsPartitionResponse, version: i16, epoch: i32) {
+    if version >= LEADER_EPOCH_FROM {
+        answer.leader_epoch = epoch;
+    }
+}
+
+/// The first record from offset `from` on that has this timestamp or a later one. Returns its
+/// offset, its timestamp and its leader epoch.
+fn first_from(
+    records: &[u8],
+    from: i64,
+    timestamp: i64,
+    bytes_left: &mut u64,
+) -> Option<(i64, i64, i32)> {
+    let dated =
+        record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp >= timestamp);
+    let found = dated.into_iter().find_map(|(range, batch)| {
+        let found = record_batch::find_timestamp(&records[range], from, timestamp, bytes_left);
+        found.map(|(offset, at)| (offset, at, batch.leader_epoch))
+    });
+    // Records without a timestamp count as old as their place in the log. So they are late enough
+    // here, because otherwise the index wouldn't have led to these batches.
+    found.or_else(|| {
+        let mut undated = record_batch::batches(records).filter(|(_, it)| it.max_timestamp < 0);
+        let (_, batch) = undated.find(|(_, batch)| batch.last_offset() >= from)?;
+        Some((batch.base_offset.max(from), timestamp, batch.leader_epoch))
+    })
+}
+
+/// The record with the largest timestamp from offset `from` on, or the first one of several. Only
+/// batches that can have a larger timestamp than the one found so far are searched.
+fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64, i32)> {
+    let mut best: Option<(i64, i64, i32)> = None;
+    let mut batches: Vec<_> = record_batch::batches(records).collect();
+    batches.sort_by_key(|(_, batch)| std::cmp::Reverse(batch.max_timestamp));
+    for (range, batch) in batches {
+        if batch.max_timestamp < 0 || best.is_some_and(|best| best.1 >= batch.max_timestamp) {
+            break;
+        }
+        let found = record_batch::max_timestamp_record(&records[range], from, bytes_left);
+        if let Some((offset, at)) = found.filter(|found| best.is_none_or(|best| found.1 > best.1)) {
+            best = Some((offset, at, batch.leader_epoch));
+        }
+    }
+    best
+}
