@@ -197,15 +197,15 @@ impl<P: Page> Fetches<P> {
         &mut self,
         now: Time,
         ticket: Ticket,
-        request: Lookups,
-        lookups: Vec<(PartitionPlacement, Goal, Offset)>,
+        lookups: Lookups,
+        places: Vec<(PartitionPlacement, Goal, Offset)>,
         context: &mut FetchContext<'_, P>,
     ) {
         context.connections.hold(ticket.id);
         let of_lookup =
             |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
-        let mut progress = Progress::new(lookups.into_iter().map(of_lookup).collect(), None);
-        progress.lookups = Some(Box::new(request));
+        let mut progress = Progress::new(places.into_iter().map(of_lookup).collect(), None);
+        progress.lookups = Some(Box::new(lookups));
         let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket), progress));
         self.run(id, now, context);
     }
