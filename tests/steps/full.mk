@@ -9,8 +9,9 @@ process := $(test) --test process --
 both := build-program build-tests
 
 # --- A step named build-… has the machine to itself. The broker of all steps is the static program of the packages.
+# Outside a folder named dist, the program that counts instructions would build itself again.
 $(call step,build-core,,cargo build --profile dist --workspace --bin hutong-instructions && \
-    cp target/dist/hutong-instructions "$(CURDIR)")
+    install -D --target-directory "$(CURDIR)/dist" target/dist/hutong-instructions)
 $(call step,build-program,build-core,HUTONG_BIN= packaging/build tar && cp target/dist/hutong "$(HUTONG_BIN)")
 $(call step,build-tests,,$(test) --no-run && cp target/debug/hutong-load target/debug/hutong-hist "$(CURDIR)")
 $(call step,build-simulator,,cargo build --profile sim -p hutong-sim && cp target/sim/hutong-sim $(sim))
@@ -23,7 +24,7 @@ $(call step,build-benches,build-tests,$(test) --bench "*")
 glommio := -p hutong-meet --features glommio $(foreach it,core node,--config profile.dev.package.hutong-$(it).opt-level=0)
 $(call step,build-glommio,,cargo clippy $(glommio) --all-targets -- -D warnings && cargo test $(glommio))
 
-$(call step,instructions,build-core,"$(CURDIR)/hutong-instructions")
+$(call step,instructions,build-core,"$(CURDIR)/dist/hutong-instructions")
 $(call step,audit,,.ci/audit)
 
 # --- Packages, releases and real clients.
