@@ -47,6 +47,8 @@ struct Upkeep {
     node: NodeFacts,
     link: NodeBucket,
     part_bytes: usize,
+    /// The owner that this node proposes, if it leads a cluster that has none.
+    candidate: u64,
 }
 
 /// Starts the threads, if the node has a bucket.
@@ -54,7 +56,8 @@ pub(crate) fn start(node: &NodeFacts, config: &Config) -> Result<()> {
     // A backup may have been cut off.
     let _ = std::fs::remove_dir_all(node.data_dir.join(SCRATCH));
     let Some(link) = node.bucket.clone() else { return Ok(()) };
-    let upkeep = Upkeep { node: node.clone(), link, part_bytes: config.memory.packs.pack / 2 };
+    let (part_bytes, candidate) = (config.memory.packs.pack / 2, u64::from_ne_bytes(random()?));
+    let upkeep = Upkeep { node: node.clone(), link, part_bytes, candidate };
     for (name, work) in
         [("bucket-watch", Upkeep::watch as fn(&Upkeep)), ("bucket-backup", Upkeep::lead)]
     {
@@ -154,9 +157,9 @@ impl Upkeep {
     ) -> Result<BucketState, (BucketState, String)> {
         let bucket = &self.link.bucket;
         let away = if before == BucketState::Unproven { before } else { BucketState::Away };
-        let mut own = claims::list(bucket).map_err(|why| (away, format!("{why:#}")))?;
-        let silent_owners = claims::silent_owners(&own, owner);
-        own.retain(|name| name.owner == owner);
+        let all = claims::list(bucket).map_err(|why| (away, format!("{why:#}")))?;
+        let silent_owners = claims::silent_owners(&all, owner);
+        let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.owner == owner);
         if !own.iter().any(ClaimName::is_home) {
             let why = format!(
                 "{bucket} has no claim of this cluster. Correct --bucket; if the bucket is lost, \
@@ -164,6 +167,10 @@ impl Upkeep {
             );
             return Err((BucketState::Unproven, why));
         }
+        // Another leader's candidate has won, and these claims would hold a restore's packs for
+        // ever. After a failure, the next check tries again.
+        let mut needless = others.iter().filter(|it| it.owner == self.candidate);
+        let _ = needless.try_for_each(|it| bucket.delete(&it.object()));
         let newest = own.iter().rfind(|name| name.is_backup()).map_or(0, |name| name.made_at_ms);
         let mut health = self.link.health();
         (health.is_ready, health.failed_check, health.silent_owners) = (true, None, silent_owners);
@@ -173,7 +180,7 @@ impl Upkeep {
 
     fn lead(&self) {
         host::lower_thread_priority();
-        let (mut last, mut failures, mut told, mut drawn) = (None::<Instant>, 0, None, None);
+        let (mut last, mut failures, mut told, mut has_claimed) = (None::<Instant>, 0, None, false);
         loop {
             let facts = self.next_facts();
             let interval = Duration::from_millis(facts.config.backup_ms as u64);
@@ -186,7 +193,7 @@ impl Upkeep {
             }
             let (began, is_ready) = (Instant::now(), self.link.health().is_ready);
             let done = match facts.owner {
-                None => self.draw_owner(&mut drawn).map(|()| None),
+                None => self.propose_owner(&mut has_claimed).map(|()| None),
                 Some(owner) if is_ready => self.round(owner, &facts).map(|()| Some(began)),
                 Some(_) => continue,
             };
@@ -216,8 +223,8 @@ impl Upkeep {
     }
 
     /// Writes the first claim of a new or a restored cluster, and then proposes its owner.
-    fn draw_owner(&self, drawn: &mut Option<u64>) -> Result<()> {
-        if drawn.is_none() {
+    fn propose_owner(&self, has_claimed: &mut bool) -> Result<()> {
+        if !*has_claimed {
             let (bucket, (_, claim)) = (&self.link.bucket, self.survey()?.claim()?);
             if claim.packs().next().is_some() {
                 let objects = collector::objects(bucket)?;
@@ -226,11 +233,10 @@ impl Upkeep {
                     "{bucket} has none of this cluster's packs: correct --bucket"
                 );
             }
-            let name = ClaimName::new(u64::from_ne_bytes(random()?), CLUSTER)?;
-            name.write(bucket, &claim)?;
-            *drawn = Some(name.owner);
+            ClaimName::new(self.candidate, CLUSTER)?.write(bucket, &claim)?;
+            *has_claimed = true;
         }
-        drawn.iter().for_each(|owner| tell(&self.node.shards[0], BucketEvent::NewOwner(*owner)));
+        tell(&self.node.shards[0], BucketEvent::NewOwner(self.candidate));
         Ok(())
     }
 
