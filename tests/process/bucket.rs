@@ -170,6 +170,26 @@ fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_
 }
 
 #[test]
+fn an_automatic_backup_that_was_cut_off_holds_no_pack_beyond_the_grace_time() {
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.interval.ms=500ms hutong.bucket.grace.ms=1s
+        is_backing_up() { ls bucket/claims | grep -E 'attempt|begun'; }
+        set +x
+        until kill -STOP $node; is_backing_up; do kill -CONT $node; sleep 0.01; done
+        stop
+        serve --bucket "$store"
+        hutong topic create events "${tiered[@]}"
+        hutong produce events <sent
+        await is_freed
+        hutong topic delete events
+        has_no_pack() { [[ -z $(compgen -G 'bucket/*/0/*') ]]; }
+        await has_no_pack
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
 fn a_copy_of_the_data_directory_deletes_no_pack_of_its_original() {
     let script = r#"
         serve --bucket "$store"

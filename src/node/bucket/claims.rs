@@ -16,8 +16,9 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 /// The kinds of claims. That of a running cluster holds all that it may still add.
 pub const CLUSTER: &str = "cluster";
-/// A backup that is being made, by a command or by the cluster.
+/// A backup that a command is making, and one that the cluster is.
 pub const BEGUN: &str = "begun";
+pub const ATTEMPT: &str = "attempt";
 /// A backup that a command has made, and one that the cluster has.
 pub const BACKUP: &str = "backup";
 pub const AUTOMATIC: &str = "automatic";
@@ -243,7 +244,7 @@ impl Needs {
             );
         }
         self.parts.extend(claim.parts().map(|part| part.name.clone()));
-        self.folders.extend((name.kind == BEGUN).then(|| name.folder()));
+        self.folders.extend(matches!(&*name.kind, BEGUN | ATTEMPT).then(|| name.folder()));
     }
 
     /// Whether an object must stay.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail, ensure};
 
 use crate::bucket::claims::{
-    self, AUTOMATIC, BEGUN, CLUSTER, Claim, ClaimName, Needs, Objects, SPLIT,
+    self, ATTEMPT, AUTOMATIC, BEGUN, CLUSTER, Claim, ClaimName, Needs, Objects, SPLIT,
 };
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::packs::Name;
@@ -17,7 +17,8 @@ use hutong_core::packs::Name;
 /// How often the claims are listed, until they are twice the same.
 const LISTINGS_MAX: usize = 10;
 
-/// A backup may take this long, however short the grace time is.
+/// A command's backup may take this long, however short the grace time is. The cluster's own needs
+/// no such time, since its thread only collects afterwards.
 const BEGUN_MS_MIN: i64 = 86_400_000;
 
 /// The owner of an object, if it has the name of a pack, an index or a part.
@@ -100,7 +101,7 @@ pub(crate) fn expire(
     let last = automatic.max_by_key(|name| (name.owner == newest.owner, name.stored_at_ms));
     for name in all.iter().filter(|name| Some(*name) != last) {
         let kept_ms = match name.kind.as_str() {
-            CLUSTER | AUTOMATIC | SPLIT => grace_ms,
+            CLUSTER | ATTEMPT | AUTOMATIC | SPLIT => grace_ms,
             BEGUN => grace_ms.max(BEGUN_MS_MIN),
             _ => continue,
         };

@@ -20,7 +20,9 @@ use crate::backup::parts::Uploader;
 use crate::backup::scratch::Scratch;
 use crate::backup::source::path_of;
 use crate::backup::target::{Final, Target};
-use crate::bucket::claims::{self, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, Objects, now_ms};
+use crate::bucket::claims::{
+    self, ATTEMPT, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, Objects, now_ms,
+};
 use crate::bucket::collector;
 use crate::data_dir::{group_files, random};
 use crate::disk::budget::DiskBudget;
@@ -142,7 +144,8 @@ pub(crate) fn make(
         owner.or(last.as_ref().map(|it| it.name.owner)).unwrap_or(u64::from_ne_bytes(random()?));
     let is_home = all.iter().any(|it| it.owner == owner && it.is_home());
     first.files = last.iter().flat_map(|it| it.claim.files.clone()).collect();
-    let begun = ClaimName::new(owner, BEGUN)?;
+    let is_automatic = matches!(order.who, Who::Node(_));
+    let begun = ClaimName::new(owner, if is_automatic { ATTEMPT } else { BEGUN })?;
     begun.write(place, &first)?;
     let is_there =
         |name: &ClaimName| claims::list(place).map(|all| all.iter().any(|it| it.text == name.text));
@@ -158,7 +161,7 @@ pub(crate) fn make(
             copy_packs(order, &claim, &collector::objects(place)?)?;
         }
         claim.contents = Some(serde_json::to_value(&contents)?);
-        let kind = if matches!(order.who, Who::Node(_)) { AUTOMATIC } else { BACKUP };
+        let kind = if is_automatic { AUTOMATIC } else { BACKUP };
         let name = ClaimName::of(owner, contents.made_at_ms, kind, begun.random);
         name.write(place, &claim)?;
         if !is_there(&begun)? {
