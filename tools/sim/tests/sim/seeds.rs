@@ -85,7 +85,7 @@ fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
 #[test]
 #[ignore = "rare events take many seeds; tests/full runs it"]
 fn seeds_do_everything_to_dense_files() {
-    pass_and_count(nodes(3), &[2, 3, 9, 103, 616], 60, |it| {
+    pass_and_count(nodes(3), &[2, 3, 9, 103, 158, 616], 60, |it| {
         it.dense.named().chain([(it.counts.reliefs, "offers to full disks")])
     });
 }
