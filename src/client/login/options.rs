@@ -34,8 +34,8 @@ pub struct LoginArgs {
     /// Log in as this user [env: HUTONG_USER]
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME")]
     user: Option<String>,
-    /// The file with that user's password; without it, the password is HUTONG_PASSWORD or is asked
-    /// for
+    /// The file with that user's password; without it, the password is HUTONG_PASSWORD, is in the
+    /// file HUTONG_PASSWORD_FILE, or is asked for
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER [default: SCRAM-SHA-256]
@@ -86,8 +86,12 @@ impl LoginArgs {
         args.add_tls(&mut settings)?;
         args.add_sasl(&mut settings)?;
         if let Some(sasl) = settings.sasl.as_mut().filter(|sasl| sasl.password.is_none()) {
-            let password = variable("HUTONG_PASSWORD");
-            sasl.password = password.map(|password| Secret::new(password.into_encoded_bytes()));
+            if let Some(password) = variable("HUTONG_PASSWORD") {
+                sasl.password = Some(Secret::new(password.into_encoded_bytes()));
+            } else if let Some(file) = variable("HUTONG_PASSWORD_FILE") {
+                let read = secret_file::read_password(file.as_ref()).map_err(Error::msg);
+                sasl.password = Some(read.context("HUTONG_PASSWORD_FILE")?);
+            }
         }
         Ok(settings)
     }

@@ -134,8 +134,12 @@ fn options_count_before_the_file_and_the_file_before_variables() {
     let text = format!("\u{feff}{SASL}sasl.username=filed\r\nsasl.password=filed\r\n");
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let (file, password) = (Saved::new("properties", utf16), Saved::new("password", "typed\r\n"));
-    let variable =
-        |name: &str| matches!(name, "HUTONG_USER" | "HUTONG_PASSWORD").then(|| "set".into());
+    let mounted = Saved::new("mounted", "mounted\n");
+    let with_file = |name: &str| (name == "HUTONG_PASSWORD_FILE").then(|| mounted.path().into());
+    let variable = |name: &str| match name {
+        "HUTONG_USER" | "HUTONG_PASSWORD" => Some("set".into()),
+        _ => with_file(name),
+    };
     for (options, message) in [
         (&[][..], "\0set\0set"),
         (&["--user", "typed", "--password-file", password.path()], "\0typed\0typed"),
@@ -146,6 +150,9 @@ fn options_count_before_the_file_and_the_file_before_variables() {
         let login = tool.login.settings(variable).unwrap().into_login().unwrap();
         assert_eq!(first_message(&login), message);
     }
+    let tool = Tool::parse_from(["tool", "--sasl-mechanism", "plain", "--user", "typed"]);
+    let login = tool.login.settings(with_file).unwrap().into_login().unwrap();
+    assert_eq!(first_message(&login), "\0typed\0mounted");
 }
 
 #[test]
