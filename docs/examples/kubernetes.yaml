@@ -174,9 +174,7 @@ spec:
             - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
-            - name: HUTONG_PASSWORD
-              valueFrom:
-                secretKeyRef: {name: hutong-admin, key: password}
+            - {name: HUTONG_PASSWORD_FILE, value: /etc/hutong/admin/password}
           args:
             - serve
             - --node-id=$(NODE)
@@ -272,7 +270,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: hutong-setup-27f54dca
+  name: hutong-setup-ba047c2d
   namespace: "hutong"
   labels:
     app.kubernetes.io/name: hutong
@@ -310,12 +308,11 @@ spec:
             - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
-            - name: HUTONG_PASSWORD
-              valueFrom:
-                secretKeyRef: {name: hutong-admin, key: password}
+            - {name: HUTONG_PASSWORD_FILE, value: /etc/hutong/admin/password}
           volumeMounts:
             - {name: work, mountPath: /work}
             - {name: tls, mountPath: /etc/hutong/tls}
+            - {name: admin, mountPath: /etc/hutong/admin}
       initContainers:
         - name: cluster
           args: ["cluster","grow","$(PEERS)","--wait=86400"]
@@ -329,13 +326,14 @@ spec:
             - {name: HUTONG_BOOTSTRAP, value: "hutong-0.hutong.hutong.svc:9092,hutong.hutong.svc:9092"}
             - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
             - {name: HUTONG_USER, value: admin}
-            - name: HUTONG_PASSWORD
-              valueFrom:
-                secretKeyRef: {name: hutong-admin, key: password}
+            - {name: HUTONG_PASSWORD_FILE, value: /etc/hutong/admin/password}
           volumeMounts:
             - {name: work, mountPath: /work}
             - {name: tls, mountPath: /etc/hutong/tls}
+            - {name: admin, mountPath: /etc/hutong/admin}
       volumes:
         - {"emptyDir":{},"name":"work"}
         - name: tls
           secret: {secretName: hutong-tls, items: [{key: ca.crt, path: ca.crt}]}
+        - name: admin
+          secret: {secretName: hutong-admin, defaultMode: 0440}

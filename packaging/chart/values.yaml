@@ -37,6 +37,8 @@ secrets:
   peer: ""
   # The `password` of the super user admin. Jobs log in with it, so change it in the cluster first, and then here.
   admin: ""
+# For a lost password. Commands in a pod then need no login, and no job checks, grows or applies anything.
+rescue: false
 
 # Copies on one machine would fail together. Turn this off to try the chart on one.
 onePodPerMachine: true
@@ -44,6 +46,7 @@ onePodPerMachine: true
 # machines. Kubernetes must copy it to the pods (PodTopologyLabelsAdmission).
 zoneLabel: ""
 nodeSelector: {}
+priorityClassName: ""
 tolerations: []
 podLabels: {}
 podAnnotations: {}

@@ -88,7 +88,7 @@ END
 
 make_volumes() {
     local number
-    for number in {1..24}; do
+    for number in {1..32}; do
         mkdir "volume-$number"
         cat <<END
 ---

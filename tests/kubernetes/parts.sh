@@ -35,6 +35,13 @@ end_load() {
     tail -n 12 load.log
 }
 
+# With --wait, Helm 4.2 at times fails at once because the pods are still ending.
+uninstall() {
+    helm uninstall "$name"
+    eventually prints '' kubectl get pods --output name \
+        --selector "app.kubernetes.io/instance=$name,app.kubernetes.io/component=node"
+}
+
 lose_volume() {
     kubectl delete "pvc/data-$name-$1" "pod/$name-$1"
     eventually says "hutong cluster remove $1" kubectl logs "$name-$1"
@@ -43,6 +50,15 @@ lose_volume() {
 as_alice() {
     timeout 120 kcat -b hutong.shop.svc:9092 -X security.protocol=SASL_SSL -X ssl.ca.location=hutong.ca \
         -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=alice -X "sasl.password=$(<alice.password)" "$@"
+}
+
+# own_secret KIND: a secret with a certificate of a new CA. It and the chart's secret trust both CAs.
+own_secret() {
+    "$HUTONG_BIN" cert create-ca "$1"
+    "$HUTONG_BIN" cert create-node "$1" --host "$name.shop.svc,*.$name.shop.svc"
+    secret "$1" ca.crt | cat - "$1/ca.crt" >both.crt
+    kubectl patch secret "$name-$1" --patch '{"data": {"ca.crt": "'"$(base64 -w 0 both.crt)"'"}}'
+    kubectl create secret generic "own-$1" --from-file={ca.crt=both.crt,tls.crt="$1/node.crt",tls.key="$1/node.key"}
 }
 
 evict() {
@@ -66,7 +82,7 @@ test_page() {
     helm template hutong packaging/chart --show-only templates/setup.yaml --set 'apply.delete={topics}' \
         --set-literal 'apply.file=[topics.old]' | kubectl create --filename - --output name >outdated
     kubectl wait --for condition=Failed "$(grep job outdated)" --timeout 240s
-    says "/work/apply-" kubectl logs -l job-name --all-containers
+    says "/work/apply-" kubectl logs -l job-name --all-containers --prefix --ignore-errors
     in_pod topic describe shop.orders >/dev/null
     step "page: five nodes, and then four"
     as_written 3
@@ -96,6 +112,30 @@ test_page() {
     helm uninstall hutong $name
 }
 
+test_secrets() {
+    name=hutong
+    step "secrets: a new install on the old volumes, with another password that ends with a newline"
+    kubectl delete pvc --selector app.kubernetes.io/instance=hutong
+    as_written 1
+    echo kept | kubectl exec -i hutong-0 -- hutong produce kept
+    uninstall
+    kubectl delete secret hutong-admin
+    kubectl create secret generic hutong-admin --from-literal=$'password=p@$$ "w\n'
+    refused 'Job' helm install hutong packaging/chart -f values.yaml --wait --wait-for-jobs
+    says 'login .* is refused' kubectl logs -l job-name --all-containers --prefix --ignore-errors
+    as_written 9
+    prints kept in_pod consume kept --until-end
+    refused 'Connection refused' in_pod topic list --command-config /dev/null --bootstrap 127.0.0.1:19092
+    step "secrets: certificates of other CAs"
+    own_secret tls
+    own_secret peer
+    for pod in 0 1 2; do eventually says 'reloaded the certificates' kubectl logs "hutong-$pod"; done
+    deploy --set secrets.tls=own-tls,secrets.peer=own-peer
+    has_nodes 3
+    prints kept in_pod consume kept --until-end
+    helm uninstall hutong
+}
+
 test_life() {
     local revision
     name=old-hutong
@@ -120,7 +160,7 @@ test_life() {
     says 'log.retention.ms +259200000 ' in_pod cluster config list
     end_load
     step "life: a new install on the old volumes, and a backup"
-    helm uninstall $name --wait --cascade foreground
+    uninstall
     kubectl create --filename - <<<'{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
     deploy --set replicas=5,backup.claim=backups
@@ -158,7 +198,7 @@ test_bucket() {
     kubectl wait --for condition=Complete job/packs --timeout 240s
     "$HUTONG_BIN" cluster verify "file://$work/$(kubectl get pvc packs --output 'jsonpath={.spec.volumeName}')"
     step "bucket: all volumes are lost"
-    helm uninstall hutong --wait --cascade foreground
+    uninstall
     kubectl delete pvc --selector app.kubernetes.io/instance=hutong
     OWNER=$("$HUTONG_BIN" bucket status "$BUCKET" --json | jq -r '.owners[0].owner')
     as_written 8

@@ -34,7 +34,7 @@ each = $(foreach client,$3,$(call script,$1-$(client),$2 --only $(client)))
 
 $(call script,packages,tests/packages deb rpm tar image static)
 $(call script,packages-examples,tests/packages settings mirror compose testcontainers)
-$(foreach part,page life bucket,$(call step,kubernetes-$(part),$(both),tests/kubernetes/run $(part)))
+$(foreach part,page secrets life bucket,$(call step,kubernetes-$(part),$(both),tests/kubernetes/run $(part)))
 $(call step,packages-tools,$(both),tests/packages tools)
 $(foreach store,garage seaweedfs azurite,$(call script,bucket-$(store),tests/bucket/run $(store)))
 $(call script,browser,tests/browser/run)

@@ -4,7 +4,7 @@
 enableServiceLinks: false
 securityContext:
   {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
 {{- if $value }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
@@ -24,9 +24,8 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 {{- if not .Values.open }}
 - {name: HUTONG_SSL_CA, value: /etc/hutong/tls/ca.crt}
 - {name: HUTONG_USER, value: admin}
-- name: HUTONG_PASSWORD
-  valueFrom:
-    secretKeyRef: {name: {{ include "hutong.secret" (list . "admin") }}, key: password}
+{{- /* Unlike a variable, the file follows its secret, and may end with a newline. */}}
+- {name: HUTONG_PASSWORD_FILE, value: /etc/hutong/admin/password}
 {{- end }}
 {{- end }}
 
@@ -98,6 +97,7 @@ resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
         {{- if $bucket }}{{ include "hutong.bucketMounts" $root | nindent 8 }}{{ end }}
         {{- if not $root.Values.open }}
         - {name: tls, mountPath: /etc/hutong/tls}
+        - {name: admin, mountPath: /etc/hutong/admin}
         {{- end }}
     {{- end }}
   {{- end }}
@@ -108,5 +108,7 @@ resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
     {{- if not $root.Values.open }}
     - name: tls
       secret: {secretName: {{ include "hutong.secret" (list $root "tls") }}, items: [{key: ca.crt, path: ca.crt}]}
+    - name: admin
+      secret: {secretName: {{ include "hutong.secret" (list $root "admin") }}, defaultMode: 0440}
     {{- end }}
 {{- end }}

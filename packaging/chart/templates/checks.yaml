@@ -1,3 +1,4 @@
+{{- if not .Values.rescue -}}
 # Refuses to take pods away whose nodes still belong to the cluster.
 apiVersion: batch/v1
 kind: Job
@@ -14,6 +15,7 @@ spec:
     {{- $check := list "cluster" "grow" "--check" (include "hutong.peers" .) }}
     {{- include "hutong.commands" (dict "root" . "commands" (list $check)) | nindent 4 }}
 ---
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 {{ include "hutong.metadata" (list . "-test") }}

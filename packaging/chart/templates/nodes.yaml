@@ -2,6 +2,8 @@
 {{- $host := print $name "-$(NODE)." }}
 {{- $outside := .Values.outside.domain }}
 {{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
+{{- $rescue := .Values.rescue }}
+{{- if and $rescue .Values.open }}{{ fail "rescue is for a lost password, and an open node has none" }}{{ end }}
 {{- $bucket := .Values.bucket }}
 {{- if and (not $bucket.url) (or $bucket.secret $bucket.restore) }}{{ fail "bucket.secret and bucket.restore need bucket.url" }}{{ end }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
@@ -98,7 +100,11 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}
             {{- end }}
+            {{- if $rescue }}
+            - {name: HUTONG_BOOTSTRAP, value: "127.0.0.1:19092"}
+            {{- else }}
             {{- include "hutong.login" . | nindent 12 }}
+            {{- end }}
           args:
             - serve
             - --node-id=$(NODE)
@@ -108,6 +114,7 @@ spec:
             - --shards={{ .Values.shards }}
             - --metrics=0.0.0.0:9644
             - --listeners=INSIDE://0.0.0.0:9092{{ if $outside }},OUTSIDE://0.0.0.0:9443{{ end }}
+              {{- if $rescue }},PLAINTEXT://127.0.0.1:19092{{ end }}
             - --advertised-listeners=INSIDE://{{ $host }}{{ include "hutong.domain" . }}:9092
               {{- if $outside }},OUTSIDE://s{shard}.{{ $host }}{{ $outside }}:{{ .Values.outside.port }}{{ end }}
             {{- if .Values.open }}
@@ -122,6 +129,9 @@ spec:
             - --peer-ca=/etc/hutong/peer/ca.crt
             - --bootstrap-user=admin
             - --bootstrap-password-file=/etc/hutong/admin/password
+            {{- end }}
+            {{- if $rescue }}
+            - --super-users=User:ANONYMOUS
             {{- end }}
             {{- if .Values.zoneLabel }}
             - --rack=$(ZONE)

@@ -1,3 +1,4 @@
+{{- if not .Values.rescue }}
 {{- $commands := list (list "cluster" "grow" "$(PEERS)" "--wait=86400") }}
 {{- if not .Values.open }}{{ $commands = append $commands (list "acl" "enable") }}{{ end }}
 {{- $volume := dict }}
@@ -27,3 +28,4 @@ spec:
   podFailurePolicy: {rules: [{action: FailJob, onExitCodes: {operator: In, values: [2]}}]}
   template:
     {{- $pod | nindent 4 }}
+{{- end }}
