@@ -61,17 +61,25 @@ pub fn needs(bucket: &Bucket) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>)> 
     bail!("the claims in {bucket} keep changing: try again")
 }
 
-/// Fails unless the owner's earlier claims can be of the cluster that has just written `own`.
+/// Fails unless the owner's other claims can be of the cluster that has just written `own`.
 ///
 /// A copy of data directories has the same owner, and would delete the packs of its original while
 /// that is down. A proof of that is noted in the bucket, since it goes when either drops the pack.
-pub(crate) fn check_alone(bucket: &Bucket, owner: u64, own: &Claim) -> Result<()> {
+///
+/// `before` was listed before the shards were asked for `own`. A claim that came later may be ahead
+/// of it, since another node may have begun to lead group 0 during the backup.
+pub(crate) fn check_alone(
+    bucket: &Bucket,
+    owner: u64,
+    own: &Claim,
+    before: &[ClaimName],
+) -> Result<()> {
     let (all, mut is_behind) = (claims::list(bucket)?, false);
     let mut is_split = claims::since_adoption(&all, owner).any(|name| name.kind == SPLIT);
     for name in claims::since_adoption(&all, owner).filter(|name| name.kind == CLUSTER) {
-        let Some(earlier) = (!is_split).then(|| name.read(bucket)).transpose()? else { break };
-        is_behind |= earlier.is_ahead_of(own);
-        if earlier.contradicts(own) {
+        let Some(other) = (!is_split).then(|| name.read(bucket)).transpose()? else { break };
+        is_behind |= other.is_ahead_of(own) && before.iter().any(|it| it.text == name.text);
+        if other.contradicts(own) {
             ClaimName::new(owner, SPLIT)?.write(bucket, &Claim::default())?;
             is_split = true;
         }
@@ -126,4 +134,31 @@ pub(crate) fn collect(bucket: &Bucket, own: &ClaimName, objects: &Objects) -> Re
     Ok(ours
         .filter(|it| !needs.values().any(|needs| needs.has(it)))
         .try_for_each(|it| bucket.delete(it))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_bucket::{Address, Options};
+
+    #[test]
+    fn only_an_earlier_claim_with_a_higher_number_is_that_of_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let address = format!("file://{}", dir.path().display());
+        let bucket = Bucket::open(&Address::parse(&address, &Options::default()).unwrap()).unwrap();
+        let write = |next| {
+            let mut claim = Claim::default();
+            claim.next = Some([(1, next)].into());
+            ClaimName::new(7, CLUSTER).unwrap().write(&bucket, &claim).unwrap();
+            claim
+        };
+        write(4);
+        let (before, own) = (claims::list(&bucket).unwrap(), write(5));
+        write(6);
+        check_alone(&bucket, 7, &own, &before).unwrap();
+
+        let (before, own) = (claims::list(&bucket).unwrap(), write(5));
+        let refusal = check_alone(&bucket, 7, &own, &before).unwrap_err();
+        assert!(refusal.to_string().contains("a copy of this cluster"), "{refusal}");
+    }
 }

@@ -242,7 +242,8 @@ impl Upkeep {
 
     fn round(&self, owner: u64, facts: &BucketFacts) -> Result<()> {
         let (bucket, config) = (&self.link.bucket, facts.config);
-        let is_home = claims::list(bucket)?.iter().any(|it| it.owner == owner && it.is_home());
+        let before = claims::list(bucket)?;
+        let is_home = before.iter().any(|it| it.owner == owner && it.is_home());
         ensure!(is_home, "{bucket} has lost the claims of this cluster");
         let found = self.survey()?;
         let (name, (_, claim)) = (ClaimName::new(owner, CLUSTER)?, found.claim()?);
@@ -261,7 +262,7 @@ impl Upkeep {
             for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
                 found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
             }
-            collector::check_alone(bucket, owner, &claim)?;
+            collector::check_alone(bucket, owner, &claim, &before)?;
             collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
             collector::collect(bucket, &name, &objects)
         };
