@@ -45,7 +45,7 @@ fn a_balance_waits_for_its_level_and_shows_what_it_moves() {
     let all = nodes.all[0].address();
     assert!(refused(&all, &["balance"]).contains("raise it with 'hutong cluster upgrade'"));
     changed(&all, &["transfer", "1", "1", "--wait", "0"]);
-    wait_until("the level rises", LONG_PATIENCE, || cluster(&all, &["upgrade"]).is_ok());
+    crate::upgrade::raise_level(&all);
     let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
                  1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
     let shown = changed(&all, &["balance", "--dry-run"]);

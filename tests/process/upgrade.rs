@@ -21,6 +21,33 @@ fn facts(data_dir: &Path) -> Value {
     serde_json::from_slice(&fs::read(data_dir.join("hutong.json")).unwrap()).unwrap()
 }
 
+/// Runs `hutong cluster upgrade` on nodes that may have just started. Only the timeout for a slow
+/// disk may make it fail.
+pub fn raise_level(bootstrap: &str) {
+    wait_until("the level rises", LONG_PATIENCE, || {
+        let ran = ask(bootstrap, "cluster upgrade");
+        let is_late = ran.err.contains("haven't marked their data directories in time");
+        if !is_late {
+            ran.expect(0, "the cluster is at level 4 now");
+        }
+        !is_late
+    });
+}
+
+#[test]
+fn the_level_rises_while_the_leader_of_group_0_is_moved() {
+    let nodes = Nodes::start(3, &["--cluster-level", "3"]);
+    let all = nodes.bootstrap();
+    std::thread::scope(|scope| {
+        for node in ["2", "3"] {
+            let line = format!("cluster transfer 0 {node} --wait 0");
+            let all = &all;
+            scope.spawn(move || ask(all, &line));
+        }
+        raise_level(&all);
+    });
+}
+
 #[test]
 fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_there() {
     let mut nodes = Nodes::start(3, &["--cluster-level", "1"]);
@@ -39,11 +66,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     nodes.all[2].kill();
     ask(&all, "cluster upgrade").expect(1, "node 3 can't be reached");
     nodes.all[2].restart();
-    // The upgrade fails until the restarted node is connected to all others.
-    wait_until("the level rises", LONG_PATIENCE, || {
-        let ran = ask(&all, "cluster upgrade");
-        ran.is_ok() && ran.out.contains("the cluster is at level 4")
-    });
+    raise_level(&all);
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
         assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(4)));

@@ -4,7 +4,7 @@
 use anyhow::{Context, anyhow};
 use clap::Args;
 
-use super::change::{Cluster, PAUSE, WaitArgs, repeated};
+use super::change::{Cluster, PASSING, PAUSE, WaitArgs, repeated};
 use super::found::Found;
 use crate::cli::output::{plural, print, table};
 use hutong_core::metadata::layout::{Layout, NodeState, balance};
@@ -40,7 +40,7 @@ struct Plan {
 impl Cluster<'_> {
     /// `hutong cluster balance`.
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
-        let Some(plan) = repeated(PAUSE, || self.begin_balance(args.dry_run))? else {
+        let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? else {
             return Ok(());
         };
         self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))

@@ -28,6 +28,10 @@ use hutong_protocol::model::units::seconds;
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 /// How often a change is repeated if others overtake it, or an election is under way.
 const REPEATS_MAX: usize = 10;
+/// The refusals after which a change of the layout is repeated, since it has had no effect. Nodes
+/// change the layout, too, when they first meet each other. And a node can't tell an election from
+/// a lost majority before the election is over.
+pub(super) const PASSING: &[&str] = &[OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
 
 /// How long to wait for the effects of a change.
 #[derive(Clone, Copy, Debug, Args)]
@@ -320,7 +324,7 @@ impl Cluster<'_> {
     /// Makes a change.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
-        repeated(PAUSE, || self.ask(&question))
+        repeated(PAUSE, PASSING, || self.ask(&question))
     }
 
     /// Sends the question to the first node that answers.
@@ -372,15 +376,12 @@ impl Cluster<'_> {
     }
 }
 
-/// Asks again after a refusal that may pass in a moment. Such a change has had no effect, and a
-/// node checks it anew.
+/// Asks again after a refusal that may pass in a moment: one that has words of `passing`.
 pub(super) fn repeated<T>(
     pause: Duration,
+    passing: &[&str],
     mut ask: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    // Nodes change the layout, too, when they first meet each other. And a node can't tell an
-    // election from a lost majority before the election is over.
-    let passing = [OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
     for _ in 0..REPEATS_MAX {
         match ask() {
             Err(error) if passing.iter().any(|it| error.to_string().contains(it)) => {
@@ -404,7 +405,7 @@ mod tests {
     /// The outcome and the number of questions, if a node first refuses so many times.
     fn after(refusals: usize, why: &str) -> (Result<(), String>, usize) {
         let mut asked = 0;
-        let outcome = repeated(Duration::ZERO, || {
+        let outcome = repeated(Duration::ZERO, PASSING, || {
             asked += 1;
             if asked > refusals { Ok(()) } else { bail!("{why}") }
         });

@@ -1,17 +1,20 @@
 //! `hutong cluster upgrade`: raises the level of a cluster whose nodes have all been upgraded.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 
-use super::change::Cluster;
+use super::change::{Cluster, PAUSE, repeated};
 use super::found::Found;
 use crate::cli::complain;
 use crate::cli::output::print;
+use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The group whose leader decides on the level.
 const CATALOG_GROUP: i32 = 0;
+const NO_LEADER: &str =
+    "group 0, which decides on the level, has no leader: see 'hutong cluster status'";
 
 #[derive(Debug, Args)]
 #[command(
@@ -46,24 +49,20 @@ impl Cluster<'_> {
                 "the cluster is at level {level}, the newest that its nodes know\n"
             ));
         };
-        let (_, leader) = found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(
-            "group 0, which decides on the level, has no leader: see 'hutong cluster status'",
-        )?;
-        let node = found.nodes.iter().find(|node| node.id == leader.node);
-        let node = node.context("nobody knows where the leader of group 0 is")?;
-        // An earlier release doesn't understand the question.
-        if node.program.as_ref().is_some_and(|program| program.level < to) {
-            let why = found.next_level().unwrap_or_default();
-            bail!("the cluster stays at level {level}: {why}");
+        // A level that is reached already is accepted again, so an unknown outcome may be repeated.
+        let mut passing = vec![OVERTAKEN, NO_LEADER, "has no controller"];
+        // Nodes that have just started answer this command before they have met each other.
+        if found.nodes.iter().all(|node| node.problem.is_none()) {
+            passing.push("can't be reached");
         }
-        match self.open(&node.address)?.visit(Visit::Raise { to })? {
-            Ok(_) => print(&format!(
-                "the cluster is at level {to} now: its nodes can't go back to a release before \
-                 {}\n",
-                to.release()
-            ))?,
-            Err(why) => bail!("{why}"),
-        }
+        let mut first = Some(found);
+        repeated(PAUSE, &passing, || {
+            self.raise(&first.take().map_or_else(|| self.look(), Ok)?, level, to)
+        })?;
+        print(&format!(
+            "the cluster is at level {to} now: its nodes can't go back to a release before {}\n",
+            to.release()
+        ))?;
         if level < FeatureLevel::BUCKETS && to >= FeatureLevel::BUCKETS {
             match self.tiered_topics() {
                 Ok(sentence) => sentence.map_or(Ok(()), |it| print(&it))?,
@@ -71,6 +70,20 @@ impl Cluster<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Asks the leader of group 0 for the next level.
+    fn raise(&self, found: &Found, level: FeatureLevel, to: FeatureLevel) -> anyhow::Result<()> {
+        let (_, leader) =
+            found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
+        let node = found.nodes.iter().find(|node| node.id == leader.node);
+        let node = node.context("nobody knows where the leader of group 0 is")?;
+        // An earlier release doesn't understand the question.
+        if node.program.as_ref().is_some_and(|program| program.level < to) {
+            let why = found.next_level().unwrap_or_default();
+            bail!("the cluster stays at level {level}: {why}");
+        }
+        self.open(&node.address)?.visit(Visit::Raise { to })?.map(drop).map_err(|why| anyhow!(why))
     }
 }
 

@@ -6,7 +6,7 @@ use super::stream::{COMPACTED, Client, SEGMENT, Stream};
 use super::{PATIENCE, assert_whole};
 use crate::broker::Broker;
 use crate::nodes::bootstrap_of;
-use crate::program::{ask, hutong};
+use crate::program::hutong;
 use crate::released::{check, lone_node_of_ff60e78, three_nodes_of_ff60e78};
 use crate::waiting::wait_until;
 
@@ -28,7 +28,7 @@ fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
         assert_eq!((dense(node), first_segment(node)), (vec![], 0));
     }
 
-    wait_until("the level rises", PATIENCE, || ask(&all, "cluster upgrade").is_ok());
+    crate::upgrade::raise_level(&all);
     wait_until("the policy changes", PATIENCE, || hutong(&alter).is_ok());
     nodes.iter().for_each(|node| wait_until_trimmed(node, 1));
     keyed.wait_until_compacted(client);
