@@ -4,6 +4,11 @@
 {{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
 {{- $rescue := .Values.rescue }}
 {{- if and $rescue .Values.open }}{{ fail "rescue is for a lost password, and an open node has none" }}{{ end }}
+{{- $serve := .Values.serve | default dict | deepCopy }}
+{{- if $rescue }}
+{{- $_ := list (get $serve "super-users") "User:ANONYMOUS" | compact | join ";" | set $serve "super-users" }}
+{{- end }}
+{{- if and .Values.zoneLabel $serve.rack }}{{ fail "zoneLabel names the rack: leave serve.rack out" }}{{ end }}
 {{- $bucket := .Values.bucket }}
 {{- if and (not $bucket.url) (or $bucket.secret $bucket.restore) }}{{ fail "bucket.secret and bucket.restore need bucket.url" }}{{ end }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
@@ -130,16 +135,13 @@ spec:
             - --bootstrap-user=admin
             - --bootstrap-password-file=/etc/hutong/admin/password
             {{- end }}
-            {{- if $rescue }}
-            - --super-users=User:ANONYMOUS
-            {{- end }}
             {{- if .Values.zoneLabel }}
             - --rack=$(ZONE)
             {{- end }}
             {{- with $bucket.url }}
             - {{ print "--bucket=" . | quote }}
             {{- end }}
-            {{- range $option, $value := .Values.serve }}
+            {{- range $option, $value := $serve }}
             {{- if kindIs "invalid" $value }}{{ continue }}{{ end }}
             {{- /* Only JSON writes a large number without an exponent. */}}
             - {{ print "--" $option "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
