@@ -76,7 +76,7 @@ $(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
 # --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.
 hundred = $(shell first=$$(($(FIRST_SEED) + $(or $2,0) + 100 * ($1 - 1))); echo $$first..$$((first + 100)))
 seeds = $(foreach n,$(shell seq $2),\
-    $(call step,seeds-$1-$n,build-simulator,$(sim) --keep-going $3 --seeds $(call hundred,$n,$4)))
+    $(call step,seeds-$1-$n,build-simulator,tests/steps/seeds $(sim) --keep-going $3 --seeds $(call hundred,$n,$4)))
 
 $(call seeds,1-node,3,--nodes 1)
 $(call seeds,3-nodes,10,--nodes 3)
