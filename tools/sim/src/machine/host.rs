@@ -38,6 +38,8 @@ pub struct Host {
     /// The last time at which the disk was full. 0 if it never was.
     pub full_last: u64,
     pub full_since_start: bool,
+    /// The end of the last pause in which another node may have reported a full disk.
+    pub reads_reports_at: Option<u64>,
     pub slow_until: u64,
     /// Some operations of the disk fail until this time.
     pub failing_until: u64,

@@ -191,6 +191,9 @@ impl World {
         let until = self.now + self.random.around(mean);
         let until = until.max(self.hosts[node].paused_until);
         self.hosts[node].paused_until = until;
+        if self.may_seem_full() {
+            self.hosts[node].reads_reports_at = Some(until);
+        }
         self.trace.event(self.now, &[57, node as u64, until], || {
             format!("node {node} is paused until {:.6}", until as f64 / 1e9)
         });

@@ -30,6 +30,8 @@ const FULL_AFTERMATH: u64 = 3 * SECOND;
 /// The same for another node's full disk. That node must first ask for space again, and then report
 /// that it has some.
 const FULL_AFTERMATH_ELSEWHERE: u64 = 9 * SECOND;
+/// How long a node acts on such a report after it has read it.
+const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
 impl World {
     /// The node has sent a complete response. Returns the request that it belongs to.
@@ -162,12 +164,18 @@ impl World {
         let host = &self.hosts[node];
         // The node may still wait for a segment that it has asked for again.
         let until = host.full_last.max(host.stalled_until).max(host.slow_until);
+        host.full_since_start && self.now < until + FULL_AFTERMATH
+            || self.may_seem_full()
+            || host.reads_reports_at.is_some_and(|at| self.now < at + REPORT_AFTERMATH)
+    }
+
+    /// Whether the running nodes of a cluster may take the disk of one of them for full.
+    pub(super) fn may_seem_full(&self) -> bool {
         let elsewhere = self.hosts.iter().map(|host| match host.full_last {
             0 => 0,
             last => last.max(host.stalled_until).max(host.slow_until) + FULL_AFTERMATH_ELSEWHERE,
         });
-        host.full_since_start && self.now < until + FULL_AFTERMATH
-            || self.is_cluster() && elsewhere.max().is_some_and(|until| self.now < until)
+        self.is_cluster() && elsewhere.max().is_some_and(|until| self.now < until)
     }
 
     /// Whether a disk operation has failed since the request was sent, or whether the disk may have
