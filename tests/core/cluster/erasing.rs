@@ -2,6 +2,8 @@
 
 use crate::cluster::settled::{offsets, put, put_into};
 use hutong_core::shard::output::Output;
+use hutong_core::shard::peers::visit::Change;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -103,6 +105,48 @@ fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
     cluster.restart(2);
     cluster.run_ms(2000);
     assert_eq!(cluster.take_hanging(2).len(), 1);
+}
+
+#[test]
+fn a_member_without_a_catalog_makes_no_spare_of_a_segment_that_it_trims() {
+    const GROUP: RaftGroupId = RaftGroupId(1);
+    let mut cluster = Cluster::start_with(3, |_, config| {
+        (config.groups, config.segment_bytes) = (2, 1 << 20);
+    });
+    cluster.run_ms(3000);
+    cluster.change(0, Change::Transfer { group: GROUP, to: NodeId(0) }).unwrap();
+    cluster.run_until(|it| it.leads(0));
+    cluster.create_topic("t", 1);
+    cluster.create_topic("plain", 1);
+    cluster.configure(Some("t"), "cleanup.policy", "compact");
+    cluster.configure(None, "log.roll.ms", "1");
+    cluster.run_coarsely_ms(15_000);
+    put_into(&mut cluster, "t", "customer", Some(SECRET));
+    (0..10).for_each(|_| put_into(&mut cluster, "plain", "filler", Some(&[1; 300_000])));
+    cluster.run_coarsely_ms(15_000);
+    cluster.stop(2);
+    cluster.give_up_journal(2);
+    cluster.stall_group(2, Some(RaftGroupId(0)));
+    cluster.hang(2, |it| {
+        matches!(
+            it,
+            Output::SetErasing { group: GROUP, .. } | Output::RemoveSegment { group: GROUP, .. }
+        )
+    });
+    cluster.restart(2);
+    cluster.run_ms(2000);
+    assert_eq!(cluster.take_hanging(2).len(), 0, "a start alone costs no spares");
+    cluster.delete_records(cluster.leader(), "plain", 9);
+    cluster.run_ms(1000);
+    assert!(cluster.is_marked(2));
+    let outputs = cluster.take_hanging(2);
+    assert!(
+        matches!(
+            outputs[..],
+            [Output::SetErasing { is_on: true, .. }, Output::RemoveSegment { .. }, ..]
+        ),
+        "{outputs:?}"
+    );
 }
 
 #[test]

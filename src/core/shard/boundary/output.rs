@@ -87,7 +87,8 @@ pub enum Output<P> {
     /// a crash leaves no gap.
     RemoveSegment { group: RaftGroupId, segment: SegmentId },
     /// While this is on, the group's files are deleted as soon as they are removed, and none is
-    /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
+    /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off. It
+    /// must take effect before the group's next `RemoveSegment`.
     SetErasing { group: RaftGroupId, is_on: bool },
     /// Replace the group's checkpoint atomically. A group has one such write at a time.
     WriteCheckpoint { group: RaftGroupId, position: Position, bytes: Bytes },

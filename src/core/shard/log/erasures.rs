@@ -13,6 +13,17 @@ pub const CLOSING_FROM: FeatureLevel = FeatureLevel(3);
 /// The cluster level from which on entries have padding, and kept segments have remains.
 pub const ERASING_FROM: FeatureLevel = FeatureLevel(4);
 
+/// Whether the catalog is known to have all deadlines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// The shard starts, so its catalog may be outdated.
+    #[default]
+    Starting,
+    /// Meanwhile, a segment was removed that may have values with a deadline.
+    InDoubt,
+    Current,
+}
+
 /// A group's extract of the catalog.
 #[derive(Debug, Default)]
 pub(crate) struct Erasures {
@@ -24,10 +35,9 @@ pub(crate) struct Erasures {
     largest: Erasure,
     /// Whether a partition may have a deadline, at a level that knows deadlines.
     pub forbids_spares: bool,
-    /// Whether there may be a deadline that the catalog doesn't know of.
-    pub is_in_doubt: bool,
-    /// The catalog's version and that doubt, when the catalog was last read.
-    seen: (u64, bool),
+    pub trust: Trust,
+    /// The catalog's version and the trust in it, when it was last read.
+    seen: (u64, Trust),
 }
 
 impl Erasures {
@@ -35,16 +45,12 @@ impl Erasures {
     /// news.
     #[inline(always)]
     pub fn follow(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
-        if self.seen == (catalog.version, self.is_in_doubt) {
-            None
-        } else {
-            self.read(catalog, group)
-        }
+        if self.seen == (catalog.version, self.trust) { None } else { self.read(catalog, group) }
     }
 
     #[cold]
     fn read(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
-        self.seen = (catalog.version, self.is_in_doubt);
+        self.seen = (catalog.version, self.trust);
         let mut partitions = Vec::new();
         for topic in catalog.topics() {
             let erasure = match topic.config.compaction {
@@ -58,7 +64,7 @@ impl Erasures {
         self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();
         self.largest = largest.filter(|_| catalog.level() >= ERASING_FROM).unwrap_or_default();
-        let is_on = self.is_in_doubt
+        let is_on = self.trust == Trust::InDoubt
             || (largest == Some(Erasure::ByDeadline) && catalog.level() >= CLOSING_FROM);
         (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
     }

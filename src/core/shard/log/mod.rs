@@ -509,7 +509,7 @@ impl<P: Page> Log<P> {
     pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
         let group = self.id;
         while let Some(output) = self.journal.poll_output() {
-            outputs.push_back(match output {
+            let output = match output {
                 JournalOutput::Write { write, segment, at, page } => {
                     Output::WriteJournal { group, write, segment, at, page }
                 }
@@ -520,9 +520,11 @@ impl<P: Page> Log<P> {
                     Output::GrowSegment { group, segment, bytes, header }
                 }
                 JournalOutput::RemoveSegment { segment } => {
+                    self.doubt_spares(outputs);
                     Output::RemoveSegment { group, segment }
                 }
-            });
+            };
+            outputs.push_back(output);
         }
     }
 

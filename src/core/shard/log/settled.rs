@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::dense::block::bytes_of;
 use crate::dense::manifest::Flaw;
 use crate::dense::outline::Outlines;
-use crate::dense::{Block, Cleaned, Manifest};
+use crate::dense::{Block, Class, Cleaned, Manifest};
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
@@ -15,7 +15,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::output::Output;
 use crate::shard::log::Log;
-use crate::shard::log::erasures::Erasures;
+use crate::shard::log::erasures::{Erasures, Trust};
 use crate::shard::log::packed::Packed;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::write_throttle::WriteThrottle;
@@ -331,6 +331,19 @@ impl<P: Page> Log<P> {
     pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output<P>>) {
         if let Some(is_on) = self.settled.erasures.follow(catalog, self.id) {
             outputs.push_back(Output::SetErasing { group: self.id, is_on });
+        }
+    }
+
+    /// A segment is about to be removed. While the shard starts, it must not become a spare if it
+    /// may have old values: the catalog may not know of their deadline.
+    #[cold]
+    pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output<P>>) {
+        let (erasures, files) = (&mut self.settled.erasures, self.settled.manifest.files());
+        if erasures.trust == Trust::Starting
+            && files.values().any(|it| it.class == Class::Compacted)
+        {
+            (erasures.trust, erasures.forbids_spares) = (Trust::InDoubt, true);
+            outputs.push_back(Output::SetErasing { group: self.id, is_on: true });
         }
     }
 

@@ -1,9 +1,9 @@
 //! The part of a shard's turn that deals with dense files.
 
-use crate::dense::Class;
 use crate::journal::page::Page;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::log::erasures::Trust;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::settle::{Allowed, Settle};
@@ -28,17 +28,12 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// Tells a group which of its partitions are compacted. While the shard starts, its catalog may
-    /// be outdated. A snapshot or a checkpoint then must not make spares of files with old values.
+    /// Tells a group which of its partitions are compacted.
     #[inline(always)]
     pub(super) fn follow_erasures(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
         if self.state != State::Starting {
-            group.log.settled.erasures.is_in_doubt = false;
-        } else if group.is_filling() || group.log.checkpoint.is_writing() {
-            let settled = &mut group.log.settled;
-            let mut files = settled.manifest.files().values();
-            settled.erasures.is_in_doubt |= files.any(|file| file.class == Class::Compacted);
+            group.log.settled.erasures.trust = Trust::Current;
         }
         group.log.follow_erasures(&self.control.catalog, &mut self.outputs);
     }
