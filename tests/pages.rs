@@ -28,7 +28,7 @@ use hutong::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
 use hutong::runtime::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
 use hutong::runtime::{group_dirs, known_nodes};
 use hutong::shard::log::checkpoint::{Checkpoint, decode};
-use hutong::shard::log::marker::{given_up, marker};
+use hutong::shard::log::marker::{add_term, given_up, marker};
 use hutong::shard::peers::kinds::RequestKind;
 
 const GROUP: RaftGroupId = RaftGroupId(3);
@@ -219,9 +219,10 @@ fn a_checkpoint_is_as_drawn() {
     let first = [bytes[body], bytes[body + 12], bytes[body + 20]];
     assert_eq!(first, [1, 1, 45], "the tag and length of partitions, their count, and a key");
     assert_eq!([untagged[8], untagged[body], untagged[body + 8]], [3, 1, 45], "below level 3");
-    let marker = marker(GROUP, Some(LogIndex(46)));
+    let mut marker = marker(GROUP, Some(LogIndex(46)));
+    add_term(&mut marker, Term(7));
     let drawing = Drawing::find("\"HTFM\"");
-    drawing.compare(&marker, &[("group", 3), ("given up", 46)]);
+    drawing.compare(&marker, &[("group", 3), ("given up", 46), ("term", 7)]);
     assert_eq!(drawing.end(), marker.len() as u64);
     let old = number_behind("Markers of earlier releases end at byte ") as usize;
     assert_eq!(given_up(&marker[..old]), None);

@@ -3,17 +3,34 @@
 //! Without this vote, a group that has lost one member would have no leader after a restart of the
 //! node that sends the snapshot. A candidate must know that all entries of the snapshot are
 //! committed. So it has them, and would get the member's vote if the snapshot were complete.
+//!
+//! After a crash, a candidate may have these entries, and not know that they are committed. The
+//! member's refusal tells it.
 
 use raft::eraftpb::{Message, MessageType};
 
 use crate::replica::guard::has_valid_numbers;
 use crate::replica::{ELECTION_TICKS, Incoming, Outgoing, Vote, node_of};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Term};
 
 /// The members that have their logs get this long to elect a leader by themselves. Only they know
 /// the entries that were acknowledged from memory.
 const LEADERLESS_TICKS: usize = 10 * ELECTION_TICKS;
+
+/// A committed entry. The member has discarded no later one that anyone may rely on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GivenUp {
+    pub index: LogIndex,
+    /// `None` after a start from a marker without it.
+    pub term: Option<Term>,
+}
+
+impl GivenUp {
+    pub(crate) fn until(entry: &Chain) -> GivenUp {
+        GivenUp { index: entry.index, term: Some(entry.term) }
+    }
+}
 
 /// The leader as such a member knows it.
 #[derive(Debug, Default)]
@@ -44,7 +61,7 @@ impl Ballot {
         &self,
         request: &Incoming,
         known: Term,
-        given_up: LogIndex,
+        given_up: GivenUp,
     ) -> Option<(Outgoing, Option<Vote>)> {
         let Message { msg_type, from, term, commit, .. } = request.message;
         let (msg_type, binds) = match msg_type {
@@ -54,13 +71,23 @@ impl Ballot {
         };
         // A member without a term has lost its vote file, and may have voted in any term.
         let may_vote = self.leaderless_ticks >= LEADERLESS_TICKS && known > Term(0);
-        if !may_vote || commit < given_up.0 || !has_valid_numbers(&request.message) {
+        if !may_vote || !has_valid_numbers(&request.message) {
             return None;
         }
-        // A refusal tells the candidate which term it must get past.
-        let (to, reject, term) = (node_of(from)?, term <= known.0, term.max(known.0));
-        let message = Message { msg_type, to: from, term, reject, ..Message::default() };
-        let vote = (binds && !reject).then_some(Vote { term: Term(term), voted_for: Some(to) });
+        let (to, mut message) =
+            (node_of(from)?, Message { msg_type, to: from, term, ..Message::default() });
+        if commit < given_up.index.0 {
+            // Raft commits this entry if its log has it. It only reads a refusal of its own term,
+            // and a pre-vote names the next one.
+            (message.commit, message.commit_term) = (given_up.index.0, given_up.term?.0);
+            (message.reject, message.term) = (true, term - u64::from(!binds));
+        }
+        if message.term <= known.0 {
+            // This tells the candidate which term it must get past.
+            (message.reject, message.term) = (true, known.0);
+        }
+        let vote = Vote { term: Term(term), voted_for: Some(to) };
+        let vote = (binds && !message.reject).then_some(vote);
         Some((Outgoing { to, places: Vec::new(), message }, vote))
     }
 }
@@ -79,7 +106,8 @@ mod tests {
     fn only_a_candidate_that_has_the_snapshot_gets_the_vote_of_a_new_term() {
         let mut ballot = Ballot::default();
         let ask = |ballot: &Ballot, kind, term, commit, known| {
-            let answer = ballot.answer(&message(kind, term, commit), Term(known), LogIndex(20));
+            let given_up = GivenUp { index: LogIndex(20), term: None };
+            let answer = ballot.answer(&message(kind, term, commit), Term(known), given_up);
             answer.map(|(it, vote)| (it.message.term, it.message.reject, vote))
         };
         (0..LEADERLESS_TICKS).for_each(|_| ballot.tick());
@@ -95,5 +123,18 @@ mod tests {
         assert!(ballot.hear(&message(MsgHeartbeat, 5, 0)));
         assert_eq!(ballot.leader, Some((Term(5), NodeId(2))));
         assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 5), None, "there is a leader");
+    }
+
+    #[test]
+    fn a_candidate_that_may_lack_the_snapshot_is_refused_and_told_its_last_entry() {
+        let ballot = Ballot { leader: None, leaderless_ticks: LEADERLESS_TICKS };
+        let given_up = GivenUp { index: LogIndex(20), term: Some(Term(4)) };
+        for (kind, asked, told) in
+            [(MsgRequestVote, 8, 8), (MsgRequestPreVote, 8, 7), (MsgRequestPreVote, 1, 5)]
+        {
+            let (it, vote) = ballot.answer(&message(kind, asked, 19), Term(5), given_up).unwrap();
+            let Message { reject, term, commit, commit_term, .. } = it.message;
+            assert_eq!((reject, term, commit, commit_term, vote), (true, told, 20, 4, None));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests nodes that come back after the others have trimmed entries that they lack.
 
 use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_core::shard::report::readiness::Uncounted;
@@ -166,9 +167,12 @@ fn a_node_that_dies_while_it_is_brought_up_begins_again() {
 fn a_node_that_is_being_brought_up_does_not_vote_for_who_may_lack_its_snapshot() {
     let (mut cluster, leader) = while_one_is_away(3);
     let other = 3 - leader;
-    // This entry is in the snapshot, but not in the other node's checkpoint.
+    cluster.run_ms(200);
+    let older = cluster.copy_disk(other);
+    // This entry is in the snapshot, but not in the other node's journal.
     cluster.commit_offset(leader, "t", 150);
     cluster.kill(other);
+    cluster.put_back(other, older);
     cluster.stall_disk(0, true);
     cluster.restart(0);
     cluster.run_ms(5000);
@@ -188,6 +192,31 @@ fn a_node_that_is_being_brought_up_does_not_vote_for_who_may_lack_its_snapshot()
     assert_eq!(cluster.said(0, "takes no part in the group until it has a snapshot"), 1);
     cluster.restart(leader);
     assert_brought_up(&mut cluster);
+}
+
+#[test]
+fn a_sender_that_has_lost_its_checkpoint_learns_from_the_receiver_what_is_committed() {
+    for both_crash in [false, true] {
+        let (mut cluster, leader) = while_one_is_away(3);
+        cluster.hang(leader, |output| matches!(output, Output::WriteCheckpoint { .. }));
+        assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(0));
+        cluster.stall_disk(0, true);
+        cluster.restart(0);
+        cluster.run_until(|it| it.is_marked(0));
+        cluster.kill(3 - leader);
+        assert_eq!(cluster.take_hanging(leader).len(), 1);
+        cluster.kill(leader);
+        cluster.hang(leader, |_| false);
+        if both_crash {
+            cluster.kill(0);
+            cluster.restart(0);
+        }
+        cluster.stall_disk(0, false);
+        cluster.restart(leader);
+        cluster.run_ms(20_000);
+        assert!(!cluster.is_marked(0));
+        assert_eq!(cluster.produce(cluster.leader(), "meanwhile", -1), Outcome::At(1));
+    }
 }
 
 #[test]

@@ -3,10 +3,13 @@
 
 use crate::journal::format::checksum;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::position::LogIndex;
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The first bytes of a checkpoint file whose group is being filled.
 const MARKER: [u8; 4] = *b"HTFM";
+/// The level of a data directory from which on a marker has the term of its entry.
+pub(crate) const TERM_FROM: FeatureLevel = FeatureLevel(4);
 
 /// The marker that replaces the checkpoint file while a group is being filled. `given_up` is the
 /// last discarded entry that anyone may rely on, if known.
@@ -17,6 +20,19 @@ pub fn marker(group: RaftGroupId, given_up: Option<LogIndex>) -> Vec<u8> {
     out.extend(checksum(&body).to_le_bytes());
     out.extend(body);
     out
+}
+
+/// Appends the term of the entry that a marker names.
+pub fn add_term(marker: &mut Vec<u8>, term: Term) {
+    marker.extend(term.0.to_le_bytes());
+    let crc = checksum(&marker[8..]);
+    marker.extend(crc.to_le_bytes());
+}
+
+/// The term of the entry that a marker names. The rest of a checkpoint may stand in its place.
+pub(crate) fn term_of(marker: &[u8]) -> Option<Term> {
+    let is_whole = marker.get(28..32)? == checksum(&marker[8..28]).to_le_bytes();
+    is_whole.then(|| Term(u64::from_le_bytes(marker[20..28].try_into().expect("eight bytes"))))
 }
 
 /// Whether a checkpoint file is a marker.
@@ -57,5 +73,15 @@ mod tests {
             assert_eq!((is_marker(&damaged), given_up(&damaged)), (true, None), "byte {byte}");
         }
         assert_eq!(given_up(&marker[..12]), None);
+    }
+
+    #[test]
+    fn a_term_only_counts_behind_the_entry_that_it_was_written_with() {
+        let mut file = marker(RaftGroupId(7), Some(LogIndex(9)));
+        assert_eq!(term_of(&file), None);
+        add_term(&mut file, Term(4));
+        assert_eq!((given_up(&file), term_of(&file)), (Some(LogIndex(9)), Some(Term(4))));
+        file[..20].copy_from_slice(&marker(RaftGroupId(7), Some(LogIndex(10))));
+        assert_eq!((given_up(&file), term_of(&file)), (Some(LogIndex(10)), None));
     }
 }

@@ -10,18 +10,19 @@ use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::replica::Outgoing;
-use crate::replica::ballot::Ballot;
+use crate::replica::ballot::{Ballot, GivenUp};
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::log::marker::{given_up, marker};
+use crate::shard::log::marker::{TERM_FROM, add_term, given_up, marker, term_of};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, Standing};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::helps;
 use hutong_protocol::limits::SNAPSHOT_CHECKPOINT_BYTES_MAX;
 use hutong_protocol::model::ids::{NodeId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 mod elections;
@@ -74,7 +75,7 @@ pub struct Filling {
     marked: bool,
     /// The last discarded entry that anyone may rely on, or `None` if it isn't known. A snapshot
     /// that reaches it replaces all that was given up.
-    given_up: Option<LogIndex>,
+    given_up: Option<GivenUp>,
     offered: Option<Offered>,
     checkpoint: Vec<u8>,
     /// The checkpoint, decoded once it is complete.
@@ -143,7 +144,9 @@ impl Filling {
     /// The state after a start that found these segments, which no longer count. With a marker on
     /// disk they can be removed at once. Without one they stay until a snapshot is offered.
     pub fn found(leftovers: &[SegmentId], marker: Option<&[u8]>) -> Filling {
-        let (leftovers, given_up) = (leftovers.to_vec(), marker.and_then(given_up));
+        let given_up =
+            marker.and_then(|it| Some(GivenUp { index: given_up(it)?, term: term_of(it) }));
+        let leftovers = leftovers.to_vec();
         Filling { leftovers, given_up, marked: marker.is_some(), ..Filling::default() }
     }
 
@@ -214,7 +217,10 @@ impl<P: Page> RaftGroup<P> {
                 last: filling.last,
                 flushed: self.log.journal.flush_position(),
             }),
-            _ => Standing::Empty { term: self.log.replica.term(), given_up: filling.given_up },
+            _ => Standing::Empty {
+                term: self.log.replica.term(),
+                given_up: filling.given_up.map(|it| it.index),
+            },
         }
     }
 
@@ -266,7 +272,7 @@ impl<P: Page> RaftGroup<P> {
         }
         // The leader made this offer for a member with this journal, or for one it knew nothing
         // about.
-        filling.given_up.get_or_insert(offer.until.index);
+        filling.given_up.get_or_insert(GivenUp::until(&offer.until));
         filling.offered = Some(Offered { from, offer, reply: Some(reply) });
         (filling.heard, filling.began) = (now, now);
         // A job that keeps a segment must end first, so it is hurried.
@@ -298,12 +304,12 @@ impl<P: Page> RaftGroup<P> {
         FillWork::Note(LogLevel::Warn, line)
     }
 
-    /// Takes a turn of a group that is being filled.
-    pub fn fill(&mut self, now: Time) -> Vec<FillWork<P>> {
+    /// Takes a turn of a group that is being filled. `level` is that of the data directory.
+    pub fn fill(&mut self, level: FeatureLevel, now: Time) -> Vec<FillWork<P>> {
         let mut work = Vec::new();
         match self.filling_mut().stage {
             Stage::Waiting | Stage::Marking | Stage::Finishing => {}
-            Stage::Resting => self.rest(now, &mut work),
+            Stage::Resting => self.rest(level, now, &mut work),
             Stage::Taking => self.take(now, &mut work),
         }
         self.vote(&mut work);
@@ -343,13 +349,13 @@ impl<P: Page> RaftGroup<P> {
             && applied.index > filling.published
         {
             filling.published = applied.index;
-            filling.given_up = filling.given_up.max(Some(applied.index));
+            filling.given_up = filling.given_up.max(Some(GivenUp::until(applied)));
             work.push(FillWork::Catalog(Box::new(catalog.clone())));
         }
     }
 
     /// Waits until nothing is under way, then writes the marker.
-    fn rest(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+    fn rest(&mut self, level: FeatureLevel, now: Time, work: &mut Vec<FillWork<P>>) {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
         let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
@@ -363,8 +369,12 @@ impl<P: Page> RaftGroup<P> {
         filling.stage = Stage::Marking;
         let given_up = filling.given_up;
         self.log.checkpoint.begin();
-        let bytes = marker(self.log.id, given_up).into();
-        work.push(FillWork::WriteCheckpoint { position: self.log.checkpoint.position, bytes });
+        let mut bytes = marker(self.log.id, given_up.map(|it| it.index));
+        if let Some(term) = given_up.and_then(|it| it.term).filter(|_| level >= TERM_FROM) {
+            add_term(&mut bytes, term);
+        }
+        let position = self.log.checkpoint.position;
+        work.push(FillWork::WriteCheckpoint { position, bytes: bytes.into() });
     }
 
     /// Removes the old journal. The marker is on disk, and nothing is under way.
