@@ -289,6 +289,15 @@ impl Index {
         self.bytes_appended - before
     }
 
+    /// How many bytes the partition has at least from `offset` on.
+    pub(crate) fn bytes_at_least(&self, offset: Offset) -> u64 {
+        if let Some(landmark) = self.landmark_within(offset..Offset(i64::MAX)) {
+            return self.bytes_appended - landmark.bytes_before;
+        }
+        let at = self.recent.partition_point(|run| run.base_offset < offset);
+        self.recent.range(at..).map(|run| u64::from(run.bytes)).sum()
+    }
+
     /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
     /// which is also the result if the offset has left the cache.
     pub(crate) fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
@@ -385,23 +394,38 @@ fn is_far(last: &Landmark, next: &Landmark) -> bool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_partition_that_was_busy_frees_its_memory() {
-        let mut index = Index::default();
-        for number in 0..10_000 {
-            let (base_offset, last_offset) = (Offset(number), Offset(number));
-            let (entry, bytes) = (Position(number as u64 * LANDMARK_BYTES), LANDMARK_BYTES as u32);
+    /// An index of runs with two records of `bytes` each.
+    fn of_runs(count: i64, bytes: u32) -> Index {
+        let (mut index, bytes) = (Index::default(), 2 * bytes);
+        for number in 0..count {
             index.append(RunPlace {
-                base_offset,
-                last_offset,
-                entry,
+                base_offset: Offset(2 * number),
+                last_offset: Offset(2 * number + 1),
+                entry: Position(number as u64),
                 at: 0,
                 bytes,
                 max_timestamp: 0,
             });
         }
+        index
+    }
+
+    #[test]
+    fn the_least_bytes_from_an_offset_have_none_from_before_it() {
+        let mut index = of_runs(50, 1024);
+        index.evict_before(Position(30));
+        for offset in 0..=100 {
+            let (counted, real) =
+                (index.bytes_at_least(Offset(offset)), 1024 * (100 - offset as u64));
+            assert!((counted..counted + LANDMARK_BYTES).contains(&real), "{counted} from {offset}");
+        }
+    }
+
+    #[test]
+    fn a_partition_that_was_busy_frees_its_memory() {
+        let mut index = of_runs(10_000, LANDMARK_BYTES as u32);
         index.evict_before(Position(u64::MAX));
-        index.trim(Offset(10_000));
+        index.trim(Offset(20_000));
         assert!(index.recent.capacity() + index.landmarks.capacity() < 10);
     }
 }

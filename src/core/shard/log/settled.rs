@@ -290,7 +290,8 @@ impl Settled {
         }
         let settled =
             if packed_end == Offset(0) { self.manifest.bytes(key) } else { bytes_of(blocks) };
-        let mut behind = settled + partition.journal_bytes_from(end);
+        // The journal may also have records from before the end, which must not count twice.
+        let mut behind = settled + partition.index.bytes_at_least(end);
         // A block across the packed end must not count twice.
         let across = bytes_of(blocks.first().filter(|block| block.first < packed_end));
         let mut next = self.packed.retained_from(partition, retention, behind - across);
