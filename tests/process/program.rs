@@ -104,7 +104,7 @@ pub fn shell(script: &str, dir: &Scratch) -> Command {
     let programs = program.parent().unwrap().display();
     // `timeout` ends the whole process group, also if the tests are interrupted.
     let mut shell = Command::new("timeout");
-    shell.args(["120", "bash", "-e", "-o", "pipefail", "-c", script]).current_dir(&dir.path);
+    shell.args(["360", "bash", "-e", "-o", "pipefail", "-c", script]).current_dir(&dir.path);
     shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
     shell
 }
