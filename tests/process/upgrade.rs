@@ -42,7 +42,10 @@ fn the_level_rises_while_the_leader_of_group_0_is_moved() {
         for node in ["2", "3"] {
             let line = format!("cluster transfer 0 {node} --wait 0");
             let all = &all;
-            scope.spawn(move || ask(all, &line));
+            scope.spawn(move || {
+                // The other transfer may be in the way.
+                wait_until("the transfer is accepted", LONG_PATIENCE, || ask(all, &line).is_ok());
+            });
         }
         raise_level(&all);
     });

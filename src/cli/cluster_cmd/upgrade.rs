@@ -50,9 +50,14 @@ impl Cluster<'_> {
             ));
         };
         // A level that is reached already is accepted again, so an unknown outcome may be repeated.
-        let mut passing = vec![OVERTAKEN, NO_LEADER, "has no controller"];
+        let mut passing = vec![OVERTAKEN];
+        let answering = found.nodes.iter().filter(|node| node.problem.is_none()).count();
+        // Fewer nodes elect nobody, and each look may wait for the timeouts of the others.
+        if 2 * answering > found.nodes.len() {
+            passing.extend([NO_LEADER, "has no controller"]);
+        }
         // Nodes that have just started answer this command before they have met each other.
-        if found.nodes.iter().all(|node| node.problem.is_none()) {
+        if answering == found.nodes.len() {
             passing.push("can't be reached");
         }
         let mut first = Some(found);
