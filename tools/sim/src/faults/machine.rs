@@ -54,6 +54,9 @@ impl World {
                 format!("the disk of node {node} is full until {until}")
             });
         }
+        for host in self.hosts.iter_mut().filter(|host| host.paused_until > self.now) {
+            host.reads_reports_at = Some(host.paused_until);
+        }
         self.after(self.plan.full_every, Event::Fault(Fault::Full));
     }
 
