@@ -99,8 +99,7 @@ pub fn block(page: &str, number: usize) -> String {
 
 /// A shell that finds `hutong`, and stops at the first command that fails.
 pub fn shell(script: &str, dir: &Scratch) -> Command {
-    let other = std::env::var("HUTONG_BIN").ok().filter(|name| !name.is_empty());
-    let program = std::path::absolute(other.as_deref().unwrap_or(HUTONG)).unwrap();
+    let program = std::path::absolute(hutong_testkit::server::program(HUTONG)).unwrap();
     let programs = program.parent().unwrap().display();
     // `timeout` ends the whole process group, also if the tests are interrupted.
     let mut shell = Command::new("timeout");

@@ -1,6 +1,6 @@
 //! The one way in which a test starts a broker, or another program that listens.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,10 +14,15 @@ use nix::sys::signal::Signal;
 /// Only a program that hangs takes this long, however busy the machine is.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The command `hutong serve`. `HUTONG_BIN` names another program than the one that was `built`.
-pub fn serve(built: impl AsRef<OsStr>, data_dir: &Path) -> Command {
+/// The program under test. `HUTONG_BIN` names another than the one that was `built`.
+pub fn program(built: impl AsRef<OsStr>) -> OsString {
     let other = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty());
-    let mut command = Command::new(other.as_deref().unwrap_or(built.as_ref()));
+    other.unwrap_or_else(|| built.as_ref().into())
+}
+
+/// The command `hutong serve` of that program.
+pub fn serve(built: impl AsRef<OsStr>, data_dir: &Path) -> Command {
+    let mut command = Command::new(program(built));
     command.arg("serve").arg("--data-dir").arg(data_dir);
     kill_with_test(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()));
     command
