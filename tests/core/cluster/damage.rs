@@ -2,9 +2,11 @@
 //! and another node has the entry.
 
 use crate::cluster::{Roles, with_roles};
+use hutong_core::shard::output::Output;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
+use hutong_protocol::model::ids::ReadFor;
 use hutong_protocol::model::position::Position;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -216,6 +218,29 @@ fn what_was_repaired_while_the_scrub_read_it_is_no_end_of_the_scrub() {
     cluster.assert_journals_agree();
     let said = cluster.log_of(leader).join("\n");
     assert!(!said.contains("isn't damage"), "{said}");
+}
+
+#[test]
+fn a_reader_that_has_skipped_an_entry_before_its_repair_does_not_report_it_again() {
+    let (mut cluster, leader, _) = filled(SCRUB);
+    let position = cluster.position_of(leader, 20);
+    cluster.run_ms(3000);
+    cluster.rot(leader, Position(position.0 + 150), 1);
+    cluster.hang(leader, |output| matches!(output, Output::ReadJournal { .. }));
+    cluster.skip_ms(SCRUB_PAUSE_MS);
+    let fetch = cluster.send_fetch(leader, "t", 20, 0);
+    cluster.run_ms(20);
+    // The reader gets the damaged entry, and waits for what follows while the scrub repairs it.
+    cluster.hang(leader, |output| {
+        matches!(output, Output::ReadJournal { read, .. }
+            if read.purpose == ReadFor::Fetch && read.number > 1)
+    });
+    cluster.run_ms(1000);
+    assert_eq!((repairs(&cluster, leader), cluster.fetched(&fetch, 20)), ((1, 1), None));
+    cluster.hang(leader, |_| false);
+    cluster.run_ms(100);
+    assert_eq!(cluster.fetched(&fetch, 20), Some(Outcome::At(RECORDS)));
+    assert_eq!(repairs(&cluster, leader), (1, 1));
 }
 
 #[test]

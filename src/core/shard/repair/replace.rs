@@ -55,6 +55,10 @@ impl Repairs {
             }
             return !matches!(damage.state, State::Hopeless { .. });
         }
+        // The reader has bytes from before a repair, of which it will hear in this turn.
+        if self.outcomes.iter().any(|it| it.repaired && (it.group, it.at) == (group.log.id, at)) {
+            return true;
+        }
         if self.places.len() >= DAMAGED_PLACES_MAX {
             return false;
         }

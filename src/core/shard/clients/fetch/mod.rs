@@ -242,6 +242,12 @@ impl<P: Page> Fetches<P> {
         repaired: bool,
         context: &mut FetchContext<'_, P>,
     ) {
+        if repaired {
+            // A reader that has skipped the entry would report it as damaged again.
+            let parts = self.jobs.iter_mut().flat_map(|(_, job)| &mut job.progress.parts);
+            let parts = parts.filter(|part| part.group_id == Some(group_id));
+            parts.filter_map(|part| part.reader.as_mut()).for_each(|reader| reader.look_again());
+        }
         let mut woken = Vec::new();
         for id in self.source.on_repair(group_id, at, repaired) {
             // The job may have been answered without this part, and its number may belong to

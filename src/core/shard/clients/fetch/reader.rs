@@ -208,6 +208,14 @@ impl<P: Page> PartitionReader<P> {
         self.scan = Some(next);
     }
 
+    /// Goes back to the place that it has skipped, if any, because that may be repaired now.
+    pub(super) fn look_again(&mut self) {
+        if let Some(passed) = self.passed.take() {
+            (self.scan, self.previous_crc) = (Some(passed.position), passed.previous_crc);
+            self.crc_before_damage = None;
+        }
+    }
+
     /// Handles records that aren't where they should be. Records that were found before them are
     /// returned first. The next reader then begins at the missing ones.
     fn missing(&mut self, scan: Position) -> Step {
