@@ -63,8 +63,8 @@ pub struct Checks {
     pub majority: majority::Majority,
     pub mirror: mirror::Source,
     pub shares: shares::Shares,
-    /// When each node last began to lead each Raft group.
-    pub elected_at: BTreeMap<(usize, u32), u64>,
+    /// When each node began to serve each Raft group after its last election.
+    pub serves_since: BTreeMap<(usize, u32), u64>,
     pub transactions: transactions::Transactions,
 }
 
@@ -94,10 +94,13 @@ impl Checks {
         queues::turned(shard)?;
         let elected = self.consensus.turned(place.node, shard, now)?;
         self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
-        self.elected_at.extend(elected.iter().map(|(group, _)| ((place.node, *group), now)));
+        for (group, _) in &elected {
+            self.serves_since.remove(&(place.node, *group));
+        }
         self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
             let (id, consensus) = (group.log.id.0, &self.consensus);
+            self.serves_since.entry((place.node, id)).or_insert(now);
             if consensus.is_newest(id, group.log.replica.term().0) {
                 let is_kept = |name: &str| consensus.coordinator_for(name) == Some(id);
                 self.groups.kept(&group.log.stores.consumer_groups, is_kept, now)?;

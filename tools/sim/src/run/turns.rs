@@ -89,7 +89,8 @@ impl Run {
     }
 
     /// The nodes that may not have taken part in this node's election. In the last seconds, they
-    /// didn't serve clients, or there was no connection to them.
+    /// didn't serve clients, there was no connection to them, or their disks hung, which holds
+    /// back their Raft messages.
     fn away_from(&self, node: usize) -> Vec<usize> {
         let world = &self.world;
         let since = world.now.saturating_sub(2 * SECOND);
@@ -98,7 +99,7 @@ impl Run {
         };
         let is_away = |other: &usize| {
             let host = &world.hosts[*other];
-            let is_there = serves(host) && host.paused_until <= since;
+            let is_there = serves(host) && host.paused_until.max(host.stalled_until) <= since;
             !host.is_gone
                 && *other != node
                 && (!is_there || self.network.are_apart(node, *other, since))

@@ -63,6 +63,6 @@ impl World {
     pub fn has_led_since(&self, node: usize, partition: &PartitionId, since: u64) -> bool {
         let Some(group) = self.checks.consensus.group_of(partition) else { return false };
         self.hosts[node].held(RaftGroupId(group)).is_some_and(|it| it.log.is_serving())
-            && self.checks.elected_at.get(&(node, group)).is_some_and(|at| *at < since)
+            && self.checks.serves_since.get(&(node, group)).is_some_and(|at| *at < since)
     }
 }

@@ -87,6 +87,8 @@ impl World {
             && ask.wait >= LONG_POLL
             && ask.records > 0
             && !is_audited
+            // The disks are still kept full then, and no queue moves on a full disk.
+            && self.phase != Phase::Emptying
         {
             let healed_at = self.healed_at;
             self.checker().waited(asked, ask, healed_at)?;
