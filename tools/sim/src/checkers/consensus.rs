@@ -173,10 +173,8 @@ impl Consensus {
         let entry = Entry::read(page.bytes(), position)
             .ok_or_else(|| format!("consensus: node {node} repairs with what is no entry"))?;
         let at = entry.header.index.0 as usize - 1;
-        let known = |entries: Option<&Vec<Option<Written>>>| *entries?.get(at)?;
-        let written = known(self.written.get(&(node, group.0)));
-        let committed = known(self.committed.get(&group.0));
-        let flushed = self.flushed.get(&(node, group.0)).copied().unwrap_or(0);
+        let committed = self.committed.get(&group.0).and_then(|entries| *entries.get(at)?);
+        let (flushed, written) = self.on_disk(group.0, entry.header.index.0, NodeId(node as u32));
         let differs = [written, committed]
             .into_iter()
             .flatten()
