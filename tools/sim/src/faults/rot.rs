@@ -62,6 +62,8 @@ impl World {
             return false;
         }
         let has_it = others.clone().filter(|host| host.disk.entry(group, position).is_some());
+        // A member with a full disk may give up its journal for a snapshot.
+        let has_it = has_it.filter(|host| host.full_until <= self.now);
         let is_rare = self.plan.settling.is_on() && has_it.count() + 1 < copies;
         let place = |at: Position| if is_rare { at.0 / self.plan.segment_bytes } else { at.0 };
         let is_same =
