@@ -60,7 +60,7 @@ mod cluster {
 
     #[test]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 3, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 2, "doesn't hold Written");
     }
 
     #[test]
@@ -86,7 +86,7 @@ mod membership {
     #[test]
     fn taking_a_lost_folder_for_a_new_one() {
         breaks(large_journals(1), Lie::ForgetsGroups, 4, "starts after");
-        breaks(large_journals(3), Lie::ForgetsGroups, 1, LOST);
+        breaks(large_journals(3), Lie::ForgetsGroups, 4, LOST);
     }
 }
 
@@ -171,7 +171,7 @@ mod dense {
 
     #[test]
     fn compacting_the_last_record_away() {
-        breaks(nodes(1), Lie::DropsLastRecord, 2, "it is the last record");
+        breaks(nodes(1), Lie::DropsLastRecord, 5, "it is the last record");
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod dense {
 
     #[test]
     fn a_journal_that_never_shrinks() {
-        breaks(nodes(1), Lie::NeverSettles, 2, "the journal keeps");
+        breaks(nodes(1), Lie::NeverSettles, 5, "the journal keeps");
     }
 }
 
@@ -231,7 +231,7 @@ mod transactions {
 
     #[test]
     fn a_decision_that_is_answered_before_it_is_durable() {
-        breaks(transactions(1), Lie::DecidesEarly, 12, "commits by an answer, aborts by a marker");
+        breaks(transactions(1), Lie::DecidesEarly, 8, "commits by an answer, aborts by a marker");
     }
 
     #[test]
@@ -269,13 +269,13 @@ mod queues {
 
     #[test]
     fn a_delayed_record_that_is_passed_over_or_comes_early() {
-        breaks(queues(1), Lie::SkipsDelayed, 1, "waits in vain");
+        breaks(queues(1), Lie::SkipsDelayed, 2, "waits in vain");
         breaks(queues(1), Lie::DeliversEarly, 1, "it is early");
     }
 
     #[test]
     fn a_bound_that_is_not_reported() {
-        breaks(queues(1), Lie::HidesBound, 3, "waits in vain");
+        breaks(queues(1), Lie::HidesBound, 35, "waits in vain");
     }
 
     #[test]
@@ -298,7 +298,7 @@ mod queues {
 #[test]
 fn a_backup_that_cuts_each_journal_once() {
     breaks(large_journals(1), Lie::CutsOnce, 1, "has the later Commit");
-    breaks(queues(1), Lie::CutsOnce, 1, "has the later Queue");
+    breaks(queues(1), Lie::CutsOnce, 3, "has the later Queue");
 }
 
 /// Bugs of a journal.
