@@ -456,6 +456,46 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
     assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(9));
 }
 
+/// Replaces the old leader's twenty records by one of the new leader. Returns these two nodes.
+fn made_shorter_at_the_start() -> (Cluster, usize, usize) {
+    let (mut cluster, old, others) = cut_off_with(20, 0);
+    // The vote file learns how far the journal is on disk.
+    cluster.run_ms(5000);
+    let position = cluster.position_of(old, 10);
+    cluster.kill(old);
+    cluster.rot(old, position, 60);
+    let new = cluster.first_that(others, Cluster::leads);
+    cluster.fill(new, -1, 1..2);
+    assert!(matches!(cluster.repair_at_start(old, new), Some(Ok(Repaired::Entries(2..10)))));
+    (cluster, old, new)
+}
+
+#[test]
+fn a_journal_that_a_later_leader_has_made_shorter_has_lost_nothing() {
+    let (mut cluster, old, new) = made_shorter_at_the_start();
+    // Without the third node, nothing is committed unless the repaired one takes part.
+    cluster.kill(3 - old - new);
+    cluster.run_ms(3000);
+    cluster.cut_off(old, false);
+    cluster.restart(old);
+    cluster.run_ms(5000);
+    assert_eq!(cluster.said(old, "was on disk up to"), 0);
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(2));
+}
+
+#[test]
+fn a_journal_that_was_made_shorter_still_shows_a_later_loss() {
+    let (mut cluster, old, new) = made_shorter_at_the_start();
+    cluster.restart(old);
+    cluster.run_ms(5000);
+    cluster.kill(old);
+    let last = cluster.position_of(new, 1);
+    cluster.put_block(old, last, &[0; ENTRY_ALIGN_BYTES]);
+    cluster.restart(old);
+    cluster.run_ms(100);
+    assert_eq!(cluster.said(old, &format!("ends at position {last}, and was on disk")), 1);
+}
+
 #[test]
 fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() {
     let (mut cluster, old, others) = damaged_in_what_nobody_else_has();

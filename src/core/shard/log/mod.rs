@@ -211,8 +211,13 @@ impl<P: Page> Log<P> {
     /// crash, a start can then tell entries that have rotted from entries that were never written.
     pub(crate) fn note_flushed(&mut self) {
         let is_news = self.journal.flush_position() != self.vote_file.flushed;
-        if is_news && self.last_entry().index.0 > 0 {
-            let vote = self.vote_file.vote;
+        let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
+        // Raft writes no term that it began with. `loss_of` needs it to believe the position.
+        let lacks_term = vote.term < last.term;
+        if lacks_term {
+            vote = Vote { term: last.term, voted_for: None };
+        }
+        if (is_news || lacks_term) && last.index.0 > 0 {
             self.votes.waiting.get_or_insert((vote, 0));
         }
     }

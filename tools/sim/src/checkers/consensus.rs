@@ -190,7 +190,7 @@ impl Consensus {
     }
 
     /// A starting node has replaced a damaged entry by another node's copy, or has cleared entries
-    /// that were never committed.
+    /// that were never committed. Returns whether it is an entry that the node didn't have.
     ///
     /// # Errors
     /// If the data isn't a valid entry.
@@ -200,9 +200,9 @@ impl Consensus {
         group: RaftGroupId,
         position: Position,
         page: &MemoryPage,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
         if is_clear(page) {
-            return Ok(());
+            return Ok(false);
         }
         let head = EntryHead::read(page.bytes(), position);
         let known = head.and_then(|head| {
@@ -211,8 +211,8 @@ impl Consensus {
             entry.filter(|entry| *entry == Written::of(&head))
         });
         match known {
-            Some(_) => Ok(()),
-            None => self.wrote(node, group, position, page),
+            Some(_) => Ok(false),
+            None => self.wrote(node, group, position, page).map(|()| true),
         }
     }
 

@@ -49,7 +49,7 @@ pub struct Host {
     pub rotten: Vec<(RaftGroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
     pub repaired_at: u64,
-    /// Whether a repair at a start has replaced intact entries. Its journal may be shorter then.
+    /// Whether a repair at a start has brought other entries. Its journal may be shorter then.
     pub was_overwritten: bool,
     /// Damaged entries that are being written again.
     pub repairing: BTreeMap<(RaftGroupId, WriteId), Position>,

@@ -127,7 +127,7 @@ impl Run {
             Output::Log { line, .. } => {
                 world.trace.event(world.now, &[5], || format!("  {place:?} says: {line}"));
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
-                // A node can't tell a repaired tail from a lost one, so it must ask for a snapshot.
+                // A node that knew its repairer's term can't tell a repaired tail from a lost one.
                 let is_shorter =
                     world.hosts[node].was_overwritten && line.contains("was on disk up to");
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)

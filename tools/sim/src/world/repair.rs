@@ -119,12 +119,11 @@ impl World {
         for (position, bytes) in &written {
             let host = &mut self.hosts[node];
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
-            host.was_overwritten |=
-                host.disk.entry(group, *position).is_some_and(|it| it != *bytes);
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let page = MemoryPage::from(bytes.clone());
-            self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
+            host.was_overwritten |=
+                self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }
         Ok(outcome)
