@@ -53,8 +53,13 @@ impl World {
         if block.is_scattered() && random.chance(75) {
             // One of its runs is hit, and not their list.
             let line = at as usize + LINE_BYTES * random.below(block.runs().into()) as usize;
-            let words = self.hosts[node].disk.dense.files[&name][line..].as_chunks().0;
-            [at, sealed] = [0, 1].map(|nth| u32::from_le_bytes(words[nth]).into());
+            let file = &self.hosts[node].disk.dense.files[&name];
+            let words = file[line..].as_chunks().0;
+            let [start, bytes] = [0, 1].map(|nth| u64::from(u32::from_le_bytes(words[nth])));
+            // Earlier damage may have hit this line.
+            if bytes >= 16 && start + bytes <= file.len() as u64 {
+                (at, sealed) = (start, bytes);
+            }
         }
         let (end, size) = match random.below(10) {
             // The checksum of a batch doesn't cover its first 16 bytes.
