@@ -29,7 +29,7 @@ pub struct Groups {
     /// When each group last had no members, or was last in an earlier epoch than before. Later
     /// epochs after that time are new ones.
     anew_at: BTreeMap<String, u64>,
-    /// For each group whose coordinator assigns or has assigned: the names of its members at the
+    /// For each group whose coordinator assigns or has assigned: the ids of its members at the
     /// last check.
     members: BTreeMap<String, Vec<String>>,
     /// The groups with members, and whether their coordinator assigns.
@@ -369,23 +369,26 @@ impl Groups {
 
 /// Members that have left own nothing. If only classic members are left, epochs that only the
 /// others knew can be used again. That may last only until the next member joins, so it can't be
-/// seen from outside.
+/// seen from outside. Nor can it be seen whether a static member with a new id had left before.
 fn forget_the_gone(given: &mut Generations, stored: &StoredGroup, known: &mut Vec<String>) {
-    if known.iter().eq(owners(stored)) {
+    let ids = || members(stored).map(|(id, _)| id);
+    if known.iter().eq(ids()) {
         return;
     }
-    *known = owners(stored).map(str::to_owned).collect();
-    let owners: BTreeSet<&str> = owners(stored).collect();
+    let stayed = |id: &str| known.is_empty() || known.iter().any(|it| it == id);
+    let owners: BTreeSet<&str> =
+        members(stored).filter_map(|(id, owner)| stayed(id).then_some(owner)).collect();
+    *known = ids().map(str::to_owned).collect();
     given.values_mut().for_each(|given| given.retain(|owner, _| owners.contains(&owner[..])));
 }
 
-/// The names by which a group's members own partitions.
-pub fn owners(stored: &StoredGroup) -> impl Iterator<Item = &str> {
+/// The id of each member of a group, and the name by which it owns partitions.
+pub fn members(stored: &StoredGroup) -> impl Iterator<Item = (&str, &str)> {
     let classic = stored.classic().into_iter().flat_map(|classic| &classic.members);
-    let classic = classic.map(|member| member.instance_id.as_deref().unwrap_or(&member.id));
+    let classic = classic.map(|member| (&*member.id, member.instance_id.as_deref()));
     let modern = stored.modern().into_iter().flat_map(ModernState::members);
-    let modern = modern.map(|(id, member)| member.profile.instance_id.as_deref().unwrap_or(&**id));
-    classic.chain(modern)
+    let modern = modern.map(|(id, member)| (&**id, member.profile.instance_id.as_deref()));
+    classic.chain(modern).map(|(id, instance)| (id, instance.unwrap_or(id)))
 }
 
 /// Finds another member that also got one of these partitions.

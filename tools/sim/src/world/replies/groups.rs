@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::base::{PartitionId, Place, lie};
-use crate::checkers::groups::{Given, owners};
+use crate::checkers::groups::{Given, members};
 use crate::kafka::{Asked, BOTH, Claim, Reply, Speaker, What, assigned, claim, response};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -149,7 +149,8 @@ impl World {
         let replica = coordinator.and_then(|it| self.hosts[place.node].held(RaftGroupId(it)));
         let stored =
             replica.and_then(|replica| replica.log.stores.consumer_groups.group(&by.group));
-        by.group.starts_with(BOTH) && stored.is_some_and(|it| owners(it).all(|it| it != by.owner))
+        by.group.starts_with(BOTH)
+            && stored.is_some_and(|it| members(it).all(|(_, owner)| owner != by.owner))
     }
 
     /// A member hears that it is still in the group, and perhaps which partitions it should own.
