@@ -9,6 +9,7 @@ mod catching_up;
 mod clocks;
 mod compaction_lag;
 mod damage;
+mod damage_at_start;
 mod erasing;
 mod fetch_limits;
 mod fetch_sessions;
