@@ -17,7 +17,7 @@ use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::patiently;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
-use hutong_client::mirror::survey::{Pair, mirrored, remembers};
+use hutong_client::mirror::survey::{Pair, State, Topic, mirrored, remembers};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
@@ -65,12 +65,19 @@ impl PromoteArgs {
         (self.all || self.names.iter().any(|it| it == name)) && self.scope.choice.allows(name)
     }
 
-    /// The chosen topics of the target that aren't promoted yet.
-    fn copies(&self, target: &mut Cluster) -> Result<Vec<MetadataResponseTopic>> {
+    /// The chosen topics of the target that aren't promoted yet. A named topic may only be missing
+    /// there if it is new among the `surveyed` ones: a mirror takes seconds to find it.
+    fn copies(
+        &self,
+        target: &mut Cluster,
+        surveyed: &[Topic],
+    ) -> Result<Vec<MetadataResponseTopic>> {
         let mut topics = target.metadata(None)?.topics;
-        let known = BTreeSet::from_iter(topics.iter().map(name));
+        let new = surveyed.iter().filter(|it| it.state == State::New).map(|it| it.name.to_string());
+        let known = BTreeSet::from_iter(topics.iter().map(name).chain(new));
         if let Some(name) = self.names.iter().find(|it| !known.contains(*it)) {
-            bail!("the target has no topic {name}{}", nearest::topic(target, &self.names));
+            let question = nearest::topic(target, std::slice::from_ref(name));
+            bail!(Hopeless(format!("the target has no topic {name}{question}")));
         }
         topics.retain(|it| source_of(it).is_some() && self.has(&name(it)));
         Ok(topics)
@@ -79,8 +86,8 @@ impl PromoteArgs {
 
 /// Promotes once both sides agree.
 pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
-    let (copies, mut ends) = (args.copies(&mut pair.target)?, BTreeMap::new());
-    let found = args.wait.until(|| finish(pair, args, &copies, &mut ends));
+    let mut ends = BTreeMap::new();
+    let found = args.wait.until(|| finish(pair, args, &mut ends));
     let Comparison { topics, differences, .. } = found.context("nothing was promoted")?;
     differences.tell_notes();
     let parts = mirrored(&topics);
@@ -101,16 +108,12 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
 
 /// Mends the last differences, if all records are copied and the source still has the `ends` of the
 /// last look.
-fn finish(
-    pair: &mut Pair,
-    args: &PromoteArgs,
-    copies: &[MetadataResponseTopic],
-    ends: &mut AllEnds,
-) -> Result<Comparison> {
+fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Comparison> {
     let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
     // A running mirror may have been told to skip what is lost. If not, its copy stays behind.
     let asked = Question { scope, has: &|name| args.has(name), has_names, skips_lost: true };
     let mut found = Comparison::of(pair, &asked)?;
+    let copies = args.copies(&mut pair.target, &found.topics)?;
     found.differences.refuse(Effect::Blocks)?;
     let (topics, parts) = (&found.topics, mirrored(&found.topics));
     let is_known = |name: &str| topics.binary_search_by(|it| it.name.as_str().cmp(name)).is_ok();
@@ -132,7 +135,7 @@ fn finish(
 
 /// Promotes at once, and says what may be lost.
 pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -> Result<()> {
-    let (mut copies, mut lost) = (args.copies(&mut target)?, BTreeMap::new());
+    let (mut copies, mut lost) = (args.copies(&mut target, &[])?, BTreeMap::new());
     if let Ok(source) = source {
         let mut pair = Pair { source, target };
         // The source may answer, and still be too broken to tell anything.

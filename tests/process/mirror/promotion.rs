@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{Sites, lines, wait_for_words, write};
 use crate::broker::Broker;
-use crate::console::{consume, produce, run};
+use crate::console::{Tool, consume, produce, run};
 use crate::disk::copy;
 use crate::nodes::Nodes;
 use crate::program::ask;
@@ -63,8 +63,22 @@ fn each_topic_that_should_be_copied_has_a_copy_and_a_promoted_one_stays_deleted(
     wait_for_words(&mirror, "topic t isn't copied: it was promoted and then deleted");
     sites.ask("promote --all").expect(0, "promoted 2 topics");
     assert!(!ask(&west, "topic describe t").is_ok());
+    sites.ask("promote t").expect_line(1, "the target has no topic t");
     let _again = sites.start("--anew");
     sites.wait_until_equal("t");
+}
+
+#[test]
+fn a_promotion_waits_for_the_copy_of_a_topic_that_it_names() {
+    let sites = Sites::with(&["t"]);
+    let (east, west) = sites.addresses();
+    let mut early = Tool::start(&west, &format!("mirror promote t --from {east}"));
+    sites.ask("promote t --wait 0").expect_line(1, "(--wait): topic t has no copy");
+    sites.ask("promote t --force").expect_line(1, "the target has no topic t");
+    let _mirror = sites.start("");
+    assert!(early.ends_with(0).contains("promoted 1 topic"));
+    write(&sites.target, "t", 10..12);
+    assert_eq!(consume(&west, "t"), lines(0..12));
 }
 
 #[test]
