@@ -180,6 +180,7 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
     let (strict, lost) = (sites.start(""), "has deleted the offsets 10 to 24");
     wait_for_words(&strict, lost);
     sites.ask("status").expect(1, lost);
+    sites.ask("promote t --wait 0").expect_line(1, "'hutong mirror status'");
     sites.wait_until_equal("app-repartition");
     assert_eq!(consume(&sites.target.address(), "t --from beginning"), lines(0..10));
     let mirror = sites.start("--skip-lost");
@@ -311,6 +312,9 @@ fn mistakes_get_a_sentence() {
         ("run --per-second 50", 2, "write it with a unit"),
         ("run --from-config /nowhere", 2, "/nowhere"),
         ("promote tken", 1, "taken"),
+        ("promote --all --topics tken", 1, "no topic tken; did you mean taken?"),
+        ("promote --all --force --topics taken,x.*", 1, "no topic x.*"),
+        ("promote taken --topics other", 1, "--topics leaves out topic taken"),
         ("promote taken", 1, "ends at offset 0 of 10"),
         ("promote --all --exclude taken", 0, "no copy is left"),
         ("move-group nobody", 1, "the source has no group nobody"),

@@ -91,7 +91,12 @@ impl Choice {
 
     /// Whether no option leaves a topic out.
     pub fn allows(&self, name: &str) -> bool {
-        (!self.has_names() || is_in(&self.topics, name)) && !is_in(&self.exclude, name)
+        self.includes(name) && !is_in(&self.exclude, name)
+    }
+
+    /// Whether `--topics` doesn't leave a topic out.
+    pub fn includes(&self, name: &str) -> bool {
+        !self.has_names() || is_in(&self.topics, name)
     }
 
     /// Whether `--topics` is given.

@@ -65,19 +65,28 @@ impl PromoteArgs {
         (self.all || self.names.iter().any(|it| it == name)) && self.scope.choice.allows(name)
     }
 
-    /// The chosen topics of the target that aren't promoted yet. A named topic may only be missing
-    /// there if it is new among the `surveyed` ones: a mirror takes seconds to find it.
+    /// The chosen topics of the target that aren't promoted yet. It fails on a name or pattern that
+    /// chooses nothing. New `surveyed` topics count, since a mirror takes seconds to find them.
     fn copies(
         &self,
         target: &mut Cluster,
         surveyed: &[Topic],
     ) -> Result<Vec<MetadataResponseTopic>> {
-        let mut topics = target.metadata(None)?.topics;
+        let (mut topics, choice) = (target.metadata(None)?.topics, &self.scope.choice);
+        if let Some(name) = self.names.iter().find(|it| !choice.includes(it)) {
+            bail!(Hopeless(format!("--topics leaves out topic {name}: drop that option")));
+        }
         let new = surveyed.iter().filter(|it| it.state == State::New).map(|it| it.name.to_string());
         let known = BTreeSet::from_iter(topics.iter().map(name).chain(new));
-        if let Some(name) = self.names.iter().find(|it| !known.contains(*it)) {
-            let question = nearest::topic(target, std::slice::from_ref(name));
-            bail!(Hopeless(format!("the target has no topic {name}{question}")));
+        let missing = if self.all {
+            let surveyed = surveyed.iter().map(|it| it.name.as_str());
+            choice.unmatched(known.iter().map(String::as_str).chain(surveyed))
+        } else {
+            self.names.iter().filter(|it| self.has(it) && !known.contains(*it)).cloned().collect()
+        };
+        if !missing.is_empty() {
+            let (names, question) = (missing.join(", "), nearest::topic(target, &missing));
+            bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
         topics.retain(|it| source_of(it).is_some() && self.has(&name(it)));
         Ok(topics)

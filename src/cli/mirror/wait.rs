@@ -61,8 +61,8 @@ pub fn audited_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
 /// The error for a copy that hasn't reached an offset.
 pub fn behind(part: &Part, end: i64, goal: i64) -> String {
     format!(
-        "{part} is copied up to offset {end} of {goal}: 'hutong mirror run' must be running, and \
-         open transactions must end"
+        "{part} is copied up to offset {end} of {goal}: 'hutong mirror run' must be running, open \
+         transactions must end, and 'hutong mirror status' must not show the copy as stopped"
     )
 }
 

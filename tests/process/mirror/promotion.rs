@@ -70,10 +70,13 @@ fn each_topic_that_should_be_copied_has_a_copy_and_a_promoted_one_stays_deleted(
 
 #[test]
 fn a_promotion_waits_for_the_copy_of_a_topic_that_it_names() {
-    let sites = Sites::with(&["t"]);
+    let sites = Sites::with(&["t", "u"]);
     let (east, west) = sites.addresses();
-    let mut early = Tool::start(&west, &format!("mirror promote t --from {east}"));
-    sites.ask("promote t --wait 0").expect_line(1, "(--wait): topic t has no copy");
+    let mut early = Tool::start(&west, &format!("mirror promote t u --exclude u --from {east}"));
+    for chosen in ["t", "--all --topics t"] {
+        let ran = sites.ask(&format!("promote {chosen} --wait 0"));
+        ran.expect_line(1, "(--wait): topic t has no copy");
+    }
     sites.ask("promote t --force").expect_line(1, "the target has no topic t");
     let _mirror = sites.start("");
     assert!(early.ends_with(0).contains("promoted 1 topic"));
