@@ -3,13 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, free_ports};
-use crate::disk::{journal_entries, segment_path};
+use crate::disk::has_equal_journals;
 use crate::network::Network;
 use crate::nodes::bootstrap_of;
 use crate::progress::{PERSISTENT, finish, finish_whole, start_load, wait_for_records};
@@ -199,15 +198,8 @@ fn in_long_chaos(flags: &str) {
 }
 
 fn wait_for_equal_journals(nodes: &[Broker]) {
-    wait_until("the journals are equal", LONG_PATIENCE, || {
-        let journals: Vec<_> = nodes.iter().map(|node| journals(&node.data_dir())).collect();
-        journals.iter().all(|it| *it == journals[0] && it.iter().any(|group| group.len() > 10))
-    });
-}
-
-/// The positions and checksums of all entries of each group of a node.
-fn journals(dir: &Path) -> Vec<BTreeMap<u64, u32>> {
-    let segments = |group| (0..).take_while(move |it| segment_path(dir, group, *it).exists());
-    let journal = |group| journal_entries(dir, group, &Vec::from_iter(segments(group)));
-    (0..NODES as u32).map(journal).collect()
+    for group in 0..NODES as u32 {
+        let what = format!("the journals of group {group} are equal");
+        wait_until(&what, LONG_PATIENCE, || has_equal_journals(nodes, group));
+    }
 }

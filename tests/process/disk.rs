@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use hutong::journal::format::Entry;
 use hutong::model::position::Position;
 
+use crate::broker::Broker;
 use crate::program::system;
 
 /// The size of the segments that these functions read.
@@ -45,6 +46,19 @@ pub fn journal_entries(data_dir: &Path, group: u32, segments: &[u32]) -> BTreeMa
         }
     }
     entries
+}
+
+/// Whether a group's journals are equal on all nodes, from the first segment on that all nodes
+/// have.
+pub fn has_equal_journals(nodes: &[Broker], group: u32) -> bool {
+    let dirs = || nodes.iter().map(Broker::data_dir);
+    let first = dirs().filter_map(|dir| segments(&dir, group).first().copied()).max();
+    let journals = Vec::from_iter(dirs().map(|dir| {
+        let mut there = segments(&dir, group);
+        there.retain(|segment| Some(*segment) >= first);
+        journal_entries(&dir, group, &there)
+    }));
+    journals.iter().all(|it| *it == journals[0] && it.len() > 5)
 }
 
 /// The place of a byte in a file.

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
-use crate::disk::{Place, journal_entries, segment_path, segments};
+use crate::disk::{Place, has_equal_journals, journal_entries, segment_path, segments};
 use crate::nodes::Nodes;
 use crate::raw::{create_topic, numbered};
 use crate::records::watermarks;
@@ -34,19 +34,6 @@ fn create_replicated(nodes: &Nodes, name: &str, partitions: i32, configs: &[(&st
 fn produce(nodes: &Nodes, partition: i32, number: i64, bytes: usize) {
     let batch = numbered(&vec![b'v'; bytes], number);
     nodes.at_leader(LONG_PATIENCE, |it| it.produce("short", partition, batch.clone()).0 == 0);
-}
-
-/// Whether a group's journals are equal on all nodes, from the first segment on that all nodes
-/// have.
-fn are_equal(nodes: &Nodes, group: u32) -> bool {
-    let dirs = || nodes.all.iter().map(Broker::data_dir);
-    let first = dirs().filter_map(|dir| segments(&dir, group).first().copied()).max();
-    let journals = Vec::from_iter(dirs().map(|dir| {
-        let mut there = segments(&dir, group);
-        there.retain(|segment| Some(*segment) >= first);
-        journal_entries(&dir, group, &there)
-    }));
-    journals.iter().all(|it| *it == journals[0] && it.len() > 5)
 }
 
 /// Damages an entry in a group's first segment, as a bad disk would.
@@ -102,7 +89,9 @@ fn a_node_that_was_away_while_the_others_trimmed_is_brought_up_by_a_snapshot() {
         let line = format!("group {group}: goes on from the snapshot");
         nodes.all[2].wait_for_line(&line, LONG_PATIENCE);
         assert!(segments(&nodes.all[2].data_dir(), group)[0] > 0);
-        wait_until("the journals are equal", LONG_PATIENCE, || are_equal(&nodes, group));
+        wait_until("the journals are equal", LONG_PATIENCE, || {
+            has_equal_journals(&nodes.all, group)
+        });
     }
     let told = Scrape::of(&nodes.all[2]);
     let received = |metric: &str| told.sum(metric, &[("direction", "received")]);
