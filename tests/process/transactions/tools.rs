@@ -160,7 +160,8 @@ fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
 
     assert_eq!(browser.change("abort-transaction", "id=stuck&confirm=stuck"), 200);
     wait_until("it is over", PATIENCE, || browser.get("transactions")["rows"] == json!([]));
-    assert_eq!(open(), json!([null, null]));
+    // The coordinator doesn't wait for the markers.
+    wait_until("the markers are written", PATIENCE, || open() == json!([null, null]));
     // Each partition ends in a marker, and the second one has only an aborted record.
     assert_lag(std::slice::from_ref(broker), GROUP, 678);
     assert_eq!([0, 1].map(|it| due(it)["isDue"].take()), [true, false]);
