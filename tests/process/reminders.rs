@@ -21,9 +21,9 @@ fn batch(delays: impl Iterator<Item = i64>) -> Vec<u8> {
     build_full_batch(headers.iter().map(|it| (record, &it[..])), now, Producer::NONE, 0).unwrap()
 }
 
-/// The broker's memory after a worker has done all that is due. Without `delays`, a filter passes
-/// over the same records, so that the caches are as full.
-fn memory(delays: bool) -> u64 {
+/// A broker whose worker has done all that is due. Without `delays`, a filter passes over the same
+/// records, so that the caches are as full.
+fn after_work(delays: bool) -> Broker {
     let broker = Broker::start(1, &["--metrics", "127.0.0.1:0"]);
     let (at, batches) = (&broker.address(), REMINDERS / PER_BATCH);
     let longest = if delays { 720 * HOUR_MS } else { 0 }.to_string();
@@ -47,12 +47,18 @@ fn memory(delays: bool) -> u64 {
         let waiting = Scrape::of(&broker).sum("hutong_queue_records", &[("state", "waiting")]);
         waiting as i64 == if delays { REMINDERS } else { 0 }
     });
+    // A worker may have lagged, which fills the caches for disk reads. This fills them in any case.
+    run(at, "group alter late --config hutong.filter=kind=last");
+    run(at, "consume t --queue late --from beginning --count 1");
     println!("{} MiB; CPU time after each million: {cpu:?}", broker.rss_of_data() >> 20);
-    broker.rss_of_data()
+    broker
 }
 
 #[test]
 #[ignore = "it writes twenty million records; tests/full runs it"]
 fn ten_million_reminders_between_short_delays_hold_up_no_job_and_take_little_memory() {
-    assert!(memory(true) <= memory(false) + (32 << 20));
+    let most = after_work(false).rss_of_data() + (32 << 20);
+    let broker = after_work(true);
+    // Idle pages go back to the system after ten seconds.
+    wait_until("it takes little more memory", PATIENCE, || broker.rss_of_data() <= most);
 }
