@@ -6,8 +6,9 @@ test_shell() { bash; }
 # block PAGE NUMBER: a block of commands in the manual.
 block() { awk -v wanted="$2" '/^```/ { inside = /sh$/ && ++count == wanted; next } inside' "$root/docs/$1"; }
 as_written() { block start/kubernetes.md "$1" | grep . >block.sh && says . bash -e block.sh && eventually has_names; }
-roll_out() { says 'deployed|success' helm "$@" --wait --wait-for-jobs && eventually has_names; }
-deploy() { roll_out upgrade --install "$name" packaging/chart --reuse-values -f values.yaml "$@"; }
+# roll_out PATTERN ARGUMENT...
+roll_out() { says "$1" helm "${@:2}" --wait --wait-for-jobs && eventually has_names; }
+deploy() { roll_out deployed upgrade --install "$name" packaging/chart --reuse-values -f values.yaml "$@"; }
 in_pod() { kubectl exec "$name-0" -- hutong "$@"; }
 has_nodes() { says ": $1 nodes?," in_pod cluster status; }
 secret() { kubectl get secret "$name-$1" --output "go-template={{index .data \"$2\" | base64decode}}"; }
@@ -98,7 +99,7 @@ test_page() {
     has_nodes 5
     refused 'hutong cluster remove 3' helm upgrade hutong packaging/chart --reuse-values --set replicas=3
     refused 'hutong cluster remove 3' helm rollback hutong 1
-    roll_out rollback hutong 3
+    roll_out success rollback hutong 3
     refused 'hutong-check' helm upgrade hutong packaging/chart --reuse-values --set open=true
     as_written 4
     has_nodes 4
@@ -165,7 +166,7 @@ test_life() {
     ctr --namespace k8s.io images tag localhost/hutong:{latest,next}
     deploy --set image=localhost/hutong:next --set-literal 'apply.file=cluster.log.retention.ms = "30d"'
     says 'log.retention.ms +2592000000 ' in_pod cluster config list
-    roll_out rollback $name "$revision"
+    roll_out success rollback $name "$revision"
     says 'log.retention.ms +259200000 ' in_pod cluster config list
     end_load
     step "life: a new install on the old volumes, and a backup"
