@@ -59,6 +59,22 @@ groups:
           summary: "{{ $labels.instance }} refuses records, since a disk is full."
           runbook: docs/operate/alerts.md#hutongdiskfull
 
+      - alert: HutongDiskHangs
+        expr: max without (shard, group) (hutong_group_disk_hangs) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} finishes no write."
+          runbook: docs/operate/alerts.md#hutongdiskhangs
+
+      - alert: HutongDeletionsWait
+        expr: max without (shard) (hutong_deletions_wait_time_seconds) > 5 * 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} deletes no old records, since no majority confirms its settings and its clock."
+          runbook: docs/operate/alerts.md#hutongdeletionswait
+
       - alert: HutongConsumerStuck
         expr: |
           count by (job, namespace, consumer_group, topic) (

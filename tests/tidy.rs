@@ -87,7 +87,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("repair", &["boundary", "peers", "replication"]),
     ("settle", &["boundary", "log", "peers", "repair", "replication"]),
     ("start", &["boundary", "log", "peers", "repair", "replication"]),
-    ("cluster", &["boundary", "log", "replication"]),
+    ("cluster", &["boundary", "log", "peers", "replication"]),
     ("clients", &["boundary", "cluster", "counters", "log", "peers", "repair", "replication"]),
     (
         "turn",

@@ -5,6 +5,7 @@ use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
+use hutong_protocol::kafka::node_health::NodeHealth;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
@@ -47,6 +48,28 @@ pub struct Node {
     pub program: Option<Release>,
     /// Whether it refuses records because its disk is full, or because too many other disks are.
     pub disk_full: bool,
+    pub health: NodeHealth,
+}
+
+impl Node {
+    /// Each problem of its `health`, with the cure, as a part of a sentence.
+    pub fn troubles(&self) -> Vec<String> {
+        let Node { id, health, .. } = self;
+        let unreached = list(&health.unreached);
+        let all = [
+            (health.disk_hangs, "has a disk that finishes no write (check the disk)"),
+            (health.is_out_of_date, "is out of date and serves no clients (see its log)"),
+            (health.lacks_evidence, "deletes no old records (check the nodes and their clocks)"),
+            (
+                !unreached.is_empty(),
+                &format!("has no link to node {unreached} (check the network)"),
+            ),
+        ];
+        all.iter()
+            .filter(|(holds, _)| *holds)
+            .map(|(_, what)| format!("node {id} {what}"))
+            .collect()
+    }
 }
 
 /// A group.
@@ -172,7 +195,7 @@ impl Found {
     /// A message that each group has a leader and a majority, with the replicas that lag.
     ///
     /// # Errors
-    /// Says which groups have no leader or no majority.
+    /// Says which groups have no leader or no majority, or a leader that takes no records.
     pub fn verdict(&self) -> Result<String, String> {
         let missing = self.missing_nodes();
         let leaderless = self.leaderless();
@@ -192,16 +215,26 @@ impl Found {
             let why = if missing.is_empty() { "look again".to_string() } else { missing };
             return Err(format!("{count} of {groups} without a majority ({list}): {why}"));
         }
+        let troubles = Vec::from_iter(self.nodes.iter().flat_map(Node::troubles));
+        let unable = |node: &&Node| node.health.disk_hangs || node.health.is_out_of_date;
+        let stuck = self.nodes.iter().filter(unable).flat_map(|node| self.led_by(node.id));
+        let stuck = Vec::from_iter(stuck);
+        if !stuck.is_empty() {
+            let (count, list, why) = (stuck.len(), list(&stuck), troubles.join("; "));
+            return Err(format!("{count} of {groups} without a working leader ({list}): {why}"));
+        }
+        let troubles = String::from_iter(troubles.into_iter().map(|trouble| trouble + "; "));
         let who = if of == 1 { "the group has".into() } else { format!("all {of} groups have") };
         let missing = if missing.is_empty() { missing } else { format!("{missing}; ") };
         let full = self.full_disks();
-        Ok(format!("{missing}{full}{who} a leader and a majority; {}", self.lag()))
+        Ok(format!("{missing}{full}{troubles}{who} a leader and a majority; {}", self.lag()))
     }
 
-    /// Whether the cluster accepts records: every group has a leader and a majority, and no disk is
-    /// full.
+    /// Whether the cluster accepts records: every group has a leader and a majority, and no node
+    /// has a full disk or another problem.
     pub fn is_healthy(&self) -> bool {
-        self.verdict().is_ok() && !self.nodes.iter().any(|node| node.disk_full)
+        self.verdict().is_ok()
+            && !self.nodes.iter().any(|node| node.disk_full || !node.health.is_good())
     }
 
     /// Names the nodes with full disks, and what to do about it. The text begins a sentence, and is
@@ -295,12 +328,23 @@ mod tests {
             state: NodeState::Member,
             program: Some(Release::this()),
             disk_full: false,
+            health: NodeHealth::default(),
         });
         let level = Some(FeatureLevel::NEWEST);
         Found { cluster_id: "c".into(), level, nodes: nodes.collect(), groups, ..Found::default() }
     }
 
     const FINE: [(Option<i64>, bool); 3] = [(Some(10), true); 3];
+
+    #[test]
+    fn a_hung_disk_is_named_and_is_an_error_under_a_leader() {
+        let mut all = found(vec![group(0, FINE)], None);
+        all.nodes[1].health.disk_hangs = true;
+        assert!(all.verdict().unwrap().starts_with("node 2 has a disk that finishes no write"));
+        assert!(!all.is_healthy());
+        all.nodes[0].health.disk_hangs = true;
+        assert!(all.verdict().unwrap_err().contains("without a working leader (0): node 1 has"));
+    }
 
     #[test]
     fn a_healthy_cluster_is_told_so() {

@@ -21,6 +21,7 @@ use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::node_health::NodeHealth;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -72,6 +73,9 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
     for node in &mut nodes {
         node.problem = search.problems.get(&first_broker(node.id)).cloned();
         node.disk_full = directories.iter().any(|(id, it)| *id == node.id && is_full(it));
+        for (_, directory) in directories.iter().filter(|(id, _)| *id == node.id) {
+            node.health.add(NodeHealth::of(directory).unwrap_or_default());
+        }
     }
     let (level, layout) = tell_more(&mut nodes, login);
     let cluster_id = printable(&described.cluster_id);
@@ -96,6 +100,7 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
             state: NodeState::Member,
             program: None,
             disk_full: false,
+            health: NodeHealth::default(),
         });
         if !broker.is_fenced {
             *node.shards.get_or_insert(0) += 1;

@@ -115,6 +115,7 @@ pub fn json(found: &Found) -> Value {
             "problem": node.problem,
             "drained": node.state == NodeState::Draining,
             "disk_full": node.disk_full,
+            "troubles": node.troubles(),
             "release": node.program.as_ref().map(|program| printable(&program.name)),
             "level_known": node.program.as_ref().map(|program| program.level.0),
             "being_removed": node.state == NodeState::Leaving,

@@ -277,6 +277,11 @@ impl Index {
         if retention.is_old(max_timestamp) == Some(true) { Some(end) } else { found }
     }
 
+    /// How many bytes were ever appended.
+    pub(crate) fn bytes_appended(&self) -> u64 {
+        self.bytes_appended
+    }
+
     /// Roughly how many bytes the partition has from `offset` on.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);

@@ -35,12 +35,17 @@ impl Partition {
         self.silence.0.push(Note { end, at: now, is_old: true });
     }
 
-    /// Forgets the producers that have been silent for this long, unless they have an open
-    /// transaction. Returns how many.
-    pub(crate) fn expire_producers(&mut self, expiration: Duration, now: Time) -> usize {
+    /// Forgets the producers that had been silent for this long at the time `as_of`, unless they
+    /// have an open transaction. Returns how many.
+    pub(crate) fn expire_producers(
+        &mut self,
+        expiration: Duration,
+        as_of: Time,
+        now: Time,
+    ) -> usize {
         let notes = &mut self.silence.0;
         let is_due = |note: &mut Note| {
-            now.since(note.at) >= if note.is_old { expiration.min(GRACE) } else { expiration }
+            as_of.since(note.at) >= if note.is_old { expiration.min(GRACE) } else { expiration }
         };
         let before = notes.extract_if(.., is_due).map(|note| note.end).max();
         let open = self.transactions.as_ref().map(|all| &all.open);
@@ -77,7 +82,8 @@ mod tests {
         let mut partition = Partition::new(PartitionKey(1));
         for minute in 0..600 {
             write(&mut partition, minute);
-            partition.expire_producers(HOUR, Time(0) + HOUR / 60 * minute as u32);
+            let now = Time(0) + HOUR / 60 * minute as u32;
+            partition.expire_producers(HOUR, now, now);
             let oldest = minute - partition.producers.sorted()[0].0;
             assert!((minute.min(59)..=64).contains(&oldest), "{oldest} at {minute}");
             assert!(partition.silence.0.len() <= NOTES as usize + 1);
@@ -90,7 +96,10 @@ mod tests {
         (1..=2).for_each(|id| write(&mut partition, id));
         partition.begin_transaction(1, Offset(0));
         partition.remember(&Sequence { producer_id: 3, epoch: 0, first: 0, count: 1 }, Offset(2));
-        let expire = |it: &mut Partition, hours| it.expire_producers(HOUR, Time(0) + HOUR * hours);
+        let expire = |partition: &mut Partition, hours| {
+            let now = Time(0) + HOUR * hours;
+            partition.expire_producers(HOUR, now, now)
+        };
         assert_eq!([0, 1, 2].map(|hours| expire(&mut partition, hours)), [0, 1, 0]);
         partition.end_transaction(1, Offset(2), true);
         assert_eq!(expire(&mut partition, 3), 1);

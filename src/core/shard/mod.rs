@@ -40,9 +40,14 @@ use crate::shard::clients::shares::Shares;
 use crate::shard::clients::transactions::Transactions;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
+use crate::shard::cluster::catalog_lag::CatalogLag;
+use crate::shard::cluster::confirmations::Confirmations;
+use crate::shard::cluster::links::Links;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
+use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::LogEvent;
+use crate::shard::log::evidence::Gate;
 use crate::shard::log::retention::Upkeep;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
@@ -96,6 +101,14 @@ pub struct Shard<P: Page> {
     transactions: Transactions,
     shares: Shares<P>,
     upkeep: Upkeep,
+    gate: Gate,
+    clocks: Clocks,
+    /// Only shard 0 uses these three.
+    confirmations: Confirmations,
+    catalog_lag: CatalogLag,
+    links: Links,
+    /// When other nodes are next told about this one.
+    next_news: Time,
     steps: turn::steps::Steps,
     random: Random,
     metrics: ShardMetrics,
@@ -173,6 +186,12 @@ impl<P: Page> Shard<P> {
             transactions: Transactions::default(),
             shares: Shares::new(),
             upkeep: Upkeep::new(now.time, config.retention_interval),
+            gate: Gate::default(),
+            clocks: Clocks::default(),
+            confirmations: Confirmations::default(),
+            catalog_lag: CatalogLag::default(),
+            links: Links::default(),
+            next_news: now.time,
             steps: Default::default(),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),

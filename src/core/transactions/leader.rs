@@ -14,7 +14,7 @@ use super::words::{Answer, Caller, Outcome};
 use crate::replicated::Batch;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
-use hutong_protocol::model::time::{Now, Wallclock};
+use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// A transaction hangs if it is open in a group this long after its time-out.
 const HANGS_AFTER_MS: i64 = 10_000;
@@ -37,6 +37,8 @@ pub struct Context<'a> {
     pub now: Now,
     /// How long an unused id is kept.
     pub id_expiration_ms: i64,
+    /// When a majority last confirmed that setting and the clock. Ids expire as of then.
+    pub confirmed_at: Option<Time>,
     /// A producer with this epoch gets a new producer id in place of the next epoch.
     pub epoch_max: i16,
     /// Takes an unused producer id, if one is at hand.

@@ -98,6 +98,7 @@ fn receive(leader: &mut Leader, envelope: Envelope) {
     let mut context = Context {
         now,
         id_expiration_ms: 1,
+        confirmed_at: None,
         epoch_max: 9,
         producer_id,
         is_disk_full: false,

@@ -14,7 +14,7 @@ use super::leader::{Context, Leader};
 use super::message::Message;
 use super::record::Record;
 use super::store::StoredId;
-use hutong_protocol::limits::TRANSACTION_TIMERS_PER_TURN_MAX;
+use hutong_protocol::limits::{RETENTION_INTERVAL, TRANSACTION_TIMERS_PER_TURN_MAX};
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often a message is sent while it has no answer.
@@ -143,7 +143,7 @@ impl Leader {
         if deadline <= now && is_open {
             return self.decide(&id, End::Forced { timed_out: true }, context);
         }
-        if deadline <= now && owes == 0 {
+        if Some(deadline) <= context.confirmed_at && owes == 0 {
             self.ids.remove(&id);
             self.outbox.record(&Record::Expired { id });
             return;
@@ -151,9 +151,7 @@ impl Leader {
         if live.has_news {
             live.record(&mut self.outbox);
         }
-        if deadline > now {
-            self.timers.arm(live, deadline);
-        }
+        self.timers.arm(live, if deadline > now { deadline } else { now + RETENTION_INTERVAL });
         if owes > 0 {
             self.timers.arm(live, now.after_ms(REPEAT_MS));
         }

@@ -138,6 +138,8 @@ pub fn page(
         for (node, is_up) in &report.core.others {
             page.number(families::PEER_UP, [&node.to_string()], *is_up);
         }
+        page.number(families::OUT_OF_DATE, [&shard], report.core.is_out_of_date);
+        page.number(families::EVIDENCE_WAIT, [&shard], report.core.evidence_wait.as_secs());
         security::of_shard(&mut page, &shard, report);
         if facts.bucket.is_some() || report.core.bucket_problems > 0 {
             page.number(families::BUCKET_PROBLEMS, [&shard], report.core.bucket_problems);
@@ -286,6 +288,7 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
     }
     page.number(families::FILLING, labels, u64::from(group.filling));
     page.number(families::DISK_FULL, labels, group.disk_full);
+    page.number(families::DISK_HANGS, labels, group.disk_hangs);
     page.number(families::DAMAGED_MESSAGES, labels, group.damaged_messages);
     for (position, at) in [
         ("append", group.append),

@@ -194,6 +194,10 @@ families! {
 
     PEER_UP "hutong_peer_up" Gauge ["peer"]
         "Whether this node has a connection to that other node of its cluster."
+    OUT_OF_DATE "hutong_out_of_date" Gauge ["shard"]
+        "Whether it serves no clients, since it lacks changes of topics, settings or users."
+    EVIDENCE_WAIT "hutong_deletions_wait_time_seconds" Gauge ["shard"]
+        "How long deletions have waited for a majority to confirm the settings and the clock."
     PEERS "hutong_peers_connected" Gauge ["shard"]
         "Shards of other nodes that this one has a connection to."
     PEER_REQUESTS "hutong_peer_requests_unanswered" Gauge ["shard"]
@@ -223,6 +227,8 @@ families! {
         "Whether this node's replica is being brought up by a snapshot, and takes no part yet."
     DISK_FULL "hutong_group_disk_full" Gauge ["shard", "group"]
         "Whether the group's records are refused, or would be from here, as disks are full."
+    DISK_HANGS "hutong_group_disk_hangs" Gauge ["shard", "group"]
+        "Whether the disk has finished none of the group's writes for 6 seconds."
     DAMAGED_MESSAGES "hutong_group_damaged_messages_total" Counter ["shard", "group"]
         "Messages of other nodes whose entries were not what they said, and were dropped."
     POSITION "hutong_group_position_bytes" Gauge ["shard", "group", "position"]

@@ -19,6 +19,7 @@
 //! - `mirror_fields`: the tagged fields by which a mirror copies and compares all else
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
 //! - `bucket_fields`: those in which DescribeLogDirs tells of the bucket
+//! - `node_health`: the one in which it tells of a hung disk, a failed link or an old catalog
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -45,6 +46,7 @@ pub mod header;
 pub mod leader_hint;
 pub mod mirror;
 pub mod mirror_fields;
+pub mod node_health;
 pub mod partition_group;
 pub mod partitioner;
 pub mod produce;

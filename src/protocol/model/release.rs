@@ -15,7 +15,7 @@ use super::ids::display_as_number;
 pub const NAME: &str = env!("CARGO_PKG_VERSION");
 
 /// The newest version of the peer protocol that this program speaks.
-pub const PEER_PROTOCOL: u16 = 10;
+pub const PEER_PROTOCOL: u16 = 11;
 
 /// The oldest version that it still speaks. Nodes of this version know no other, and close
 /// connections that name one.

@@ -55,3 +55,35 @@ fn a_leader_that_has_never_followed_notices_its_wrong_clock() {
     cluster.run_ms(21_000);
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
 }
+
+#[test]
+fn a_clock_that_has_heard_no_other_deletes_nothing() {
+    // Nodes of this version don't tell their time.
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
+        if node > 0 {
+            config.release.protocol = 9;
+        }
+    });
+    assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
+    cluster.commit_offset(0, "t", 1);
+    cluster.kill(0);
+    cluster.run_ms(2000);
+    cluster.set_ahead(0, 30);
+    cluster.restart(0);
+    cluster.run_coarsely_ms(30_000);
+    assert_eq!(cluster.fetch(0, "t", 0), Outcome::At(1));
+    assert_eq!(cluster.committed_offset(0, "t"), 1);
+}
+
+#[test]
+fn a_leader_whose_clock_is_behind_dates_nothing_too_old() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.configure(Some("t"), "message.timestamp.type", "LogAppendTime");
+    cluster.set_ahead(0, -30);
+    assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
+    cluster.commit_offset(0, "t", 1);
+    cluster.kill(0);
+    cluster.run_coarsely_ms(25_000);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(1));
+    assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 1);
+}

@@ -11,6 +11,8 @@ mod compaction_lag;
 mod damage;
 mod damage_at_start;
 mod erasing;
+mod evidence;
+mod failed_links;
 mod fetch_limits;
 mod fetch_sessions;
 mod full_disks;
@@ -366,6 +368,11 @@ fn who_has_no_catalog_any_more_still_hands_over_what_only_it_holds() {
     cluster.fill_disk(1, true);
     cluster.change(0, Change::Remove { node: NodeId(0) }).expect("it is removed");
     cluster.run_ms(6000);
+    assert_eq!(held(&cluster), [2, 1, 1], "it keeps the catalog while it leads a group");
+    cluster.kill(0);
+    cluster.run_ms(1000);
+    cluster.restart(0);
+    cluster.run_ms(3000);
     assert_eq!(held(&cluster), [1, 1, 1], "it has let go of group 0 only");
     // After this restart, the node knows its groups only from their journals, and has no layout of
     // its own.

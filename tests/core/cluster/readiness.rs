@@ -2,6 +2,7 @@
 
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_testkit::requests::metadata;
 use hutong_testkit::{Cluster, Outcome};
 
 /// The replicas of a node that don't count.
@@ -76,13 +77,15 @@ fn a_node_that_comes_back_is_not_ready_while_it_catches_up() {
 }
 
 #[test]
-fn a_follower_that_lags_or_is_cut_off_for_half_a_minute_is_not_ready() {
+fn a_follower_whose_disk_hangs_or_that_is_cut_off_is_not_ready() {
     let mut cluster = Cluster::with_topic(5);
     cluster.stall_disk(1, true);
     cluster.cut_off(2, true);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
-    assert_stays(&mut cluster, &[1, 2], true, 25_000);
+    assert_stays(&mut cluster, &[1, 2], true, 3000);
     cluster.run_coarsely_ms(7000);
+    assert_eq!(uncounted(&cluster, 1), [(0, Uncounted::DiskHangs)]);
+    assert_stays(&mut cluster, &[1, 2], false, 22_000);
     assert_eq!(uncounted(&cluster, 1), [(0, Uncounted::Behind)]);
     assert_eq!(uncounted(&cluster, 2), [(0, Uncounted::Leaderless)]);
     cluster.stall_disk(1, false);
@@ -105,4 +108,47 @@ fn a_new_node_is_ready_once_it_votes() {
     }
     assert!(reasons.contains(&(0, Uncounted::Learner)));
     assert!(is_ready(&cluster, 3));
+}
+
+#[test]
+fn a_single_node_tells_that_its_disk_hangs() {
+    let mut cluster = Cluster::with_topic(1);
+    cluster.stall_disk(0, true);
+    assert_eq!(cluster.produce(0, "t", -1), Outcome::Nothing);
+    cluster.pass_until(10_000, |_| false);
+    assert_eq!(cluster.said(0, "the disk has finished no write for 6 s"), 1);
+    assert_eq!(uncounted(&cluster, 0), [(0, Uncounted::DiskHangs)]);
+    cluster.stall_disk(0, false);
+    cluster.run_ms(10);
+    assert!(is_ready(&cluster, 0));
+}
+
+#[track_caller]
+fn assert_in_sync(cluster: &mut Cluster, expected: &[i32]) {
+    for node in 0..3 {
+        let answer = cluster.call(node, 12, &metadata(&["t"]));
+        assert_eq!(answer.topics[0].partitions[0].isr_nodes, expected, "as node {node} says");
+    }
+}
+
+#[test]
+fn a_replica_is_only_in_sync_once_it_has_caught_up() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.run_ms(200);
+    assert_in_sync(&mut cluster, &[0, 1000, 2000]);
+    cluster.stop(2);
+    cluster.fill(0, -1, 0..100);
+    cluster.stall_disk(2, true);
+    cluster.restart(2);
+    cluster.run_ms(3000);
+    assert_in_sync(&mut cluster, &[0, 1000]);
+    cluster.stall_disk(2, false);
+    cluster.run_ms(1000);
+    assert_in_sync(&mut cluster, &[0, 1000, 2000]);
+    cluster.stall_disk(1, true);
+    cluster.fill(0, -1, 100..101);
+    cluster.run_coarsely_ms(25_000);
+    assert_in_sync(&mut cluster, &[0, 1000, 2000]);
+    cluster.run_coarsely_ms(7000);
+    assert_in_sync(&mut cluster, &[0, 2000]);
 }

@@ -10,8 +10,10 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::news::{CatalogMark, InSync, Overview};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::Wallclock;
 
 /// A message from one shard to another.
 #[derive(Clone, Debug)]
@@ -44,6 +46,16 @@ pub enum ShardMessage {
     MustLinger,
     /// Another node stops in order, and needn't linger.
     Leaves { id: NodeId },
+    /// To shard 0: the sender has noted the ends of its partitions, and wants evidence.
+    WantsConfirmation,
+    /// From shard 0: a majority has confirmed the catalog, and perhaps this time of day.
+    Confirmed { agreed: Option<Wallclock> },
+    /// To shard 0: another node has told the sender of a newer catalog.
+    NewerCatalog(CatalogMark),
+    /// From shard 0: the state of the nodes has changed.
+    Overview(Box<Overview>),
+    /// A group has other replicas in sync now.
+    InSync(InSync),
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: RaftGroupId, messages: Bytes },
     /// The same for one message about queues.
@@ -52,7 +64,7 @@ pub enum ShardMessage {
 
 impl ShardMessage {
     /// Whether a full mailbox may drop the message. Those about transactions and queues are
-    /// repeated until they are answered.
+    /// repeated until they are answered, and nodes keep telling of their catalogs.
     /// A quota's debt passes with time, so it is outdated when a shard gets to
     /// it that late, and would throttle clients for no reason.
     pub fn may_be_dropped(&self) -> bool {
@@ -60,6 +72,7 @@ impl ShardMessage {
             self,
             ShardMessage::Transactions { .. }
                 | ShardMessage::Queues { .. }
+                | ShardMessage::NewerCatalog(_)
                 | ShardMessage::QuotasSpent { .. }
         )
     }
@@ -83,6 +96,11 @@ impl ShardMessage {
             | ShardMessage::Leads { .. }
             | ShardMessage::Resigned { .. }
             | ShardMessage::Node { .. }
+            | ShardMessage::WantsConfirmation
+            | ShardMessage::Confirmed { .. }
+            | ShardMessage::NewerCatalog(_)
+            | ShardMessage::Overview(_)
+            | ShardMessage::InSync(_)
             | ShardMessage::MustLinger
             | ShardMessage::Leaves { .. }
             | ShardMessage::HasTransactions => 0,

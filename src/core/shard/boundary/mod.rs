@@ -6,6 +6,7 @@
 //! - `bucket`: the requests to a bucket, and their results
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
+//! - `news`: what nodes tell each other about their catalogs, links and replicas
 //! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
@@ -21,6 +22,7 @@ pub mod ends;
 pub mod files;
 pub mod input;
 pub mod message;
+pub mod news;
 pub mod output;
 pub mod request_ids;
 

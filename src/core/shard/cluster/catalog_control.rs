@@ -17,6 +17,7 @@ use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
 use crate::partition::Partition;
 use crate::replicated::Caller;
 use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
@@ -136,6 +137,12 @@ impl CatalogControl {
     /// Whether the catalog is complete, so that requests can be answered from it.
     pub(crate) fn has_catalog(&self) -> bool {
         self.has_catalog
+    }
+
+    /// How far the catalog is, if it is complete.
+    pub(crate) fn mark(&self) -> Option<CatalogMark> {
+        let (version, access_version) = (self.catalog.version, self.catalog.access().version);
+        self.has_catalog.then_some(CatalogMark { version, access_version })
     }
 
     /// The layout to follow: the catalog's, or another node's if that is newer. `None` if there is

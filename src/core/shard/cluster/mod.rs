@@ -1,7 +1,11 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
 //!
-//! `catalog_control` holds this shard's copy of the catalog, and changes the catalog. `changes`
-//! remembers who asked for each change, for the audit log.
+//! - `catalog_control`: holds this shard's copy of the catalog, and changes the catalog
+//! - `changes`: remembers who asked for each change, for the audit log
+//! - `confirmations`: has a majority confirm that the catalog is current
+//! - `catalog_lag`: notices that the catalog stays behind that of another node
+//! - `links`: which nodes run, and which of them don't reach each other
+//! - `replicas`: the replicas of a group as clients are told them, and which are in sync
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,6 +13,7 @@ use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::news::{InSync, Overview};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -19,7 +24,11 @@ use hutong_protocol::model::ids::{
 use hutong_protocol::model::time::Time;
 
 pub mod catalog_control;
+pub(crate) mod catalog_lag;
 pub mod changes;
+pub(crate) mod confirmations;
+pub(crate) mod links;
+mod replicas;
 
 /// How long producers and consumers are still told of a lost node, as in Kafka.
 const LINGER_MS: u32 = 9000;
@@ -45,6 +54,9 @@ pub struct Cluster {
     shard_hosts: BTreeMap<String, Vec<String>>,
     /// Each group's latest known leader.
     leaders: Vec<Option<Leader>>,
+    /// What the leader of each group said last about its replicas.
+    in_sync: BTreeMap<RaftGroupId, InSync>,
+    pub overview: Overview,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
     resigned: BTreeSet<RaftGroupId>,
     /// Whether more than half of the nodes are reachable, including this one.
@@ -87,6 +99,8 @@ impl Cluster {
             shard_hosts: BTreeMap::new(),
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
+            in_sync: BTreeMap::new(),
+            overview: Overview::default(),
             has_transactions: false,
             has_leavers: false,
             lingering: BTreeMap::new(),
@@ -152,7 +166,7 @@ impl Cluster {
     }
 
     /// What is known of a node, if it is a member of the cluster.
-    fn heard_of(&self, id: NodeId) -> Option<&Node> {
+    pub(crate) fn heard_of(&self, id: NodeId) -> Option<&Node> {
         let is_member = id == self.node || self.members.contains(&id);
         self.nodes.get(&id).filter(|_| is_member)
     }
@@ -239,6 +253,12 @@ impl Cluster {
         leader.filter(|_| !self.resigned.contains(&group))
     }
 
+    /// Each group whose leader is known, with that leader.
+    pub(crate) fn all_leaders(&self) -> impl Iterator<Item = (RaftGroupId, Leader)> {
+        let groups = (0..self.leaders.len() as u32).map(RaftGroupId);
+        groups.filter_map(|group| Some((group, self.leading(group)?)))
+    }
+
     /// Whether the node that should lead a group runs and leads it.
     pub(crate) fn is_led_as_preferred(&self, group: RaftGroupId) -> bool {
         let leader = self.leading(group).map(|leader| leader.node).filter(|node| self.is_up(*node));
@@ -249,7 +269,7 @@ impl Cluster {
     /// `brokers`. Clients that get `None` ask again.
     pub fn leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         let leader = self.leading(group)?;
-        let node = self.heard_of(leader.node).filter(|node| self.is_told(node.is_up))?;
+        let node = self.heard_of(leader.node).filter(|_| self.is_told(leader.node))?;
         let shard = shard_of_group(group, node.shards);
         Some((broker_id(leader.node, shard), leader.term.0 as i32))
     }
@@ -258,24 +278,6 @@ impl Cluster {
     /// may not have heard yet that it was replaced.
     pub(crate) fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         self.leader(group).filter(|(leader, _)| *leader != self.own_id())
-    }
-
-    /// The brokers that hold a group, with the preferred leader first. Returns the reachable ones
-    /// and the others.
-    pub fn replicas(&self, group: RaftGroupId) -> (Vec<i32>, Vec<i32>) {
-        let mut replicas = (Vec::new(), Vec::new());
-        for id in self.holders(group) {
-            match self.heard_of(*id) {
-                Some(node) => {
-                    let broker = broker_id(*id, shard_of_group(group, node.shards));
-                    let list = if node.is_up { &mut replicas.0 } else { &mut replicas.1 };
-                    list.push(broker);
-                }
-                // The node hasn't told its number of shards yet.
-                None => replicas.1.push(broker_id(*id, ShardId(0))),
-            }
-        }
-        replicas
     }
 
     /// The address of the leader that a response names, for clients of a listener. `None` if the
@@ -333,15 +335,21 @@ impl Cluster {
         listener: ListenerId,
         now: Time,
     ) -> impl Iterator<Item = Broker<'_>> {
-        self.all_brokers(listener).filter_map(move |(broker, is_up)| {
-            let until = self.lingering.get(&NodeId((broker.id / BROKERS_PER_NODE) as u32));
-            (self.is_told(is_up) || until.is_some_and(|until| now < *until)).then_some(broker)
+        self.all_brokers(listener).map(|(broker, _)| broker).filter(move |broker| {
+            let node = NodeId((broker.id / BROKERS_PER_NODE) as u32);
+            self.is_told(node) || self.lingering.get(&node).is_some_and(|until| now < *until)
         })
     }
 
-    /// Whether clients are told about a node, depending on whether it is reachable.
-    fn is_told(&self, is_up: bool) -> bool {
-        is_up || !self.reaches_majority
+    /// Whether a node is known to run. Clients may reach it even if this node doesn't.
+    fn runs(&self, node: NodeId) -> bool {
+        self.heard_of(node)
+            .is_some_and(|known| known.is_up || self.overview.running.contains(&node))
+    }
+
+    /// Whether clients are told about a node.
+    fn is_told(&self, node: NodeId) -> bool {
+        (self.runs(node) && !self.overview.out_of_date.contains(&node)) || !self.reaches_majority
     }
 
     /// All brokers that have a listener, and whether each is reachable. If a node wasn't heard of
@@ -359,7 +367,7 @@ impl Cluster {
                 return is_first.then_some(unheard);
             };
             let at = node.endpoints.of(listener)?;
-            Some((address.node, &at.host, at.port, node.shards, node.is_up))
+            Some((address.node, &at.host, at.port, node.shards, self.runs(address.node)))
         });
         nodes.flat_map(|(node, host, port, shards, is_up)| {
             let rack = self.racks.get(&node).map(String::as_str);
@@ -381,9 +389,8 @@ impl Cluster {
     /// The ids of the brokers that clients are told about, whichever listeners they have.
     pub(crate) fn broker_ids(&self) -> impl Iterator<Item = i32> {
         self.addresses.iter().flat_map(|address| {
-            let known = self.heard_of(address.node).map(|node| (node.shards, node.is_up));
-            let (shards, is_up) = known.unwrap_or((1, false));
-            let told = if self.is_told(is_up) { shards } else { 0 };
+            let shards = self.heard_of(address.node).map_or(1, |node| node.shards);
+            let told = if self.is_told(address.node) { shards } else { 0 };
             (0..told).map(|shard| broker_id(address.node, ShardId(shard)))
         })
     }

@@ -1,62 +1,84 @@
 //! Checks this node's wall clock against the clocks of other nodes.
 //!
-//! If the clock were days ahead, this node would delete everybody's records as too old. So nodes
-//! tell each other their time at each check of retention. Each journal entry also has the time when
-//! its leader created it, which is all that nodes below version 10 of the peer protocol tell. A
-//! reading stays useful, because since then the same time has passed on both nodes.
+//! With a clock that is days ahead, this node would delete everybody's records as too old. With one
+//! that is days behind, it would date records and offsets so that the next leader deletes them. So
+//! nodes tell each other their time. A node that wasn't heard lately agrees with nobody.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use crate::journal::page::Page;
-use crate::shard::log::Log;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
+/// How long a reading counts. Nodes of version 10 of the peer protocol send one every ten seconds.
+const READING_LIFE: Duration = Duration::from_secs(25);
+
 /// What this shard knows about the clocks of other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// For each node, what its clock said when this node's steady clock was at zero. In
-    /// milliseconds since 1970.
-    others: BTreeMap<NodeId, i64>,
+    /// What each node's clock said last, and when that was by this node's steady clock.
+    readings: BTreeMap<NodeId, Now>,
+    /// A majority of the nodes has at least this origin. See [`origin`].
+    majority_origin: Option<i64>,
+    /// What this node's clock said at the beginning of this turn, without any correction.
+    pub own: Now,
 }
 
 impl Clocks {
-    /// Reads the leader's clock from the last entry of a group, if that entry arrived in this turn.
-    /// Entries that are already committed are ignored, because they may have been created long ago.
-    pub fn hear<P: Page>(&mut self, log: &Log<P>, now: Now) {
-        if let Some(last) = log.partitions.replayed
-            && last.came_at == now.time
-            && last.index > log.replica.committed().0
-            && last.leader != log.replica.node()
-        {
-            self.heard(last.leader, last.appended_at, now.time);
+    /// Notes this node's clock. Returns the time to work with, which is that of a majority if this
+    /// clock is far behind theirs.
+    #[inline(always)]
+    pub fn begin_turn(&mut self, now: Now) -> Now {
+        self.own = now;
+        let Some(majority) = self.majority_origin else { return now };
+        let behind_ms = majority.saturating_sub(origin(now));
+        match behind_ms > CLOCKS_APART_MS_MAX as i64 {
+            true => Now { wallclock: Wallclock(now.wallclock.0.saturating_add(behind_ms)), ..now },
+            false => now,
         }
     }
 
-    /// Notes what the clock of another node says.
-    pub fn heard(&mut self, node: NodeId, says: Wallclock, at: Time) {
-        self.others.insert(node, at_the_start(says, at));
+    /// Notes what the clock of another node says. `members` are all nodes of the cluster.
+    pub fn heard(&mut self, node: NodeId, says: Wallclock, members: &[NodeId]) {
+        self.readings.insert(node, Now { wallclock: says, ..self.own });
+        self.forget_old(members);
     }
 
-    /// Forgets nodes that no longer exist.
-    pub fn retain(&mut self, is_there: impl Fn(NodeId) -> bool) {
-        self.others.retain(|node, _| is_there(*node));
+    /// Forgets old readings, and those of nodes that aren't `members`.
+    pub fn forget_old(&mut self, members: &[NodeId]) {
+        let now = self.own.time;
+        self.readings
+            .retain(|node, read| members.contains(node) && now.since(read.time) < READING_LIFE);
+        let mut origins = Vec::from_iter(self.readings.values().copied().map(origin));
+        origins.sort_unstable();
+        self.majority_origin = origins.into_iter().nth_back(members.len() / 2);
+    }
+
+    /// Whether the clock of another node was heard to agree with this reading of our own.
+    pub fn agrees(&self, node: NodeId, own: Now) -> bool {
+        self.readings.get(&node).is_some_and(|read| {
+            own.time.since(read.time) < READING_LIFE
+                && origin(*read).abs_diff(origin(own)) <= CLOCKS_APART_MS_MAX
+        })
     }
 
     /// How many milliseconds this node's clock is ahead of the others at least, if it is far from
-    /// most of them. With only one other node, nobody can tell which of the two clocks is wrong.
-    pub(crate) fn astray(&self, now: Now) -> Option<i64> {
-        let own = at_the_start(now.wallclock, now.time);
-        let ahead = self.others.values().map(|other| own.saturating_sub(*other));
+    /// most of those that were heard. This is for the log: `None` proves nothing.
+    pub fn astray(&self) -> Option<i64> {
+        let own = origin(self.own);
+        let ahead = self.readings.values().map(|read| own.saturating_sub(origin(*read)));
         let far = ahead.filter(|ahead| ahead.unsigned_abs() > CLOCKS_APART_MS_MAX);
-        let is_astray = 2 * far.clone().count() > self.others.len();
+        let is_astray = 2 * far.clone().count() > self.readings.len();
         far.min_by_key(|ahead| ahead.unsigned_abs()).filter(|_| is_astray)
     }
 }
 
-fn at_the_start(says: Wallclock, at: Time) -> i64 {
-    says.0.saturating_sub((at.0 / 1_000_000) as i64)
+/// What a clock said when this node's steady clock was at zero, in milliseconds since 1970. By
+/// that, readings from different moments can be compared.
+#[inline(always)]
+fn origin(Now { time: Time(nanos), wallclock }: Now) -> i64 {
+    wallclock.0.saturating_sub((nanos / 1_000_000) as i64)
 }
 
 #[cfg(test)]
@@ -64,30 +86,49 @@ mod tests {
     use super::*;
 
     const NOON: i64 = 1_718_000_000_000;
-    const HOUR_MS: i64 = 3_600_000;
+    const FAR: i64 = 8 * 24 * 3_600_000;
+    const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-    fn at(hours: i64, ahead_ms: i64) -> Now {
-        let time = Time(hours as u64 * 3_600_000_000_000);
-        Now { time, wallclock: Wallclock(NOON + hours * HOUR_MS + ahead_ms) }
+    fn at(second: i64, ahead_ms: i64) -> Now {
+        let time = Time(second as u64 * 1_000_000_000);
+        Now { time, wallclock: Wallclock(NOON + second * 1000 + ahead_ms) }
+    }
+
+    /// Node 1 has heard that the clocks of other nodes are this far ahead.
+    fn having_heard(ahead: &[i64]) -> Clocks {
+        let mut clocks = Clocks::default();
+        for (node, ahead_ms) in MEMBERS[1..].iter().zip(ahead) {
+            clocks.heard(*node, at(0, *ahead_ms).wallclock, &MEMBERS);
+        }
+        clocks
     }
 
     #[test]
-    fn a_clock_is_held_against_those_of_the_others() {
-        let mut clocks = Clocks::default();
-        let far = 8 * 24 * HOUR_MS;
-        assert_eq!(clocks.astray(at(0, far)), None, "nobody says otherwise");
-        clocks.heard(NodeId(2), at(1, 0).wallclock, at(1, 0).time);
-        assert_eq!(clocks.astray(at(500, 1000)), None, "it is what they said, weeks later");
-        assert_eq!(clocks.astray(at(500, far)), Some(far));
-        assert_eq!(clocks.astray(at(500, -far)), Some(-far));
-        // One of the other clocks is wrong.
-        clocks.heard(NodeId(3), at(2, far).wallclock, at(2, 0).time);
-        assert_eq!(clocks.astray(at(500, 0)), None);
-        assert_eq!(clocks.astray(at(500, 3 * far)), Some(2 * far));
-        // The wrong clock has been corrected.
-        clocks.heard(NodeId(3), at(3, 0).wallclock, at(3, 0).time);
-        assert_eq!(clocks.astray(at(500, far)), Some(far));
-        clocks.retain(|_| false);
-        assert_eq!(clocks.astray(at(500, far)), None);
+    fn only_a_recent_reading_agrees() {
+        let clocks = having_heard(&[0]);
+        assert!(clocks.agrees(NodeId(2), at(20, 1000)));
+        assert!(!clocks.agrees(NodeId(2), at(20, FAR)) && !clocks.agrees(NodeId(2), at(20, -FAR)));
+        assert!(!clocks.agrees(NodeId(2), at(30, 0)));
+        assert!(!clocks.agrees(NodeId(3), at(20, 0)), "silence is no agreement");
+    }
+
+    #[test]
+    fn a_clock_is_astray_if_it_is_far_from_most_others() {
+        let astray = |others: &[i64], ahead_ms| {
+            let mut clocks = having_heard(others);
+            clocks.begin_turn(at(5, ahead_ms));
+            clocks.astray()
+        };
+        assert_eq!([1000, FAR, -FAR].map(|own| astray(&[0], own)), [None, Some(FAR), Some(-FAR)]);
+        assert_eq!([0, 3 * FAR].map(|own| astray(&[0, FAR], own)), [None, Some(2 * FAR)]);
+    }
+
+    #[test]
+    fn only_a_majority_corrects_a_clock_and_only_forwards() {
+        let used = |others: &[i64], own| having_heard(others).begin_turn(at(5, own)).wallclock;
+        assert_eq!(used(&[0, FAR], -FAR), at(5, 0).wallclock);
+        assert_eq!(used(&[0, FAR], -1000), at(5, -1000).wallclock);
+        assert_eq!(used(&[FAR], 0), at(5, 0).wallclock);
+        assert_eq!(used(&[0, 0], FAR), at(5, FAR).wallclock);
     }
 }

@@ -17,6 +17,7 @@
 //! - `pending_responses`: produce requests that wait until their level is reached
 //! - `checkpoint/`: the checkpoint file, and when the next one is due
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
+//! - `evidence`: the gate through which every deletion by a setting goes
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
 //! - `packed`: the group's records in the bucket, as this member knows them
@@ -62,6 +63,7 @@ pub mod clocks;
 pub mod disk_space;
 pub mod entry;
 pub mod erasures;
+pub mod evidence;
 pub mod marker;
 pub mod outcome;
 pub mod packed;

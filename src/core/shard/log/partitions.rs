@@ -6,9 +6,8 @@ use std::ops::Range;
 use rustc_hash::FxHashMap;
 
 use crate::partition::Partition;
-use hutong_protocol::model::ids::{NodeId, PartitionKey};
-use hutong_protocol::model::position::{LogIndex, Position};
-use hutong_protocol::model::time::{Time, Wallclock};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Position;
 
 /// The index of a partition in its group. It stays the same as long as the partition exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,9 +26,6 @@ pub struct Partitions {
     /// is the slot of that partition.
     evicted_runs: usize,
     next_evicted: usize,
-    /// The last entry that was received from a leader. The check of the wall clock learns the
-    /// leader's time from it.
-    pub(crate) replayed: Option<Replayed>,
     /// Whether their producers were checked for expiry since they were read from disk.
     pub(crate) has_checked_producers: bool,
     /// If they are too many for one turn: none needed the journal before here at the last review.
@@ -58,15 +54,6 @@ impl PartitionsDraft {
             partition.encode(unapplied, &mut self.out);
         }
     }
-}
-
-/// When an entry was created, by the clock of its leader, and when it arrived here.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Replayed {
-    pub index: LogIndex,
-    pub leader: NodeId,
-    pub appended_at: Wallclock,
-    pub came_at: Time,
 }
 
 impl Partitions {

@@ -9,7 +9,7 @@ use crate::partition::producers::Sequence;
 use crate::replica::Members;
 use crate::replicated::Batch;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
-use crate::shard::log::partitions::{Partitions, Replayed};
+use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::log::transactions::Edge;
 use hutong_protocol::kafka::control_batch::Marker;
@@ -30,12 +30,6 @@ pub(crate) fn replay(
     is_deleted: impl Fn(PartitionKey) -> bool,
 ) -> AppendedEntry {
     let header = &entry.header;
-    partitions.replayed = Some(Replayed {
-        index: header.index,
-        leader: header.leader,
-        appended_at: header.appended_at,
-        came_at: appended_at,
-    });
     let mut appended = AppendedEntry {
         index: header.index,
         term: header.term,

@@ -5,14 +5,14 @@
 //! the journal says so. Whole segments are deleted once no partition needs them and the last
 //! checkpoint covers them.
 //!
-//! Nothing is deleted because of its age while this node's clock is far from those of the other
-//! nodes, and nothing at all while the operator holds retention.
+//! All is judged as of the shard's `evidence`. Nothing is deleted while the operator holds
+//! retention.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::journal::page::Page;
-use crate::metadata::{Catalog, Tiering};
+use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::queues::{self, QueueId};
@@ -20,10 +20,11 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::evidence::{EVIDENCE_OVERDUE, Evidence};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::Time;
 
 /// What the operator is told while retention is held.
 pub const HELD: &str = "retention is held, so old records and offsets stay: 'hutong cluster config \
@@ -40,7 +41,10 @@ const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 pub(crate) struct Upkeep {
     interval: Duration,
     next: Time,
-    pub clocks: Clocks,
+    /// Whether a check is due, and waits for its evidence.
+    pub needs_evidence: bool,
+    /// Whether the log has said that evidence is overdue.
+    is_overdue: bool,
     /// Whether this node's clock was far from the others' at the last check.
     astray: bool,
     /// Whether the group that is being checked still has log starts of the last check to append.
@@ -92,14 +96,14 @@ impl Upkeep {
         log: &mut Log<P>,
         slots: Range<usize>,
         catalog: &Catalog,
-        now: Now,
+        evidence: Evidence<'_>,
     ) {
         let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
         if slots.start == 0 {
             self.is_behind = log.control.iter().any(is_move);
         }
         if !catalog.broker_config().holds_retention && !self.is_behind {
-            let moves = moves(log, slots, catalog, now, !self.astray, &mut self.removed);
+            let moves = moves(log, slots, catalog, evidence, &mut self.removed);
             log.control.extend(moves);
         }
     }
@@ -110,11 +114,12 @@ impl Upkeep {
         log: &mut Log<P>,
         slots: Range<usize>,
         catalog: &Catalog,
-        now: Now,
+        evidence: Evidence<'_>,
+        now: Time,
     ) {
         let ms = catalog.broker_config().producer_expiration_ms();
-        let old = Retention { timestamp: Some(now.wallclock.0.saturating_sub(ms)), bytes: None };
-        let is_first = !self.astray && !log.partitions.has_checked_producers;
+        let old = Retention { timestamp: evidence.ago(Some(ms)), bytes: None };
+        let is_first = old.timestamp.is_some() && !log.partitions.has_checked_producers;
         let is_last_step = slots.end == log.partitions.slot_count();
         log.partitions.has_checked_producers |= is_first && is_last_step;
         for slot in slots {
@@ -122,10 +127,10 @@ impl Upkeep {
             let Some(partition) = partition.filter(|it| !it.producers.is_empty()) else { continue };
             if is_first {
                 let end = retained_from(partition, &log.settled, &old);
-                partition.note_old_producers(end, now.time);
+                partition.note_old_producers(end, now);
             }
             self.forgotten +=
-                partition.expire_producers(Duration::from_millis(ms as u64), now.time);
+                partition.expire_producers(Duration::from_millis(ms as u64), evidence.at(), now);
         }
         if is_last_step && std::mem::take(&mut self.forgotten) >= FORGOTTEN_FOR_CHECKPOINT {
             log.checkpoint.hurry(log.applied().end);
@@ -133,8 +138,8 @@ impl Upkeep {
     }
 
     /// Checks whether this node's clock can be right. Returns a log line if that has changed.
-    pub(crate) fn look_at_clock<P>(&mut self, now: Now) -> Option<Output<P>> {
-        let ahead = self.clocks.astray(now);
+    pub(crate) fn look_at_clock<P>(&mut self, clocks: &Clocks) -> Option<Output<P>> {
+        let ahead = clocks.astray();
         if ahead.is_some() == self.astray {
             return None;
         }
@@ -151,6 +156,22 @@ impl Upkeep {
              offsets by their age until the clocks agree; set the wrong one right"
         );
         Some(Output::Log { level: LogLevel::Warn, line })
+    }
+
+    /// Returns a log line when the shard has `waited` too long for evidence, and when that ends.
+    pub(crate) fn look_at_evidence<P>(&mut self, waited: Duration) -> Option<Output<P>> {
+        let is_overdue = waited >= EVIDENCE_OVERDUE;
+        let (level, line) = match (std::mem::replace(&mut self.is_overdue, is_overdue), is_overdue)
+        {
+            (false, true) => (
+                LogLevel::Warn,
+                "retention and compaction wait, because no majority of the nodes confirms this \
+                 node's settings and its clock: check the other nodes, the network and the clocks",
+            ),
+            (true, false) => (LogLevel::Info, "retention and compaction go on"),
+            _ => return None,
+        };
+        Some(Output::Log { level, line: line.into() })
     }
 
     /// Returns a warning now and then while retention is held, since the disks fill up meanwhile.
@@ -185,24 +206,21 @@ fn moves<P: Page>(
     log: &Log<P>,
     slots: Range<usize>,
     catalog: &Catalog,
-    now: Now,
-    by_age: bool,
+    evidence: Evidence<'_>,
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
     let mut moves = Vec::new();
     for partition in log.partitions.within(slots) {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         let config = &topic.config;
-        let retention_ms = config.retention_ms.filter(|_| by_age);
-        let retention = Retention {
-            timestamp: retention_ms.map(|ms| now.wallclock.0.saturating_sub(ms)),
-            bytes: config.retention_bytes,
+        let kept_from = |ms, bytes| {
+            retained_from(partition, &log.settled, &evidence.retention(log, partition, ms, bytes))
         };
         let finished = finished_until(partition, &log.stores.queues, catalog);
-        let mut offset = retained_from(partition, &log.settled, &retention);
-        if config.tiering.deletes_on_disable && !config.tiering.is_on && by_age {
-            let local =
-                retained_from(partition, &log.settled, &local_retention(&config.tiering, now));
+        let finished = finished.min(evidence.end(log, partition));
+        let mut offset = kept_from(config.retention_ms, config.retention_bytes);
+        if config.tiering.deletes_on_disable && !config.tiering.is_on {
+            let local = kept_from(config.tiering.local_ms, config.tiering.local_bytes);
             offset = offset.max(local.min(log.settled.packed.end(partition.key)));
         }
         let offset = offset.min(finished);
@@ -217,12 +235,6 @@ fn moves<P: Page>(
         }
     }
     moves
-}
-
-/// What the disks keep of records that are in the bucket.
-pub(crate) fn local_retention(tiering: &Tiering, now: Now) -> Retention {
-    let timestamp = tiering.local_ms.map(|ms| now.wallclock.0.saturating_sub(ms));
-    Retention { timestamp, bytes: tiering.local_bytes }
 }
 
 /// The offset up to which a partition's queues let retention delete.

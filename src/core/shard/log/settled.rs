@@ -84,7 +84,8 @@ pub enum Waits {
     Ratio,
     /// An open transaction has begun before them, or in their block.
     Transaction,
-    /// Its tombstones and markers stay until all members have compacted that far.
+    /// Its tombstones and markers stay until all members have compacted that far. Or no majority
+    /// has confirmed the settings and the clock.
     Members,
     /// It is due, or under way.
     Turn,

@@ -1,5 +1,6 @@
 //! The fields that many messages between nodes have, and the error for bytes that aren't a message.
 
+use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::fields::{BadEnd, Fields};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -30,6 +31,23 @@ pub(super) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnder
         return Err(NotUnderstood);
     }
     (0..count).map(|_| Ok(NodeId(reader.u32()?))).collect()
+}
+
+pub(super) fn put_endpoints(endpoints: &Endpoints, out: &mut Vec<u8>) {
+    out.push(endpoints.all().len() as u8);
+    for Endpoint { listener, host, port } in endpoints.all() {
+        put_text(listener, out);
+        put_text(host, out);
+        out.extend(port.to_le_bytes());
+    }
+}
+
+pub(super) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnderstood> {
+    let all = (0..reader.u8()?).map(|_| {
+        let (listener, host) = (reader.text()?, reader.text()?);
+        Ok(Endpoint { listener, host, port: reader.u16()? })
+    });
+    Endpoints::new(all.collect::<Result<_, NotUnderstood>>()?).ok_or(NotUnderstood)
 }
 
 pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {

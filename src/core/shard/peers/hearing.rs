@@ -4,10 +4,12 @@ use bytes::Bytes;
 
 use crate::metadata::Layout;
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::VISITOR;
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
+use crate::shard::peers::news_wire::News;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
@@ -41,6 +43,12 @@ pub enum PeerEvent {
     Leaves { node: NodeId },
     /// A node tells its time of day.
     Clock { node: NodeId, says: Wallclock },
+    /// News of a node.
+    News(Box<News>),
+    /// How far another node's catalog is.
+    Catalog(CatalogMark),
+    /// A node's answer in a round of confirmation.
+    CatalogEnd { from: NodeId, round: u64, standing: Standing },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
     Stands { from: NodeId, group: RaftGroupId, standing: Standing, unasked: bool },
     /// A leader offers this member a snapshot.
@@ -136,8 +144,14 @@ impl<P> Peers<P> {
         now: Time,
     ) -> Result<(), String> {
         let request = Request::decode(frame.payload).map_err(|error| error.to_string())?;
-        let at_once =
-            !matches!(request, Request::Raft { at_once: false, .. } | Request::Transact { .. });
+        let at_once = !matches!(
+            request,
+            Request::Raft { at_once: false, .. }
+                | Request::Transact { .. }
+                | Request::Clock(_)
+                | Request::News(_)
+                | Request::Catalog(_)
+        );
         let reply = ReplyTo { connection, serial: frame.serial, at_once };
         if self.denies(&request, reply, now) {
             return Ok(());
@@ -211,6 +225,8 @@ impl<P> Peers<P> {
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
             Request::Leaves => PeerEvent::Leaves { node: from },
             Request::Clock(says) => PeerEvent::Clock { node: from, says },
+            Request::News(news) => PeerEvent::News(news),
+            Request::Catalog(mark) => PeerEvent::Catalog(mark),
             Request::Where { group } => PeerEvent::Where { group, reply },
             Request::Standing { group, standing } => {
                 PeerEvent::Stands { from, group, standing, unasked: true }
@@ -268,6 +284,10 @@ impl<P> Peers<P> {
                 let standing = Standing::decode(payload)?;
                 let unasked = false;
                 self.events.push(PeerEvent::Stands { from, group, standing, unasked });
+            }
+            (Asked::CatalogEnd { round }, Some(from)) => {
+                let standing = Standing::decode(payload)?;
+                self.events.push(PeerEvent::CatalogEnd { from, round, standing });
             }
             (Asked::Members { group }, _) => {
                 if let Some(told) = wire::members(payload)? {

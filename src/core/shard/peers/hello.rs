@@ -4,9 +4,10 @@
 //! sides use the newest version that both know (`handshake`). Fields that a later version adds come
 //! last.
 
-use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
+use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::peers::fields::{
-    NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, nodes, put_nodes, put_text,
+    NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, endpoints, nodes, put_endpoints,
+    put_nodes, put_text,
 };
 use hutong_protocol::limits::{RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::{NodeId, ShardId};
@@ -137,12 +138,7 @@ impl Hello {
             for level in [known, formed, marked, current] {
                 out.extend(level.0.to_le_bytes());
             }
-            out.push(self.endpoints.all().len() as u8);
-            for Endpoint { listener, host, port } in self.endpoints.all() {
-                put_text(listener, out);
-                put_text(host, out);
-                out.extend(port.to_le_bytes());
-            }
+            put_endpoints(&self.endpoints, out);
         }
         if self.version >= RACKS_FROM {
             put_text(&self.rack, out);
@@ -185,13 +181,7 @@ impl Hello {
                 marked: level()?,
                 current: level()?,
             };
-            let count = reader.u8()?;
-            let endpoints = (0..count).map(|_| {
-                let (listener, host) = (reader.text()?, reader.text()?);
-                Ok(Endpoint { listener, host, port: reader.u16()? })
-            });
-            let endpoints = endpoints.collect::<Result<_, NotUnderstood>>()?;
-            hello.endpoints = Endpoints::new(endpoints).ok_or(NotUnderstood)?;
+            hello.endpoints = endpoints(&mut reader)?;
         }
         if version >= RACKS_FROM {
             (hello.rack, hello.origin) = (reader.text()?, reader.u64()?);
@@ -235,6 +225,7 @@ pub fn hello_answer(payload: &[u8]) -> Result<Result<Hello, Refusal>, NotUnderst
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::shard::boundary::endpoints::Endpoint;
     use crate::shard::peers::wire::Request;
 
     /// The bytes that `put` appends.

@@ -108,4 +108,6 @@ requests! {
     Leaves   = 28, since 9, from Nodes, answer Empty;
     Queues   = 29, since 9, from Nodes, answer Empty;
     Clock    = 30, since 10, from Nodes, answer Empty;
+    News     = 40, since 11, from Nodes, answer Empty;
+    Catalog  = 41, since 11, from Nodes, answer Empty;
 }

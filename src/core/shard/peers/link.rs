@@ -36,6 +36,10 @@ pub enum Asked {
     Where {
         group: RaftGroupId,
     },
+    /// Where the journal of group 0 ends, for the round of confirmation with this number.
+    CatalogEnd {
+        round: u64,
+    },
     Members {
         group: RaftGroupId,
     },

@@ -17,6 +17,7 @@
 //! - `fields`: the fields that many messages have
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
 //!   questions about journals and settled records
+//! - `news_wire`: a node's news about itself, and its bytes
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
 //! - `backup_wire`: the bytes of a backup's questions about files and committed entries
 //! - `cut`: the order of the questions by which a backup finds the ends of its journals
@@ -62,6 +63,7 @@ pub mod hello;
 pub mod kinds;
 mod layouts;
 pub mod link;
+pub mod news_wire;
 pub mod pulse;
 pub mod refusal;
 pub mod repair_wire;
@@ -77,6 +79,9 @@ pub use hearing::PeerEvent;
 /// A node that was heard from within this time still runs. Silent nodes are made to answer more
 /// often than that.
 const ALIVE: Duration = Duration::from_millis(600);
+
+/// A link that has been silent for this long is taken to be down, though it is closed only later.
+const LINK_SILENCE: Duration = Duration::from_millis(1500);
 
 /// How long a removed node stays connected. It asks for news several times a second.
 const FAREWELL: Duration = Duration::from_secs(10);
@@ -424,6 +429,19 @@ impl<P> Peers<P> {
         let places = self.up.iter().filter(|(place, _)| place.node == node);
         let links = places.filter_map(|(_, connection)| self.links.get(connection));
         links.map(|link| link.last_heard).max()
+    }
+
+    /// Whether something has come lately from the shard of a node that runs this group.
+    pub(crate) fn hears(&self, node: NodeId, group: RaftGroupId, now: Time) -> bool {
+        let connection = self.up.get(&self.place_of(node, group));
+        let link = connection.and_then(|connection| self.links.get(connection));
+        link.is_some_and(|link| now.since(link.last_heard) < LINK_SILENCE)
+    }
+
+    /// Whether a node speaks a version of the protocol that has no news.
+    pub(crate) fn sends_no_news(&self, node: NodeId) -> bool {
+        let theirs = self.programs.get(&node).map_or(u16::MAX, |program| program.protocol);
+        theirs.min(self.hello.version) < kinds::RequestKind::News.since()
     }
 
     /// Handles all frames that have arrived, dials where that is due, and closes connections that

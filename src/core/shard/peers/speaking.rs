@@ -1,15 +1,17 @@
 //! Requests and answers that this shard sends to shards of other nodes.
 
+use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, Place};
+use crate::shard::peers::news_wire::News;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::SettledQuestion;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::wire::Request;
 use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
@@ -73,6 +75,22 @@ impl<P> Peers<P> {
     /// Tells all connected nodes this one's time of day.
     pub(crate) fn tell_clock(&mut self, says: Wallclock) {
         self.tell_all(&Request::Clock(says));
+    }
+
+    /// Tells all connected nodes how far this one's catalog is.
+    pub(crate) fn tell_catalog(&mut self, mark: CatalogMark) {
+        self.tell_all(&Request::Catalog(mark));
+    }
+
+    /// Sends news to shard 0 of a node.
+    pub(crate) fn tell_news(&mut self, to: NodeId, news: News) {
+        self.ask(self.place_of(to, CATALOG_GROUP), Asked::Nothing, &Request::News(Box::new(news)));
+    }
+
+    /// Asks a node where its journal of group 0 ends. The answer comes with `round`.
+    pub(crate) fn ask_catalog_end(&mut self, to: NodeId, round: u64) {
+        let request = Request::Where { group: CATALOG_GROUP };
+        self.ask(self.place_of(to, CATALOG_GROUP), Asked::CatalogEnd { round }, &request);
     }
 
     fn tell_all(&mut self, request: &Request<'_>) {
@@ -203,7 +221,7 @@ impl<P> Peers<P> {
         shard_of_group(group, shards)
     }
 
-    fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
+    pub(super) fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
         Place { node, shard: self.shard_of(node, group) }
     }
 }

@@ -6,9 +6,11 @@
 
 use crate::metadata::Layout;
 use crate::replica::Members;
+use crate::shard::boundary::news::CatalogMark;
 use crate::shard::peers::fields::{PeerFields, PeerReads, put_text};
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::news_wire::{self, News};
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place};
 use crate::shard::peers::settled_wire::SettledQuestion;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
@@ -89,6 +91,10 @@ pub enum Request<'a> {
     Leaves,
     /// The sender's time of day.
     Clock(Wallclock),
+    /// News of the sender, or of a third node that the receiver doesn't reach.
+    News(Box<News>),
+    /// How far the sender's catalog is.
+    Catalog(CatalogMark),
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
     Mark {
@@ -150,6 +156,8 @@ impl Request<'_> {
             Request::Unfit { .. } => RequestKind::Unfit,
             Request::Leaves => RequestKind::Leaves,
             Request::Clock(_) => RequestKind::Clock,
+            Request::News(_) => RequestKind::News,
+            Request::Catalog(_) => RequestKind::Catalog,
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
@@ -199,6 +207,8 @@ impl Request<'_> {
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
             Request::Layout | Request::Leaves => {}
             Request::Clock(says) => out.extend(says.0.to_le_bytes()),
+            Request::News(news) => news.encode(out),
+            Request::Catalog(mark) => news_wire::put_mark(*mark, out),
             Request::Refuse(refusal) => refusal.encode(out),
             Request::Offer { group, offer } => {
                 out.extend(group.0.to_le_bytes());
@@ -271,6 +281,8 @@ impl Request<'_> {
             }
             RequestKind::Leaves => Request::Leaves,
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
+            RequestKind::News => Request::News(Box::new(News::decode(&mut reader)?)),
+            RequestKind::Catalog => Request::Catalog(news_wire::mark(&mut reader)?),
             RequestKind::Mark => Request::Mark { level: FeatureLevel(reader.u16()?) },
             RequestKind::Entry => {
                 Request::Journal(JournalQuestion::Entry(last_place(&mut reader)?))

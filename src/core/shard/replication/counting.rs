@@ -19,11 +19,15 @@ const ASK_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_CLOSE: Duration = Duration::from_secs(3);
 /// A follower stays in sync until it lags by this much, as in Kafka (`replica.lag.time.max.ms`).
 /// So a burst of records doesn't take all nodes out of a load balancer.
-const LAG_MAX: Duration = Duration::from_secs(30);
+pub(super) const LAG_MAX: Duration = Duration::from_secs(30);
 /// How long a follower waits for a leader to compare itself with. Names of restarted nodes may
 /// resolve to their old addresses for half a minute. Later, the group is taken to have no majority,
 /// which must not keep clients from the other groups.
 const LEADER_WAIT: Duration = Duration::from_secs(60);
+/// A node that hears no leader of group 0 for this long is cut off. Elections take less time.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
+/// A link is missing for less time than this when the other node has just started or died.
+const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 
 /// Why a replica doesn't count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +39,9 @@ pub enum Uncounted {
     Learner,
     Leaderless,
     Behind,
+    Unlinked,
+    DiskHangs,
+    OutOfDate,
 }
 
 impl fmt::Display for Uncounted {
@@ -46,6 +53,9 @@ impl fmt::Display for Uncounted {
             Uncounted::Learner => "has no vote yet",
             Uncounted::Leaderless => "hears no leader",
             Uncounted::Behind => "is catching up with its leader",
+            Uncounted::Unlinked => "has no link to another replica that runs",
+            Uncounted::DiskHangs => "is on a disk that finishes no write",
+            Uncounted::OutOfDate => "lacks changes that other nodes have",
         })
     }
 }
@@ -88,6 +98,22 @@ impl<P: Page> RaftGroup<P> {
         }
     }
 
+    /// Why the group may not outlast the stop of another node. That is also so if this replica has
+    /// all entries, but couldn't take the next ones then.
+    pub(crate) fn unready(&self, now: Time) -> Option<Uncounted> {
+        let is_unlinked =
+            self.unlinked_since.is_some_and(|since| now.since(since) >= UNLINKED_AFTER);
+        self.uncounted()
+            .or(self.disk_hangs().then_some(Uncounted::DiskHangs))
+            .or((is_unlinked && !self.log.replica.is_alone()).then_some(Uncounted::Unlinked))
+    }
+
+    /// Notes whether a voter runs that this node doesn't reach.
+    pub(crate) fn look_at_links(&mut self, now: Time, is_unreached: impl Fn(NodeId) -> bool) {
+        let lacks_link = self.log.replica.voters().iter().copied().any(is_unreached);
+        self.unlinked_since = self.unlinked_since.or(Some(now)).filter(|_| lacks_link);
+    }
+
     /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
     /// journal ends.
     pub(crate) fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
@@ -103,7 +129,7 @@ impl<P: Page> RaftGroup<P> {
             let waited = now.since(*self.lag.leaderless_since.get_or_insert(now));
             match self.log.id {
                 // A node that doesn't hear this leader is cut off from the cluster.
-                CATALOG_GROUP => self.lag.is_in_sync &= waited < LAG_MAX,
+                CATALOG_GROUP => self.lag.is_in_sync &= waited < CUT_OFF_AFTER,
                 _ => self.lag.is_in_sync |= waited >= LEADER_WAIT,
             }
             return None;

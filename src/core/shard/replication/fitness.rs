@@ -76,6 +76,13 @@ impl Fitness {
 }
 
 impl<P: Page> RaftGroup<P> {
+    /// Whether writes were waiting at the last checks, and none has finished since.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.fitness.trouble == Some(Trouble::Stuck)
+            && !self.is_filling()
+            && self.log.journal.flush_position() == self.fitness.flushed
+    }
+
     /// Checks whether this node's disk accepts writes. Returns a line for the log if that has
     /// changed.
     pub(crate) fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {

@@ -15,6 +15,7 @@
 //! - `counting`: whether this node's replica counts for the majority, and how far it lags
 //! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
 //!   not lead
+//! - `in_sync`: which followers have caught up, for Kafka's metadata
 //! - `readers`: which followers consumers may read from
 //! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
 
@@ -39,6 +40,7 @@ mod feed;
 pub mod fitness;
 pub mod follow;
 pub mod groups;
+mod in_sync;
 mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;
@@ -64,6 +66,9 @@ pub struct RaftGroup<P> {
     /// Which nodes have disks too slow to lead this group. This node may be one of them.
     pub fitness: Fitness,
     lag: Lag,
+    followers: in_sync::Followers,
+    /// Since when this member has had no link to another voter that runs.
+    unlinked_since: Option<Time>,
     readers: Readers,
     /// Set while the group is being filled from a snapshot.
     pub filling: Option<Box<Filling>>,
@@ -81,6 +86,8 @@ impl<P: Page> RaftGroup<P> {
             snapshots: Snapshots::default(),
             fitness: Fitness::default(),
             lag: Lag::default(),
+            followers: Default::default(),
+            unlinked_since: None,
             readers: Readers::default(),
             filling: None,
             lacked_segments: 0,

@@ -1,5 +1,7 @@
 //! The state of a shard in numbers. They are plain values, which are copied between two turns.
 
+use std::time::Duration;
+
 use hdrhistogram::Histogram;
 
 use crate::journal::page::Page;
@@ -22,6 +24,10 @@ use hutong_protocol::model::time::Wallclock;
 pub struct ShardNumbers {
     /// Whether it accepts requests from clients.
     pub serving: bool,
+    /// Whether its node has stepped back.
+    pub is_out_of_date: bool,
+    /// For how long deletions have waited for their evidence.
+    pub evidence_wait: Duration,
     /// How many clients are connected.
     pub connections: usize,
     /// How many clients aren't being read from, because the request queue is full.
@@ -86,6 +92,8 @@ pub struct GroupNumbers {
     /// Whether records are refused because the disk is full. For a follower, whether its disk would
     /// make the leader refuse them.
     pub disk_full: bool,
+    /// Whether the disk has finished none of its writes for seconds.
+    pub disk_hangs: bool,
     /// How many invalid messages other members have sent.
     pub damaged_messages: u64,
     /// Where the oldest segment begins.
@@ -141,6 +149,8 @@ impl<P: Page> Shard<P> {
             others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,
+            is_out_of_date: self.is_out_of_date(),
+            evidence_wait: self.gate.waited(self.connections.now()),
             connections: self.connections.count(),
             held_connections: self.intake.queue_waiters.len(),
             unsent_bytes: self.connections.unsent_bytes(),
@@ -195,6 +205,7 @@ impl<P: Page> RaftGroup<P> {
             snapshots: self.snapshots.metrics,
             filling: self.is_filling(),
             disk_full: self.log.suffers_from_full_disk(),
+            disk_hangs: self.disk_hangs(),
             damaged_messages: self.following.damaged_messages,
             start: self.log.journal.start().0,
             checkpoint: self.log.checkpoint.position.0,

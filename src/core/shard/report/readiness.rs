@@ -1,10 +1,9 @@
 //! Whether a shard is ready, for `/ready`.
 
 use crate::journal::page::Page;
-use crate::shard::replication::RaftGroup;
 pub use crate::shard::replication::counting::Uncounted;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
 
 /// Everything that can keep a shard from being ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,9 +17,14 @@ pub struct Readiness {
 }
 
 impl<P: Page> Shard<P> {
+    /// Whether this node has stepped back, because its catalog stays behind that of another.
+    pub fn is_out_of_date(&self) -> bool {
+        self.cluster.overview.out_of_date.contains(&self.config.node)
+    }
+
     /// Whether this shard serves, and whether its replicas count.
     pub fn readiness(&self) -> Readiness {
-        let config = &self.config;
+        let (config, now) = (&self.config, self.connections.now());
         let mut uncounted = Vec::new();
         // A shard without a layout doesn't serve.
         if let Some(layout) = self.control.layout() {
@@ -28,8 +32,12 @@ impl<P: Page> Shard<P> {
                 if shard_of_group(id, config.shards) == config.shard
                     && layout.holders(id).contains(&config.node)
                 {
-                    let why =
-                        self.groups.get(id).map_or(Some(Uncounted::Missing), RaftGroup::uncounted);
+                    let why = self
+                        .groups
+                        .get(id)
+                        .map_or(Some(Uncounted::Missing), |group| group.unready(now));
+                    let is_stale = id == CATALOG_GROUP && self.is_out_of_date();
+                    let why = why.or(is_stale.then_some(Uncounted::OutOfDate));
                     uncounted.extend(why.map(|why| (id, why)));
                 }
             }

@@ -9,6 +9,7 @@ use crate::dense::{Block, Class, Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
+use crate::shard::log::evidence::Evidence;
 use crate::shard::log::settled::Waits;
 use crate::shard::settle::notes::Due;
 use crate::shard::settle::{Allowed, Settle, settings};
@@ -43,7 +44,13 @@ impl<P: Page> Settle<'_, P> {
                 && self.plan.dirty.of(partition, first(), manifest, self.now.wallclock)
                     >= Some(rules.max_lag_ms);
             awaits_pass |= is_late && first() >= partition.journal_from();
-            let reason = match self.round(partition, &rules, is_late) {
+            let Some(evidence) = self.evidence else {
+                waits.push((partition.key, Waits::Members));
+                continue;
+            };
+            let settled_end = manifest.end(partition.key).min(partition.high_watermark());
+            self.plan.needs_evidence |= evidence.end(&self.group.log, partition) < settled_end;
+            let reason = match self.round(partition, &rules, is_late, evidence) {
                 Ok(round) => {
                     rounds.push(round);
                     Some(Waits::Turn)
@@ -69,6 +76,7 @@ impl<P: Page> Settle<'_, P> {
         partition: &Partition,
         rules: &Compaction,
         is_late: bool,
+        evidence: Evidence<'_>,
     ) -> Result<Due, Option<Waits>> {
         let (key, end, settled) =
             (partition.key, partition.high_watermark(), &self.group.log.settled);
@@ -86,11 +94,14 @@ impl<P: Page> Settle<'_, P> {
         let blocks = settled.manifest.blocks_from(key, partition.log_start());
         let (clean, all_dirty) = blocks.split_at(blocks.partition_point(|it| it.next <= cleaned));
         let age = |block: &Block| self.now.wallclock.0.saturating_sub(block.max_timestamp);
-        let is_old = |block: &Block| rules.min_lag_ms == 0 || age(block) >= rules.min_lag_ms;
+        let old_until = evidence.ago(Some(rules.min_lag_ms));
+        let is_old =
+            |block: &Block| rules.min_lag_ms == 0 || Some(block.max_timestamp) <= old_until;
         let stable = partition.stable_offset();
         let last = Offset(stable.0 - 1);
         // The record before an open transaction must stay, and a round keeps no aborted one.
         let limit = if stable < end { last } else { end };
+        let limit = limit.min(evidence.end(&self.group.log, partition));
         let dirty = all_dirty.iter().take_while(|block| block.next <= limit && is_old(block));
         let dirty = &all_dirty[..dirty.count()];
         let cleanable = dirty.last().map_or(cleaned, |block| block.next);

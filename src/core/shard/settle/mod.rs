@@ -28,6 +28,7 @@ use crate::metadata::topic_config::TopicConfig;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::log::evidence::Evidence;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::peers::Peers;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
@@ -72,6 +73,8 @@ pub struct Plan {
     review: Option<notes::Review>,
     /// Whether another review follows.
     wants_review: bool,
+    /// Whether a round could go further with newer evidence.
+    pub(crate) needs_evidence: bool,
     /// The files that the running rewrite reads.
     in_use: BTreeSet<DenseId>,
     /// Files that are removed once no job reads them.
@@ -127,7 +130,7 @@ pub enum Allowed {
     /// Only what a snapshot needs. The shard doesn't serve, or the cluster's level is too low.
     Filling,
     Settling,
-    /// The topics' settings and the clock can be trusted, too.
+    /// A majority has confirmed the topics' settings and the clock, too.
     Compaction,
 }
 
@@ -135,6 +138,8 @@ pub enum Allowed {
 pub struct Settle<'a, P> {
     pub now: Now,
     pub allowed: Allowed,
+    /// The shard's evidence, if the clocks agreed then. Nothing is compacted or freed without it.
+    pub evidence: Option<Evidence<'a>>,
     pub config: &'a ShardConfig,
     /// How many groups share the shard's journal bytes and memory.
     pub group_count: usize,

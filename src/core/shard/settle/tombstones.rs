@@ -82,10 +82,11 @@ impl<P: Page> Settle<'_, P> {
         })
     }
 
-    /// How far a partition was compacted this long ago.
+    /// How far a partition was compacted this long before the evidence.
     pub(super) fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
-        let then = Wallclock(self.now.wallclock.0.saturating_sub(age_ms));
-        self.group.log.settled.manifest.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
+        let then = self.evidence.and_then(|evidence| evidence.ago(Some(age_ms)));
+        let found = self.group.log.settled.manifest.cleaned(key).zip(then);
+        found.map_or(Offset(0), |(cleaned, then)| cleaned.until_at(Wallclock(then)))
     }
 
     /// What to ask the other members about a partition, if its tombstones only wait for them.

@@ -95,8 +95,8 @@ impl<P: Page> Shard<P> {
         false
     }
 
-    /// Looks at a frame of a client that hasn't logged in, or may have a quota. Returns whether it
-    /// may be handled.
+    /// Looks at a frame of a client that hasn't logged in or may have a quota, and at all frames
+    /// while this node is out of date. Returns whether it may be handled.
     #[inline(never)]
     pub(crate) fn inspect(&mut self, now: Now, request_id: RequestId, frame: &[u8]) -> bool {
         let connection = request_id.connection;
@@ -104,6 +104,10 @@ impl<P: Page> Shard<P> {
         if header.is_err() && wire::is_hello(frame) {
             // The peer protocol has a gate of its own.
             return true;
+        }
+        if !self.may_answer(header.as_ref().ok().map(|header| header.api_key)) {
+            self.connections.close(connection);
+            return false;
         }
         if !self.is_within_limits(connection, now) || !self.login(now).admits(request_id, frame) {
             return false;

@@ -22,7 +22,6 @@ impl<P: Page> Shard<P> {
         // Raft's own work comes first: it may cut off entries, or append the empty entry of a new
         // leader. The queue must be appended behind that.
         self.drive_raft(index, now);
-        self.upkeep.clocks.hear(&self.groups.at(index).log, now);
         self.fail_if_deposed(index);
         self.append(index, now);
         // The new entry goes to the followers in this turn, and not in the next one.

@@ -48,6 +48,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
         Coordination {
             now,
+            gate: &self.gate,
             initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
             memory: &self.config.memory,
             catalog: &self.control.catalog,
@@ -63,6 +64,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_, P> {
         Transacting {
             now,
+            gate: &self.gate,
             config: &self.config,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -98,6 +100,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn admin(&mut self, now: Now) -> Admin<'_, P> {
         Admin {
             now,
+            gate: &self.gate,
             config: &self.config,
             control: &mut self.control,
             cluster: &self.cluster,

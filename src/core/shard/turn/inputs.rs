@@ -101,6 +101,11 @@ impl<P: Page> Shard<P> {
                 self.admin(now).tell_quorum(from, request, &groups);
             }
             ShardMessage::Quorum { request, told } => self.admin(now).on_quorum(request, &told),
+            ShardMessage::WantsConfirmation => self.confirmations.want(from),
+            ShardMessage::Confirmed { agreed } => self.on_confirmed(agreed, now),
+            ShardMessage::NewerCatalog(mark) => self.on_catalog_mark(mark, now.time),
+            ShardMessage::Overview(overview) => self.follow_overview(*overview, now.time),
+            ShardMessage::InSync(in_sync) => _ = self.learn_in_sync(&in_sync),
             ShardMessage::HasTransactions => self.cluster.has_transactions = true,
             ShardMessage::MustLinger => self.cluster.must_linger = true,
             ShardMessage::Leaves { id } => self.cluster.leaves(id, now.time),

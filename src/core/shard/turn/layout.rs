@@ -97,8 +97,14 @@ impl<P: Page> Shard<P> {
         }
         self.holdings.epoch = followed;
         let layout = layout.clone();
+        self.gate
+            .set_alone(self.control.has_catalog() && layout.nodes.keys().eq([&self.config.node]));
         self.upgrade().follow_level(level);
         self.holding().follow(&layout, now.time);
+        if self.gate.is_alone() {
+            // No news will come that could end what the last news has begun.
+            self.follow_overview(Default::default(), now.time);
+        }
     }
 
     /// Makes the members of the groups led here match the layout, and asks about groups that this
@@ -269,6 +275,14 @@ impl<P: Page> Holding<'_, P> {
                     |it: &NodeId| step != Step::Remove(*it) && group.snapshots.needs(*it);
                 let goes = |it: &NodeId| step == Step::Remove(*it);
                 if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
+                    continue;
+                }
+                // A node needs the catalog for as long as it leads other groups.
+                let mut leaders =
+                    self.cluster.all_leaders().filter(|(id, _)| !layout.is_given_up(*id));
+                if group.log.id == CATALOG_GROUP
+                    && leaders.any(|(_, leader)| goes(&leader.node) && has_all(leader.node))
+                {
                     continue;
                 }
                 let next = members.after(step);

@@ -6,7 +6,10 @@
 //! stop transfers all its leaderships first, so that clients only have to retry once. A node also
 //! does that if its disk is full or hangs, because it can't append then. The others continue
 //! without it, as long as a majority of them has room. So does a node whose disk is much slower
-//! than theirs.
+//! than theirs, or whose catalog is out of date.
+//!
+//! While links are down, a group goes to the replica that reaches the most nodes. So with one
+//! failed link, all nodes still get the catalog, and all replicas their records.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -18,6 +21,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::peers::Peers;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::fitness::BALANCE_INTERVAL;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::model::ids::NodeId;
@@ -32,6 +36,8 @@ const LAST_WORDS: Duration = Duration::from_millis(20);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leadership {
     next_balance: Time,
+    /// Disks have a timer of their own, since checks in quick succession would find them stuck.
+    pub(super) next_disk_check: Time,
     hand_over_until: Option<Time>,
     /// Whether the catalog's group had no leader at the last check.
     lacked_controller: bool,
@@ -39,7 +45,8 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn new(now: Time) -> Leadership {
-        Leadership { next_balance: now + BALANCE_INTERVAL, ..Leadership::default() }
+        let next = now + BALANCE_INTERVAL;
+        Leadership { next_balance: next, next_disk_check: next, ..Leadership::default() }
     }
 
     /// Checks the leaders soon, because some group may need another one.
@@ -73,46 +80,75 @@ impl<P: Page> Balance<'_, P> {
         if self.state == State::Stopping {
             return self.hand_over(now);
         }
-        if now < self.leadership.next_balance || self.state == State::Stopped {
+        let checks_disks = self.leadership.next_disk_check <= now;
+        if (now < self.leadership.next_balance && !checks_disks) || self.state == State::Stopped {
             return;
         }
         self.leadership.next_balance = now + BALANCE_INTERVAL;
-        self.look_at_disks(now);
+        if checks_disks {
+            self.look_at_disks(now);
+        }
         self.leadership.lacked_controller = !self.groups.hears_controller();
-        let Some(layout) = self.control.layout() else { return };
-        let (own, serves) = (self.node, self.state == State::Serving);
-        for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
-            let Some(first) = layout.first(group.log.id) else { continue };
-            let is_holder = layout.holders(group.log.id).contains(&own);
-            // A node that was removed from group 0 and then restarted will never serve. So it must
-            // transfer its groups now.
-            if !serves && is_holder {
-                continue;
-            }
-            let is_able = |node: &NodeId| {
-                *node != own
-                    && self.peers.is_up(*node)
-                    && group.log.replica.voters().contains(node)
-                    && group.log.replica.has_all(*node)
-                    && group.fitness.is_fit(*node, now)
-            };
-            // If no majority has room, another leader couldn't accept records either.
-            let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
-            let must_go = is_unfit || !is_holder || !layout.is_member(own);
-            // Another drained node isn't better than this one, unless this node's disk is the
-            // problem.
-            let others = layout.holders(group.log.id).iter().copied();
-            let others = others.filter(|node| must_go && (is_unfit || layout.is_member(*node)));
-            let mut able = [first].into_iter().chain(others).filter(is_able);
-            let to = match group.fitness.pace.is_slow() {
-                // A member that lacks entries may have a slow disk, too.
-                true => able.min_by_key(|node| Reverse(group.log.replica.matched(*node))),
-                false => able.next(),
-            };
-            if let Some(to) = to {
-                group.log.replica.transfer(to);
+        for index in self.groups.indexes() {
+            let group = self.groups.at(index);
+            if group.log.is_serving()
+                && let Some(to) = self.better_leader(group, now)
+            {
+                self.groups.at_mut(index).log.replica.transfer(to);
             }
         }
+    }
+
+    /// The node to which this one should hand a group over now, if any.
+    fn better_leader(&self, group: &RaftGroup<P>, now: Time) -> Option<NodeId> {
+        let (own, id, replica) = (self.node, group.log.id, &group.log.replica);
+        let overview = &self.cluster.overview;
+        let is_able = |node: &NodeId| {
+            self.peers.hears(*node, id, now)
+                && replica.voters().contains(node)
+                && replica.has_all(*node)
+                && group.fitness.is_fit(*node, now)
+                && !overview.out_of_date.contains(node)
+        };
+        let unreached = |node: &NodeId| overview.unreached_by(*node).len();
+        let best_linked =
+            |nodes: &[NodeId]| nodes.iter().copied().filter(is_able).min_by_key(unreached);
+        if overview.out_of_date.contains(&own) {
+            return best_linked(replica.voters());
+        }
+        let layout = self.control.layout()?;
+        let (first, holders) = (layout.first(id)?, layout.holders(id));
+        let is_holder = holders.contains(&own);
+        // A node that was removed from group 0 and then restarted will never serve. So it must
+        // transfer its groups now.
+        if self.state != State::Serving && is_holder {
+            return None;
+        }
+        if let Some(node) = best_linked(holders).filter(|node| unreached(node) < unreached(&own)) {
+            return Some(node);
+        }
+        // If no majority has room, another leader couldn't accept records either.
+        let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
+        let must_go = is_unfit || !is_holder || !layout.is_member(own);
+        // Another drained node isn't better than this one, unless this node's disk is the problem.
+        let others =
+            holders.iter().filter(|node| must_go && (is_unfit || layout.is_member(**node)));
+        let able = [first].into_iter().chain(others.copied()).filter(is_able);
+        let mut able =
+            able.filter(|node| is_unfit || !is_holder || unreached(node) <= unreached(&own));
+        match group.fitness.pace.is_slow() {
+            // A member that lacks entries may have a slow disk, too.
+            true => able.min_by_key(|node| Reverse(replica.matched(*node))),
+            false => able.next(),
+        }
+    }
+
+    /// Checks the disk of a node without others, which can only tell its operator.
+    #[cold]
+    pub(super) fn look_at_only_disk(&mut self, now: Time) {
+        self.leadership.next_disk_check = now + BALANCE_INTERVAL;
+        let lines = self.groups.iter_mut().filter_map(RaftGroup::look_at_disk);
+        self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
     }
 
     /// Tells the members of each group at once when this node's disk is full, because the leader
@@ -133,6 +169,7 @@ impl<P: Page> Balance<'_, P> {
     /// that as long as the problem lasts. It tells all voters, so that the next leader knows it
     /// from the start and doesn't hand the group straight back.
     fn look_at_disks(&mut self, now: Time) {
+        self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         for group in self.groups.iter_mut() {
             let is_filling = group.is_filling();
             if !is_filling {

@@ -9,12 +9,15 @@
 //! - `first_settings`: gives the cluster the settings that the node was started with
 //! - `handlers`: which parts of the shard each kind of work may change
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
+//! - `news`: what nodes tell each other about their clocks, catalogs, links and replicas
+//! - `stepping_back`: sends clients away while this node's catalog is out of date
 //! - `groups`: one group's part of the turn: append, commit, answer
 //! - `applied`: what changes in the shard when entries are applied
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
 //!   whole shard
 //! - `bucket`: the results of requests to the bucket, and news of it
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `evidence`: gets the confirmations that deletions need
 //! - `steps`: spreads large upkeep over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `lost_segments`: notices that the first segments of a journal are missing
@@ -35,6 +38,7 @@ pub mod access;
 mod applied;
 mod bucket;
 mod dispatch;
+mod evidence;
 mod first_settings;
 mod groups;
 mod handlers;
@@ -43,6 +47,7 @@ pub mod layout;
 pub mod leaders;
 pub mod level;
 mod lost_segments;
+mod news;
 mod node_facts;
 pub mod nodes;
 mod repairs;
@@ -51,6 +56,7 @@ pub mod serving;
 mod settling;
 mod shares;
 mod snapshots;
+mod stepping_back;
 pub mod steps;
 mod timers;
 mod transactions;
@@ -60,6 +66,7 @@ pub mod visits;
 impl<P: Page> Shard<P> {
     /// Does one turn.
     pub fn advance(&mut self, now: Now) {
+        let now = self.clocks.begin_turn(now);
         // Disks and the other shards of this node have finished something, or have sent messages.
         self.fetches.begin_turn(now);
         self.take_inputs();
@@ -87,6 +94,9 @@ impl<P: Page> Shard<P> {
         // Requests whose deadline has passed get an error, and old records are deleted.
         self.expire(now);
         self.apply_retention(now);
+        if self.confirmations.is_wanted() {
+            self.confirm_catalog(now);
+        }
         // Records that stay leave the journals for dense files.
         self.plan_settling(now);
         self.load_pack_lists(now);

@@ -21,7 +21,7 @@ use crate::shard::replication::follow::{GroupWork, ReceivedAnswer, Truncated};
 use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{
-    CATALOG_GROUP, NodeId, RaftGroupId, ReadFor, ReadId, ShardId, shard_of_group,
+    CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId, ReadFor, ReadId, ShardId, shard_of_group,
 };
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::time::{Now, Time};
@@ -41,6 +41,9 @@ impl<P: Page> Shard<P> {
     pub(crate) fn hear_nodes(&mut self, now: Now) {
         self.repairs.has_others(self.cluster.has_others());
         if !self.cluster.has_others() {
+            if self.leadership.next_disk_check <= now.time {
+                self.balance().look_at_only_disk(now.time);
+            }
             // A tool may ask questions even if the node is alone.
             if self.peers.has_links() {
                 self.hear_peers(now);
@@ -67,6 +70,7 @@ impl<P: Page> Shard<P> {
             if self.admin_requests.has_elections() {
                 self.admin(now).look_at_elections();
             }
+            self.tend_news(now.time);
             self.tend_members(now.time);
             self.balance().move_leaders(now.time);
             self.peers.send_held();
@@ -149,9 +153,8 @@ impl<P: Page> Shard<P> {
 
     fn on_peer_event(&mut self, event: PeerEvent, now: Now) {
         match event {
-            PeerEvent::Up { node: id, shards, endpoints, rack } => {
-                self.spread_node(id, Node { endpoints, shards, rack, is_up: true });
-                self.tell_leads_to(id);
+            PeerEvent::Up { node, shards, endpoints, rack } => {
+                self.on_node_up(node, Node { endpoints, shards, rack, is_up: true });
             }
             PeerEvent::Down { node } => self.on_node_down(node, now),
             PeerEvent::Raft { from, group, message, reply } => {
@@ -194,7 +197,14 @@ impl<P: Page> Shard<P> {
             }
             PeerEvent::Queues { group, message } => self.shares.on_message(group, message, false),
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
-            PeerEvent::Clock { node, says } => self.upkeep.clocks.heard(node, says, now.time),
+            PeerEvent::Clock { node, says } => {
+                self.clocks.heard(node, says, self.cluster.members())
+            }
+            PeerEvent::News(news) => self.on_news(*news, now.time),
+            PeerEvent::Catalog(mark) => self.on_catalog_mark(mark, now.time),
+            PeerEvent::CatalogEnd { from, round, standing } => {
+                self.on_catalog_end(from, round, standing)
+            }
             PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
             PeerEvent::Propose { command, reply } => {
                 self.control.on_proposal(&command, reply, &mut self.groups);
@@ -287,7 +297,21 @@ impl<P: Page> Shard<P> {
         self.cluster.tell_shards(&ShardMessage::Leaves { id }, &mut self.outputs);
     }
 
+    fn on_node_up(&mut self, id: NodeId, node: Node) {
+        self.spread_node(id, node);
+        self.tell_leads_to(id);
+        // The node must have this before any answer that confirms its catalog.
+        self.peers.tell_clock(self.clocks.own.wallclock);
+        self.hurry_news();
+    }
+
     fn on_node_down(&mut self, id: NodeId, now: Now) {
+        if self.config.shard == CATALOG_SHARD {
+            self.links.on_down(id);
+            let overview =
+                self.links.overview(self.config.node, self.cluster.overview.own, now.time);
+            self.spread_overview(overview, now.time);
+        }
         for group in self.groups.iter_mut() {
             group.unreachable(id);
         }
@@ -301,7 +325,7 @@ impl<P: Page> Shard<P> {
         self.peers.answer(answer.to, |out| wire::put_received(answer.term, answer.index, out));
     }
 
-    fn spread_node(&mut self, id: NodeId, node: Node) {
+    pub(super) fn spread_node(&mut self, id: NodeId, node: Node) {
         self.cluster.learn_node(id, node.clone());
         self.cluster.tell_shards(&ShardMessage::Node { id, node }, &mut self.outputs);
     }

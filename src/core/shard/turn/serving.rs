@@ -93,6 +93,7 @@ impl<P: Page> Shard<P> {
         if all_current || now.time >= until {
             self.give_up_first_settings("the cluster hasn't confirmed them in time");
             self.state = State::Serving;
+            self.want_evidence(now.time);
             for (connection, _) in std::mem::take(&mut self.serving.early_clients) {
                 self.connections.run(connection);
             }

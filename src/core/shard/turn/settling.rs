@@ -8,7 +8,7 @@ use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::settle::{Allowed, Settle};
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
@@ -45,9 +45,11 @@ impl<P: Page> Shard<P> {
         now: Now,
         work: impl FnOnce(&mut Settle<'_, P>) -> T,
     ) -> Option<T> {
+        let evidence = self.gate.evidence(now).filter(|evidence| evidence.wallclock().is_some());
         let mut settle = Settle {
             now,
-            allowed: self.allowed_on_files(now),
+            allowed: self.allowed_on_files(evidence.is_some()),
+            evidence,
             config: &self.config,
             group_count: self.groups.len(),
             may_repack: !self.settling.iter().any(|(id, plan)| *id != group && plan.is_repacking()),
@@ -60,21 +62,16 @@ impl<P: Page> Shard<P> {
         };
         let result = work(&mut settle);
         self.steps.want(settle.plan.has_steps());
+        if settle.plan.needs_evidence {
+            self.want_evidence(now.time);
+        }
         Some(result)
     }
 
-    /// Whether this shard's catalog can be trusted to have the latest settings.
-    pub(super) fn knows_settings(&self) -> bool {
-        match self.groups.get(CATALOG_GROUP) {
-            Some(group) => group.is_current(),
-            None => self.cluster.leading(CATALOG_GROUP).is_some(),
-        }
-    }
-
-    fn allowed_on_files(&self, now: Now) -> Allowed {
+    fn allowed_on_files(&self, has_evidence: bool) -> Allowed {
         if self.state != State::Serving || self.control.catalog.level() < SETTLING_FROM {
             Allowed::Filling
-        } else if self.knows_settings() && self.upkeep.clocks.astray(now).is_none() {
+        } else if has_evidence {
             Allowed::Compaction
         } else {
             Allowed::Settling

@@ -20,7 +20,6 @@ impl<P: Page> Shard<P> {
     /// The timers that a shard has once.
     #[inline(always)]
     fn timers(&self) -> [Option<Time>; 16] {
-        let has_raft = self.cluster.has_others() && self.state != State::Stopped;
         [
             // Clients
             self.connections.next_deadline(),
@@ -42,8 +41,12 @@ impl<P: Page> Shard<P> {
             Some(self.upkeep.next()),
             self.steps.deadline(),
             // The cluster
-            has_raft
-                .then(|| self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)),
+            match self.cluster.has_others() {
+                true => (self.state != State::Stopped).then(|| {
+                    self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)
+                }),
+                false => Some(self.leadership.next_disk_check),
+            },
             self.holdings.next_deadline(),
             self.level.next_deadline(),
             // The start

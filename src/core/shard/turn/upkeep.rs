@@ -28,7 +28,10 @@ impl<P: Page> Shard<P> {
         self.coordination(now).expire();
         if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
             self.consumer_groups.begin_retention(now.time);
-            self.step_offset_retention(now);
+            match self.gate.is_alone() {
+                true => self.step_offset_retention(now),
+                false => self.want_evidence(now.time),
+            }
         }
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
@@ -60,27 +63,36 @@ impl<P: Page> Shard<P> {
             self.groups.iter_mut().for_each(|group| group.log.note_flushed());
         }
         let catalog = &self.control.catalog;
-        self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
-        self.peers.tell_clock(now.wallclock);
-        self.outputs.extend(self.upkeep.look_at_clock(now));
+        self.clocks.forget_old(self.cluster.members());
+        self.outputs.extend(self.upkeep.look_at_clock(&self.clocks));
+        self.outputs.extend(self.upkeep.look_at_evidence(self.gate.waited(now.time)));
         if self.groups.get(CATALOG_GROUP).is_some() {
             self.outputs.extend(self.upkeep.remind_of_hold(catalog, now.time));
         }
+        self.want_evidence(now.time);
+        // If the last check's evidence hasn't come, journals must be trimmed and settled without.
+        if self.gate.is_alone() || std::mem::replace(&mut self.upkeep.needs_evidence, true) {
+            self.check_partitions(now);
+        }
+    }
+
+    /// Begins the check of all partitions.
+    pub(super) fn check_partitions(&mut self, now: Now) {
         self.steps.retention.get_or_insert((RaftGroupId(0), 0));
         self.step_retention(now);
     }
 
     /// Goes on with the check of committed offsets.
     pub(super) fn step_offset_retention(&mut self, now: Now) {
-        let (is_astray, items) = (self.upkeep.clocks.astray(now).is_some(), self.config.step_items);
-        let has_more = self.coordination(now).apply_offset_retention(is_astray, items);
+        let items = self.config.step_items;
+        let has_more = self.coordination(now).apply_offset_retention(items);
         self.steps.want(has_more);
     }
 
     /// Goes on with the check of partitions.
     pub(super) fn step_retention(&mut self, now: Now) {
         let Some((first, slot)) = self.steps.retention.take() else { return };
-        let (catalog, knows_settings) = (&self.control.catalog, self.knows_settings());
+        let (catalog, evidence) = (&self.control.catalog, self.gate.evidence(now));
         let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
         let mut items = self.config.step_items;
         for group in self.groups.iter_mut().filter(|it| it.log.id >= first) {
@@ -88,12 +100,13 @@ impl<P: Page> Shard<P> {
             let from = if group.log.id == first { slot.min(end) } else { 0 };
             let slots = from..end.min(from + items);
             items -= slots.len();
-            if group.log.is_serving() {
-                self.upkeep.apply_retention(&mut group.log, slots.clone(), catalog, now);
-                self.again |= !group.log.control.is_empty();
-            }
-            if knows_settings && group.is_current() && !group.is_filling() {
-                self.upkeep.expire_producers(&mut group.log, slots.clone(), catalog, now);
+            if let Some(evidence) = evidence.filter(|_| group.is_current()) {
+                let log = &mut group.log;
+                if log.is_serving() {
+                    self.upkeep.apply_retention(log, slots.clone(), catalog, evidence);
+                    self.again |= !log.control.is_empty();
+                }
+                self.upkeep.expire_producers(log, slots.clone(), catalog, evidence, now.time);
             }
             if slots.end < end {
                 self.steps.retention = Some((group.log.id, slots.end));

@@ -89,6 +89,8 @@ pub struct Cluster {
     nodes: Vec<Node>,
     /// The two ends of each connection between nodes.
     links: Vec<[(usize, ConnectionId); 2]>,
+    /// The pairs of nodes that can't connect.
+    failed_links: Vec<[usize; 2]>,
     now: u64,
     /// The data that was sent, by sender and receiver.
     sent: BTreeMap<(usize, usize), Sent>,

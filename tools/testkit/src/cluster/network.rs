@@ -66,8 +66,22 @@ impl Cluster {
     }
 
     pub(super) fn cut_links(&mut self, node: usize) {
+        self.close_links(|nodes| nodes.contains(&node));
+    }
+
+    /// Cuts the link between two nodes, or mends it. Both still reach all others.
+    pub fn cut_link(&mut self, one: usize, other: usize, cut: bool) {
+        let both_ways = [[one, other], [other, one]];
+        self.failed_links.retain(|nodes| !both_ways.contains(nodes));
+        if cut {
+            self.failed_links.extend(both_ways);
+            self.close_links(|nodes| both_ways.contains(&nodes));
+        }
+    }
+
+    fn close_links(&mut self, is_cut: impl Fn([usize; 2]) -> bool) {
         let (cut, kept): (Vec<_>, Vec<_>) =
-            self.links.drain(..).partition(|ends| ends.iter().any(|(end, _)| *end == node));
+            self.links.drain(..).partition(|ends| is_cut(ends.map(|(node, _)| node)));
         self.links = kept;
         for (end, connection) in cut.into_iter().flatten() {
             if self.nodes[end].shard.is_some() {
@@ -93,7 +107,10 @@ impl Cluster {
         // A node's host is its number.
         let to = host.parse().unwrap_or(usize::MAX);
         let reaches = |node: &Node| node.shard.is_some() && !node.cut_off;
-        if !reaches(&self.nodes[from]) || !self.nodes.get(to).is_some_and(reaches) {
+        if !reaches(&self.nodes[from])
+            || !self.nodes.get(to).is_some_and(reaches)
+            || self.failed_links.contains(&[from, to])
+        {
             let reason = "nobody is there".to_string();
             self.nodes[from].inputs.push_back(Input::DialFailed { connection, reason });
             return;

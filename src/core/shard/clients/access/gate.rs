@@ -4,6 +4,7 @@
 use super::login::Step;
 use super::rights::Asker;
 use super::{Session, Sessions};
+use crate::shard::boundary::news::Staleness;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::kafka::api::API_VERSIONS_KEY;
@@ -40,6 +41,9 @@ impl Sessions {
             return Trust::FULL;
         }
         if !matches!(session.step, Step::Done) || now >= session.expires {
+            return Trust::NONE;
+        }
+        if client.principal != ANONYMOUS && self.staleness == Staleness::RightsOutOfDate {
             return Trust::NONE;
         }
         if client.principal != ANONYMOUS && control.has_catalog() {

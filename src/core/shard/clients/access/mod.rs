@@ -13,6 +13,7 @@ use slab::Slab;
 
 use crate::metadata::Catalog;
 use crate::shard::boundary::access::AccessConfig;
+use crate::shard::boundary::news::Staleness;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::model::time::Time;
@@ -38,6 +39,7 @@ pub struct Sessions {
     by_id: FxHashMap<ConnectionId, usize>,
     /// Whether the node's own settings can refuse a client, whatever the catalog says.
     is_strict: bool,
+    staleness: Staleness,
     /// The slot of the session whose requests are being read.
     entered: usize,
     /// The first bits of its [`Writable`] when it was entered. They save most requests a lookup.
@@ -103,6 +105,7 @@ impl Sessions {
             entered: 0,
             entered_writable: 0,
             inspects: false,
+            staleness: Staleness::Current,
             checks_writes: false,
             asker: None,
             denials: Cell::default(),
@@ -189,9 +192,17 @@ impl Sessions {
         self.checks_writes = access.authorizer;
         (self.entered_writable, self.inspects) = session.map_or((0, true), |session| {
             let is_known = matches!(session.step, Step::Done) && now < session.expires;
-            let inspects = !is_known || !session.is_counted || !access.quotas.is_empty();
+            let inspects = !is_known
+                || !session.is_counted
+                || !access.quotas.is_empty()
+                || self.staleness != Staleness::Current;
             (session.writable.follow(catalog.version), inspects)
         });
+    }
+
+    /// Lets all frames be inspected while this node's catalog is out of date.
+    pub(crate) fn follow_staleness(&mut self, staleness: Staleness) {
+        (self.staleness, self.inspects) = (staleness, staleness != Staleness::Current);
     }
 
     /// The rights of the client whose request is being handled.

@@ -237,9 +237,7 @@ impl<P: Page> Admin<'_, P> {
             .with_partitions(partitions.collect())
     }
 
-    /// All replicas of a partition, then the ones that can be reached, and the ones that can't.
-    /// Kafka calls the second list "in sync". Here, any majority of the replicas can acknowledge a
-    /// record.
+    /// All replicas of a partition, then the ones that are in sync, and the ones that are offline.
     fn replicas_of(
         &self,
         placement: &PartitionPlacement,
@@ -247,7 +245,7 @@ impl<P: Page> Admin<'_, P> {
         let (up, down) = self.cluster.replicas(placement.group);
         let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let all = [brokers(&up), brokers(&down)].concat();
-        (all, brokers(&up), brokers(&down))
+        (all, brokers(&self.cluster.in_sync_replicas(placement.group)), brokers(&down))
     }
 
     fn leader_of(

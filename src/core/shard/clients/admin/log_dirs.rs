@@ -12,7 +12,9 @@ use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, text};
+use crate::shard::log::evidence::EVIDENCE_OVERDUE;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::node_health::NodeHealth;
 
 impl<P: Page> Admin<'_, P> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
@@ -33,7 +35,7 @@ impl<P: Page> Admin<'_, P> {
     /// doesn't know it.
     pub(crate) fn disk_measured(&mut self, space: Option<DiskSpace>) {
         for (ticket, request) in std::mem::take(&mut self.requests.log_dirs) {
-            let mut result = self.log_dir(&request);
+            let mut result = self.health().tag(self.log_dir(&request));
             if let Some(DiskSpace { total, free }) = space {
                 result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
                 result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
@@ -85,5 +87,15 @@ impl<P: Page> Admin<'_, P> {
             .with_topics(topics);
         let catalog = &self.control.catalog;
         self.requests.bucket_health(self.config.bucket, catalog, self.groups).tag(result)
+    }
+
+    fn health(&self) -> NodeHealth {
+        let (overview, own) = (&self.cluster.overview, self.config.node);
+        NodeHealth {
+            disk_hangs: self.groups.iter().any(|group| group.disk_hangs()),
+            is_out_of_date: overview.out_of_date.contains(&own),
+            lacks_evidence: self.gate.waited(self.now.time) >= EVIDENCE_OVERDUE,
+            unreached: overview.unreached_by(own).iter().map(|node| node.0).collect(),
+        }
     }
 }

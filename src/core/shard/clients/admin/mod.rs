@@ -36,6 +36,7 @@ use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
+use crate::shard::log::evidence::Gate;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
@@ -65,6 +66,7 @@ pub struct Admin<'a, P> {
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
+    pub(crate) gate: &'a Gate,
     pub peers: &'a Peers<P>,
     pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,

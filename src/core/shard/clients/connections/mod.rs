@@ -505,6 +505,13 @@ impl<P> Connections<P> {
         }
     }
 
+    /// Does the same with all connections.
+    pub(crate) fn close_all(&mut self) {
+        for id in Vec::from_iter(self.slots.iter().map(|(_, connection)| connection.id)) {
+            self.close(id);
+        }
+    }
+
     /// Takes the connections that may handle their backlog now.
     pub(crate) fn take_runnable(&mut self) -> Vec<ConnectionId> {
         std::mem::take(&mut self.runnable)

@@ -27,6 +27,7 @@ use crate::shard::clients::random::Random;
 use crate::shard::clients::shares::is_share_group;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
+use crate::shard::log::evidence::Gate;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
@@ -85,6 +86,7 @@ pub(crate) struct Coordination<'a, P> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
+    pub(crate) gate: &'a Gate,
     pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub random: &'a mut Random,

@@ -17,7 +17,7 @@ use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
 use crate::journal::page::Page;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 /// The same as the default of Kafka's `offsets.retention.check.interval.ms`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -36,12 +36,15 @@ impl ConsumerGroups {
 }
 
 impl<P: Page> Coordination<'_, P> {
-    /// Records that old offsets have expired. Nothing expires while this node's clock is far from
-    /// the others' (`is_astray`), or while retention is held. Returns whether the check has more
-    /// than these items left.
-    pub(crate) fn apply_offset_retention(&mut self, is_astray: bool, mut items: usize) -> bool {
-        let is_allowed = !is_astray && !self.catalog.broker_config().holds_retention;
-        let Some(from) = self.state.retention.take().filter(|_| is_allowed) else { return false };
+    /// Records that old offsets have expired, as of the shard's evidence. Nothing expires while
+    /// retention is held. Returns whether the check has more than these items left.
+    pub(crate) fn apply_offset_retention(&mut self, mut items: usize) -> bool {
+        if self.agreed_time().is_none() {
+            // The check goes on with the next evidence.
+            return false;
+        }
+        let is_held = self.catalog.broker_config().holds_retention;
+        let Some(from) = self.state.retention.take().filter(|_| !is_held) else { return false };
         let mut expired = Vec::new();
         for (group, coordinator) in self.groups.coordinators() {
             let log = &group.log;
@@ -121,6 +124,10 @@ impl<P: Page> Coordination<'_, P> {
     fn is_past(&self, offset: &CommittedOffset, since: i64) -> bool {
         let minutes = self.catalog.broker_config().consumer_groups.offsets_retention_minutes;
         let until = offset.expires_at.unwrap_or(since.saturating_add(minutes * 60_000));
-        self.now.wallclock.0 >= until
+        self.agreed_time().is_some_and(|as_of| as_of.0 >= until)
+    }
+
+    fn agreed_time(&self) -> Option<Wallclock> {
+        self.gate.evidence(self.now)?.wallclock()
     }
 }

@@ -1,7 +1,10 @@
 //! Tests that each request has the bytes that nodes of other releases know.
 
+use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::news::{CatalogMark, InSync};
 use crate::shard::peers::hello::tests::encoded;
 use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::news_wire::News;
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
@@ -26,7 +29,25 @@ type Example = (Request<'static>, &'static str);
 
 fn about_nodes() -> Vec<Example> {
     let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
+    let mark = CatalogMark { version: 5, access_version: 0xab };
+    let news = News {
+        node: NodeId(3),
+        age_ms: 7,
+        catalog: Some(mark),
+        is_out_of_date: false,
+        hears: vec![NodeId(1)],
+        leads: vec![InSync { group: GROUP, term: TERM, nodes: vec![NodeId(3)] }],
+        shards: 2,
+        rack: "a".into(),
+        endpoints: Endpoints::unnamed("b", 9),
+    };
     vec![
+        (
+            Request::News(Box::new(news)),
+            "28 03000000 07000000 01 0500000000000000 ab00000000000000 00 0100 01000000 \
+             0100 06000000 0900000000000000 0100 03000000 0200 0100 61 01 0000 0100 62 0900",
+        ),
+        (Request::Catalog(mark), "29 0500000000000000 ab00000000000000"),
         (Request::Propose { command: b"cmd" }, "03 636d64"),
         (Request::Refuse(Refusal { speaks: 7, ..refusal.clone() }), "06 0200 6e6f 01"),
         (Request::Refuse(Refusal { speaks: 8, ..refusal }), "06 0200 6e6f 01 0800"),

@@ -10,9 +10,9 @@ use crate::dense::Lane;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::packs::End;
+use crate::partition::index::Retention;
 use crate::queues::QueueId;
 use crate::shard::boundary::bucket::BucketState;
-use crate::shard::log::retention::local_retention;
 use crate::shard::settle::ages::prune;
 use crate::shard::settle::{Allowed, Settle, settings};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
@@ -92,9 +92,8 @@ impl<P: Page> Settle<'_, P> {
         // In an outage, consumers can only read what the disk has.
         let may_free =
             self.owner().is_some() || (is_short && self.config.bucket == BucketState::Away);
-        if !may_free || self.allowed < Allowed::Compaction {
-            return;
-        }
+        let is_allowed = may_free && self.allowed == Allowed::Compaction;
+        let Some(evidence) = self.evidence.filter(|_| is_allowed) else { return };
         let (log, freeing) = (&mut self.group.log, &mut self.plan.bucket.freeing);
         prune(&mut freeing.marks, &log.partitions);
         let has_flaws = log.settled.manifest.files().values().any(|file| !file.flaws.is_empty());
@@ -115,7 +114,8 @@ impl<P: Page> Settle<'_, P> {
             let Some(topic) = settings(self.catalog, key).filter(|it| it.tiering.is_on) else {
                 continue;
             };
-            let local = local_retention(&topic.tiering, self.now);
+            let timestamp = evidence.ago(topic.tiering.local_ms);
+            let local = Retention { timestamp, bytes: topic.tiering.local_bytes };
             let mark = freeing.marks.entry(key).or_insert(*end);
             if mark.next < oldest.next {
                 *mark = *end;

@@ -1,0 +1,53 @@
+//! What nodes tell each other about themselves, and what shard 0 concludes from that for the other
+//! shards.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::position::Term;
+
+/// How far a node's catalog is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CatalogMark {
+    pub version: u64,
+    /// The version of its users, ACLs and quotas.
+    pub access_version: u64,
+}
+
+/// Whether this node's catalog has stayed behind that of another node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Staleness {
+    #[default]
+    Current,
+    /// The node only answers requests about the state of the nodes.
+    OutOfDate,
+    /// Users or ACLs may have changed, too, so the node answers no client.
+    RightsOutOfDate,
+}
+
+/// The replicas of a group that have caught up with its leader, the leader included.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InSync {
+    pub group: RaftGroupId,
+    pub term: Term,
+    pub nodes: Vec<NodeId>,
+}
+
+/// The state of the nodes and of the links between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overview {
+    /// The other nodes of which there is recent news, from themselves or by way of a third node.
+    pub running: BTreeSet<NodeId>,
+    /// Each node that lacks a link, with the running nodes that it doesn't reach.
+    pub unreached: BTreeMap<NodeId, Vec<NodeId>>,
+    /// The nodes that have stepped back. This node may be one of them.
+    pub out_of_date: BTreeSet<NodeId>,
+    pub own: Staleness,
+}
+
+impl Overview {
+    /// The running nodes that a node doesn't reach.
+    pub fn unreached_by(&self, node: NodeId) -> &[NodeId] {
+        self.unreached.get(&node).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,106 @@
+//! On shard 0: notices that this node's catalog stays behind that of another node.
+//!
+//! Such a node would take records for deleted topics, and let deleted users in. So it steps back,
+//! as a fenced broker does in Kafka. Only news of a newer catalog has that effect, and never
+//! silence: produce and fetch don't depend on group 0.
+
+use std::time::Duration;
+
+use crate::shard::boundary::news::{CatalogMark, Staleness};
+use hutong_protocol::model::time::Time;
+
+/// How long a node may lack a change of which it has heard. The time for a second change only
+/// begins when the first has arrived, so twice this must be well below ten seconds.
+const LAG_MAX: Duration = Duration::from_secs(4);
+/// After this time, a majority is asked whether the change exists. The node that has told of it may
+/// have kept entries that the cluster has lost, and must not stop all others.
+const DOUBT_AFTER: Duration = Duration::from_secs(1);
+
+/// What this node's catalog lacks.
+#[derive(Debug, Default)]
+pub(crate) struct CatalogLag(Option<Lacking>);
+
+#[derive(Debug)]
+struct Lacking {
+    /// The first version that this node has missed, and when it heard of that.
+    version: u64,
+    since: Time,
+    /// The newest catalog of which it has heard, and when it first did.
+    newest: CatalogMark,
+    newest_since: Time,
+}
+
+impl CatalogLag {
+    /// Another node's catalog is this far.
+    pub fn hear(&mut self, mark: CatalogMark, now: Time) {
+        let first = Lacking { version: mark.version, since: now, newest: mark, newest_since: now };
+        let lacking = self.0.get_or_insert(first);
+        if mark.version > lacking.newest.version {
+            (lacking.newest, lacking.newest_since) = (mark, now);
+        }
+    }
+
+    /// A majority has confirmed that this node has all that was committed before this time.
+    pub fn on_confirmed(&mut self, as_of: Time) {
+        self.0.take_if(|lacking| lacking.newest_since < as_of);
+    }
+
+    /// Whether a confirmation should be asked for.
+    pub fn has_doubt(&self, now: Time) -> bool {
+        self.0.as_ref().is_some_and(|lacking| now.since(lacking.since) >= DOUBT_AFTER)
+    }
+
+    /// Judges this node's catalog. A node that is starting has none.
+    pub fn judge(&mut self, own: Option<CatalogMark>, now: Time) -> Staleness {
+        let has = |version| own.is_some_and(|own| own.version >= version);
+        self.0.take_if(|lacking| has(lacking.newest.version));
+        let Some(lacking) = &mut self.0 else { return Staleness::Current };
+        // A node that has stepped back only returns when it has all.
+        if now.since(lacking.since) < LAG_MAX {
+            if has(lacking.version) {
+                (lacking.version, lacking.since) = (lacking.newest.version, lacking.newest_since);
+            }
+            Staleness::Current
+        } else if own.is_some_and(|own| own.access_version != lacking.newest.access_version) {
+            Staleness::RightsOutOfDate
+        } else {
+            Staleness::OutOfDate
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mark(version: u64) -> CatalogMark {
+        CatalogMark { version, access_version: 0 }
+    }
+
+    fn at(second: u64) -> Time {
+        Time(0) + Duration::from_secs(second)
+    }
+
+    #[test]
+    fn under_steady_changes_only_a_long_lag_counts() {
+        for (seconds, expected) in [(2, Staleness::Current), (6, Staleness::OutOfDate)] {
+            let mut lag = CatalogLag::default();
+            for second in 10..40 {
+                lag.hear(mark(second), at(second));
+                let found = lag.judge(Some(mark(second - seconds)), at(second));
+                assert!(second < 14 || found == expected, "{found:?} at {second}");
+            }
+            assert_eq!(lag.judge(Some(mark(39)), at(40)), Staleness::Current);
+        }
+    }
+
+    #[test]
+    fn only_a_later_confirmation_overrules_another_node() {
+        let mut lag = CatalogLag::default();
+        lag.hear(mark(9), at(1));
+        lag.on_confirmed(at(0));
+        assert_eq!(lag.judge(Some(mark(5)), at(60)), Staleness::OutOfDate);
+        lag.on_confirmed(at(2));
+        assert_eq!(lag.judge(Some(mark(5)), at(60)), Staleness::Current);
+    }
+}

@@ -1,0 +1,91 @@
+//! On shard 0: which nodes run, and which of them don't reach each other.
+//!
+//! Each node sends news that names the nodes which it hears. A third node passes that news on to
+//! the nodes that lack a link to its origin. So all nodes that are connected in any way come to the
+//! same picture. In a healthy cluster, nothing is passed on.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::shard::boundary::news::{Overview, Staleness};
+use crate::shard::peers::news_wire::News;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::time::Time;
+
+/// How long news counts.
+const NEWS_LIFE: Duration = Duration::from_secs(3);
+/// News ages by this much with each node that passes it on, so that none circles forever.
+const HOP: Duration = Duration::from_millis(100);
+/// A link has failed once it is missing for this long. A node that has just started is dialed
+/// within a second, and the news of that takes another half.
+const MISSING_MAX: Duration = Duration::from_secs(2);
+
+/// The latest news of all nodes, this one included.
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    news: BTreeMap<NodeId, Held>,
+    /// Since when the link between two running nodes is missing. Each pair is here both ways.
+    missing: BTreeMap<(NodeId, NodeId), Time>,
+}
+
+#[derive(Debug)]
+struct Held {
+    news: News,
+    expires: Time,
+}
+
+impl Links {
+    /// Takes in news. Returns whether it is the latest of its node.
+    pub fn hear(&mut self, news: &News, now: Time) -> bool {
+        let expires = now + NEWS_LIFE.saturating_sub(Duration::from_millis(news.age_ms.into()));
+        let is_latest = self.news.get(&news.node).is_none_or(|held| held.expires <= expires);
+        if is_latest {
+            self.news.insert(news.node, Held { news: news.clone(), expires });
+        }
+        is_latest
+    }
+
+    /// The connection to a node was closed. Its own last words don't show that it still runs.
+    pub fn on_down(&mut self, node: NodeId) {
+        if self.news.get(&node).is_some_and(|held| held.news.age_ms == 0) {
+            self.news.remove(&node);
+        }
+    }
+
+    /// The news of third nodes that the node `own` must pass on to another one.
+    pub fn to_pass_on(&self, own: NodeId, to: NodeId, now: Time) -> impl Iterator<Item = News> {
+        let lacks = move |node| node != own && node != to && !self.are_linked(node, to);
+        self.news.values().filter(move |held| lacks(held.news.node)).map(move |held| {
+            let age = NEWS_LIFE + HOP - held.expires.since(now);
+            News { age_ms: age.as_millis() as u32, ..held.news.clone() }
+        })
+    }
+
+    fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
+        let hears =
+            |node, from| self.news.get(&node).is_some_and(|held| held.news.hears.contains(&from));
+        hears(one, other) && hears(other, one)
+    }
+
+    /// Forgets old news, and sums up the rest for the node `own`.
+    pub fn overview(&mut self, own: NodeId, staleness: Staleness, now: Time) -> Overview {
+        self.news.retain(|_, held| now < held.expires);
+        let before = std::mem::take(&mut self.missing);
+        let mut overview = Overview { own: staleness, ..Overview::default() };
+        for (&node, held) in &self.news {
+            overview.running.extend((node != own).then_some(node));
+            overview.out_of_date.extend(held.news.is_out_of_date.then_some(node));
+            for &other in self.news.keys() {
+                if other == node || self.are_linked(node, other) {
+                    continue;
+                }
+                let since = before.get(&(node, other)).copied().unwrap_or(now);
+                self.missing.insert((node, other), since);
+                if now.since(since) >= MISSING_MAX {
+                    overview.unreached.entry(node).or_default().push(other);
+                }
+            }
+        }
+        overview
+    }
+}

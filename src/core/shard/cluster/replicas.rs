@@ -1,0 +1,48 @@
+//! The replicas of a group, as clients are told them. A group's leader decides which are in sync
+//! (`replication/in_sync`), and its news brings that to all shards of all nodes.
+
+use crate::shard::boundary::news::InSync;
+use crate::shard::cluster::Cluster;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+
+impl Cluster {
+    /// The brokers that hold a group, with the preferred leader first. Returns those that run, and
+    /// the others.
+    pub fn replicas(&self, group: RaftGroupId) -> (Vec<i32>, Vec<i32>) {
+        let brokers = |runs| self.holding_brokers(group, |node| self.runs(node) == runs);
+        (brokers(true), brokers(false))
+    }
+
+    /// Those of them that run, and have caught up with their leader.
+    pub(crate) fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<i32> {
+        let leader = self.leading(group).map(|leader| leader.node);
+        let named = self.in_sync.get(&group).map_or(&[][..], |in_sync| &in_sync.nodes);
+        self.holding_brokers(group, |node| {
+            self.runs(node) && (Some(node) == leader || named.contains(&node))
+        })
+    }
+
+    fn holding_brokers(&self, group: RaftGroupId, is_wanted: impl Fn(NodeId) -> bool) -> Vec<i32> {
+        let nodes = self.holders(group).iter().filter(|node| is_wanted(**node));
+        nodes.map(|node| self.replica_of(group, *node)).collect()
+    }
+
+    /// Notes which replicas are in sync, unless a later leader has spoken. Returns whether that is
+    /// new.
+    pub(crate) fn learn_in_sync(&mut self, told: &InSync) -> bool {
+        let known = self.in_sync.get(&told.group);
+        let is_new = known.is_none_or(|known| known.term <= told.term && known != told);
+        if is_new {
+            self.in_sync.insert(told.group, told.clone());
+        }
+        is_new
+    }
+
+    /// The replicas in sync of each group that a node leads.
+    pub(crate) fn in_sync_with(&self, node: NodeId) -> impl Iterator<Item = &InSync> {
+        self.in_sync.values().filter(move |in_sync| {
+            let leader = self.leading(in_sync.group);
+            leader.is_some_and(|leader| leader.node == node && leader.term == in_sync.term)
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! Gets the evidence that deletions need, and begins the work that waits for it.
+
+use crate::journal::page::Page;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::cluster::confirmations::Confirmed;
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId};
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+
+impl<P: Page> Shard<P> {
+    /// Asks for evidence as of now, unless the shard is waiting for some, or needs none.
+    pub(super) fn want_evidence(&mut self, now: Time) {
+        if !self.gate.note(self.groups.iter().map(|group| &group.log), now) {
+            return;
+        }
+        if self.config.shard == CATALOG_SHARD {
+            self.confirmations.want(CATALOG_SHARD);
+            self.again = true;
+        } else {
+            let message = ShardMessage::WantsConfirmation;
+            self.outputs.push_back(Output::SendShard { to: CATALOG_SHARD, message });
+        }
+    }
+
+    /// On shard 0: goes on with the round of confirmation. All applied commands must have gone to
+    /// the other shards by now, so that these get them before the result.
+    #[cold]
+    pub(super) fn confirm_catalog(&mut self, now: Now) {
+        let Some(group) = self.groups.get(CATALOG_GROUP) else { return };
+        let Standing::Reaches(reach) = group.standing() else { return };
+        let (own, voters) = (self.config.node, group.log.replica.voters());
+        let (round, silent) = self.confirmations.questions(voters, self.clocks.own);
+        self.confirmations.on_answer(round, own, reach.last);
+        for node in silent.into_iter().filter(|node| *node != own) {
+            self.peers.ask_catalog_end(node, round);
+        }
+        let finished = self.confirmations.finish(own, voters, reach.applied, &self.clocks);
+        let Some(Confirmed { shards, began, agreed }) = finished else { return };
+        self.again = true;
+        self.catalog_lag.on_confirmed(began);
+        for to in shards {
+            if to == CATALOG_SHARD {
+                self.on_confirmed(agreed, now);
+            } else {
+                let message = ShardMessage::Confirmed { agreed };
+                self.outputs.push_back(Output::SendShard { to, message });
+            }
+        }
+    }
+
+    /// A voter of group 0 answers. One that has given up its journal can't vouch for anything.
+    pub(super) fn on_catalog_end(&mut self, from: NodeId, round: u64, standing: Standing) {
+        if let Standing::Reaches(reach) = standing {
+            self.confirmations.on_answer(round, from, reach.last);
+        }
+    }
+
+    /// The confirmation that this shard has asked for has come.
+    pub(super) fn on_confirmed(&mut self, agreed: Option<Wallclock>, now: Now) {
+        self.gate.confirm(agreed);
+        if self.state != State::Serving {
+            return;
+        }
+        if std::mem::take(&mut self.upkeep.needs_evidence) {
+            self.check_partitions(now);
+        }
+        self.step_offset_retention(now);
+        for (id, plan) in &mut self.settling {
+            if std::mem::take(&mut plan.needs_evidence)
+                && let Some(group) = self.groups.get_mut(*id)
+            {
+                group.log.settled.plan_now();
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Tells other nodes about this one's clock, catalog, links and replicas, and takes in their news.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::news::{CatalogMark, InSync, Staleness};
+use crate::shard::boundary::output::Output;
+use crate::shard::peers::news_wire::News;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD};
+use hutong_protocol::model::time::Time;
+
+/// How often a node sends news if nothing has changed.
+const NEWS_INTERVAL: Duration = Duration::from_millis(500);
+
+impl<P: Page> Shard<P> {
+    /// Called with every tick of Raft's clock.
+    pub(super) fn tend_news(&mut self, now: Time) {
+        for index in self.groups.indexes() {
+            let group = self.groups.at_mut(index);
+            let id = group.log.id;
+            if let Some(in_sync) = group.look_at_followers(now, |node| self.peers.is_up(node)) {
+                self.spread_in_sync(in_sync);
+            }
+            if self.next_news <= now {
+                let running = &self.cluster.overview.running;
+                let is_unreached =
+                    |node| running.contains(&node) && !self.peers.hears(node, id, now);
+                self.groups.at_mut(index).look_at_links(now, is_unreached);
+            }
+        }
+        if self.next_news <= now {
+            self.next_news = now + NEWS_INTERVAL;
+            self.peers.tell_clock(self.clocks.own.wallclock);
+            // Every shard tells this, since a firewall may have closed the port of shard 0 alone.
+            let catalog = self.control.mark();
+            catalog.into_iter().for_each(|mark| self.peers.tell_catalog(mark));
+            if self.config.shard == CATALOG_SHARD {
+                self.send_news(catalog, now);
+            }
+        }
+    }
+
+    /// Sends news with the next tick.
+    pub(super) fn hurry_news(&mut self) {
+        self.next_news = Time(0);
+    }
+
+    fn send_news(&mut self, catalog: Option<CatalogMark>, now: Time) {
+        let (own, staleness) = (self.config.node, self.catalog_lag.judge(catalog, now));
+        if self.state == State::Serving && self.catalog_lag.has_doubt(now) {
+            self.want_evidence(now);
+        }
+        let heard =
+            self.cluster.others().filter(|node| self.peers.hears(*node, CATALOG_GROUP, now));
+        let news = News {
+            node: own,
+            age_ms: 0,
+            catalog,
+            is_out_of_date: staleness != Staleness::Current,
+            hears: heard.collect(),
+            leads: self.cluster.in_sync_with(own).cloned().collect(),
+            shards: self.config.shards,
+            rack: self.config.rack.clone(),
+            endpoints: self.config.endpoints.clone(),
+        };
+        self.links.hear(&news, now);
+        let overview = self.links.overview(own, staleness, now);
+        for to in Vec::from_iter(self.peers.nodes_up()) {
+            self.peers.tell_news(to, news.clone());
+            self.links.to_pass_on(own, to, now).for_each(|third| self.peers.tell_news(to, third));
+        }
+        self.spread_overview(overview, now);
+        // Without news from a group's leader, each replica that runs must pass for in sync.
+        for (group, leader) in Vec::from_iter(self.cluster.all_leaders()) {
+            if leader.node != own && self.peers.sends_no_news(leader.node) {
+                let nodes = self.cluster.holders(group).to_vec();
+                self.spread_in_sync(InSync { group, term: leader.term, nodes });
+            }
+        }
+    }
+
+    /// On shard 0: news of another node has come.
+    pub(super) fn on_news(&mut self, news: News, now: Time) {
+        let is_other = self.cluster.others().any(|node| node == news.node);
+        if !is_other || !self.links.hear(&news, now) {
+            return;
+        }
+        let News { node, catalog, leads, shards, rack, endpoints, .. } = news;
+        catalog.into_iter().for_each(|mark| self.on_catalog_mark(mark, now));
+        let described = Node { endpoints, shards, rack, is_up: false };
+        if !self.cluster.is_up(node) && self.cluster.heard_of(node) != Some(&described) {
+            self.spread_node(node, described);
+        }
+        for in_sync in leads {
+            self.learn_leader(in_sync.group, Leader { node, term: in_sync.term });
+            self.spread_in_sync(in_sync);
+        }
+    }
+
+    /// Another node's catalog is this far.
+    pub(super) fn on_catalog_mark(&mut self, mark: CatalogMark, now: Time) {
+        if self.control.has_catalog() && mark.version <= self.control.catalog.version {
+            return;
+        }
+        if self.config.shard == CATALOG_SHARD {
+            self.catalog_lag.hear(mark, now);
+        } else {
+            let message = ShardMessage::NewerCatalog(mark);
+            self.outputs.push_back(Output::SendShard { to: CATALOG_SHARD, message });
+        }
+    }
+
+    fn spread_in_sync(&mut self, in_sync: InSync) {
+        if self.learn_in_sync(&in_sync) {
+            self.cluster.tell_shards(&ShardMessage::InSync(in_sync), &mut self.outputs);
+        }
+    }
+
+    /// Notes which replicas of a group are in sync. Returns whether that is new.
+    pub(super) fn learn_in_sync(&mut self, in_sync: &InSync) -> bool {
+        let is_new = self.cluster.learn_in_sync(in_sync);
+        let leader = self.cluster.leading(in_sync.group);
+        if is_new && leader.is_some_and(|leader| leader.node == self.config.node) {
+            self.hurry_news();
+        }
+        is_new
+    }
+}

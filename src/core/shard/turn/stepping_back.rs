@@ -1,0 +1,85 @@
+//! What a shard does when links fail, and while its node's catalog is out of date.
+//!
+//! Such a node closes the connections of its clients, as a starting node does, so that they ask
+//! another one. `leaders` hands its groups over.
+
+use kafka_protocol::messages::ApiKey;
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::news::{Overview, Staleness};
+use crate::shard::boundary::output::{LogLevel, Output};
+use hutong_protocol::model::time::Time;
+
+/// The requests by which `hutong cluster status` finds out what is wrong with a node.
+const ABOUT_NODES: [ApiKey; 6] = [
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeQuorum,
+    ApiKey::DescribeLogDirs,
+];
+
+impl<P: Page> Shard<P> {
+    /// On shard 0: logs what has changed, and lets all shards follow it.
+    pub(super) fn spread_overview(&mut self, overview: Overview, now: Time) {
+        let (before, own) = (&self.cluster.overview, self.config.node);
+        if overview == *before {
+            return;
+        }
+        let mut log = |level, line| self.outputs.push_back(Output::Log { level, line });
+        for node in overview.unreached_by(own) {
+            if !before.unreached_by(own).contains(node) {
+                let line = format!(
+                    "node {node} runs, but this node has no link to it: check the network between \
+                     them, and stop no other node meanwhile"
+                );
+                log(LogLevel::Warn, line);
+            }
+        }
+        match (before.out_of_date.contains(&own), overview.out_of_date.contains(&own)) {
+            (false, true) if self.control.has_catalog() => {
+                let line = "this node is out of date: it lacks changes of topics, settings or \
+                            users that other nodes have. It hands its groups over and serves no \
+                            client until it has caught up: check its network and its disk";
+                log(LogLevel::Warn, line.into());
+            }
+            (true, false) => log(LogLevel::Info, "this node is up to date".into()),
+            _ => {}
+        }
+        let message = ShardMessage::Overview(Box::new(overview.clone()));
+        self.cluster.tell_shards(&message, &mut self.outputs);
+        self.follow_overview(overview, now);
+    }
+
+    /// Follows a change in the state of the nodes.
+    pub(super) fn follow_overview(&mut self, overview: Overview, now: Time) {
+        let before = std::mem::replace(&mut self.cluster.overview, overview);
+        let overview = &self.cluster.overview;
+        if before.unreached != overview.unreached || before.out_of_date != overview.out_of_date {
+            self.leadership.look_now();
+        }
+        if before.own == overview.own {
+            return;
+        }
+        self.sessions.follow_staleness(overview.own);
+        if overview.own != Staleness::Current && self.control.has_catalog() {
+            // Requests that wait were checked against the old catalog.
+            self.connections.close_all();
+            for connection in self.sessions.distrusted(&self.control, now) {
+                self.peers.dismiss(connection, now);
+            }
+        }
+    }
+
+    /// Whether this node's catalog is new enough for a request of this API.
+    pub(super) fn may_answer(&self, api: Option<i16>) -> bool {
+        match self.cluster.overview.own {
+            Staleness::Current => true,
+            Staleness::OutOfDate => ABOUT_NODES.iter().any(|key| Some(*key as i16) == api),
+            Staleness::RightsOutOfDate => false,
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The tagged field in which DescribeLogDirs tells what is wrong with a node, in the notation of
+//! `model::codec`. Kafka's clients skip tags that they don't know.
+
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+
+use crate::limits::NODES_MAX;
+use crate::model::codec::{Reader, put_list, read_list};
+
+/// It follows the tag of `bucket_fields`.
+const TAG: i32 = 10_001;
+
+/// The problems of a node, as one of its shards sees them. The default has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeHealth {
+    /// Whether its disk has finished no write for seconds.
+    pub disk_hangs: bool,
+    /// Whether it serves no clients, because it lacks changes of the catalog.
+    pub is_out_of_date: bool,
+    /// Whether deletions have long waited for a majority to confirm its settings and its clock.
+    pub lacks_evidence: bool,
+    /// The running nodes to which it has no link.
+    pub unreached: Vec<u32>,
+}
+
+impl NodeHealth {
+    /// Whether the node has no problem.
+    pub fn is_good(&self) -> bool {
+        *self == NodeHealth::default()
+    }
+
+    /// Adds what another shard of the node sees.
+    pub fn add(&mut self, other: NodeHealth) {
+        self.disk_hangs |= other.disk_hangs;
+        self.is_out_of_date |= other.is_out_of_date;
+        self.lacks_evidence |= other.lacks_evidence;
+        self.unreached.extend(other.unreached);
+        self.unreached.sort_unstable();
+        self.unreached.dedup();
+    }
+
+    /// Adds it to the description of a directory, unless there is nothing to tell.
+    pub fn tag(&self, directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
+        if self.is_good() {
+            return directory;
+        }
+        let flags = [self.disk_hangs, self.is_out_of_date, self.lacks_evidence];
+        let mut out = flags.map(u8::from).to_vec();
+        put_list(&mut out, &self.unreached, |out, node| out.extend(node.to_le_bytes()));
+        directory.with_unknown_tagged_field(TAG, out.into())
+    }
+
+    /// `None` if the broker has nothing to tell.
+    pub fn of(directory: &DescribeLogDirsResult) -> Option<NodeHealth> {
+        let (flags, rest) = directory.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
+        let [disk_hangs, is_out_of_date, lacks_evidence] = flags.map(|flag| flag != 0);
+        let unreached = read_list(&mut Reader::new(rest), NODES_MAX, Reader::u32).ok()?;
+        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_evidence, unreached })
+    }
+}

@@ -1,0 +1,134 @@
+//! Tests links that stay down while clients reach all nodes.
+
+use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::report::readiness::Uncounted;
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_testkit::Cluster;
+use hutong_testkit::admin::quota;
+use hutong_testkit::requests::{create_topic, describe_quorum, metadata, produce_batch};
+
+use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
+
+/// The node that leads each partition of a topic, as a node tells its clients.
+pub fn leaders(cluster: &mut Cluster, asked: usize, topic: &str) -> Vec<Option<usize>> {
+    let answer = cluster.call(asked, 12, &metadata(&[topic]));
+    let brokers = answer.topics[0].partitions.iter().map(|partition| partition.leader_id.0);
+    brokers.map(|broker| Some(usize::try_from(broker).ok()? / 1000)).collect()
+}
+
+/// Creates the topic `t` with a partition of one replica on each node. Returns that of `node`.
+pub fn lone_partition_on(cluster: &mut Cluster, node: usize, settings: &[(&str, &str)]) -> i32 {
+    let groups = Change::AddGroups { count: cluster.node_count() as u32, copies: 1 };
+    cluster.change(0, groups).expect("they are added");
+    cluster.run_ms(1000);
+    let request = create_topic("t", cluster.node_count() as i32, 1, settings);
+    assert_eq!(cluster.call(0, 7, &request).topics[0].error_code, 0);
+    cluster.run_ms(2000);
+    let found = leaders(cluster, 0, "t").iter().position(|leader| *leader == Some(node));
+    found.expect("each node has one") as i32
+}
+
+/// Whether a node acknowledges a record for a partition of `t`. All records have the same key.
+pub fn takes_record(cluster: &mut Cluster, node: usize, partition: i32) -> bool {
+    let record = NewRecord { key: Some(b"key"), value: Some(&[0; 1000]), timestamp_delta_ms: 0 };
+    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, Producer::NONE);
+    let answer = cluster.send(node, 11, &produce_batch("t", partition, batch)).within(cluster, 200);
+    answer.is_some_and(|answer| answer.responses[0].partition_responses[0].error_code == 0)
+}
+
+fn assert_serves_by_any_node(cluster: &mut Cluster) {
+    for asked in 0..cluster.node_count() {
+        let leaders = leaders(cluster, asked, "t");
+        assert_eq!(leaders.len(), 3, "node {asked} knows the topic");
+        for (partition, leader) in (0..).zip(leaders) {
+            let takes = leader.is_some_and(|leader| takes_record(cluster, leader, partition));
+            assert!(takes, "partition {partition} by node {asked}, at {leader:?}");
+        }
+    }
+}
+
+fn leads(cluster: &Cluster, node: usize, group: u32) -> bool {
+    cluster.shard(node).unwrap().groups().get(RaftGroupId(group)).unwrap().log.is_serving()
+}
+
+#[test]
+fn all_groups_go_to_the_node_that_reaches_all_others_and_return_with_the_link() {
+    let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
+    cluster.cut_link(0, 1, true);
+    cluster.run_ms(5000);
+    assert_eq!(cluster.leader(), 2);
+    cluster.create_topic_at(1, "t", 3);
+    cluster.run_ms(100);
+    assert_serves_by_any_node(&mut cluster);
+    let terms = |cluster: &Cluster| {
+        Vec::from_iter(cluster.snapshot(2).groups.iter().map(|group| group.term))
+    };
+    let before = terms(&cluster);
+    assert_stays(&mut cluster, &[0, 1], false, 70_000);
+    assert_eq!(terms(&cluster), before, "leaders don't go back and forth");
+    assert_eq!(uncounted(&cluster, 0)[0], (0, Uncounted::Unlinked));
+    assert!(is_ready(&cluster, 2));
+    assert_eq!(cluster.said(0, "node 1 runs, but this node has no link to it"), 1);
+    cluster.cut_link(0, 1, false);
+    cluster.run_ms(5000);
+    assert!((0..3).all(|node| leads(&cluster, node, node as u32) && is_ready(&cluster, node)));
+}
+
+#[test]
+fn a_node_that_starts_without_a_link_serves_and_names_the_leaders_behind_that_link() {
+    let mut cluster = Cluster::start(3);
+    lone_partition_on(&mut cluster, 0, &[]);
+    cluster.kill(1);
+    cluster.cut_link(0, 1, true);
+    cluster.restart(1);
+    cluster.run_ms(10_000);
+    assert_serves_by_any_node(&mut cluster);
+}
+
+#[test]
+fn a_restart_is_not_taken_for_a_failed_link() {
+    let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
+    cluster.kill(1);
+    assert_stays(&mut cluster, &[0, 2], true, 8000);
+    cluster.restart(1);
+    assert_stays(&mut cluster, &[0, 2], true, 8000);
+    assert!((0..3).all(|node| cluster.said(node, "no link") + cluster.said(node, "of date") == 0));
+}
+
+/// Node 4 only reaches node 3, and that only node 2. So no leader of group 0 reaches node 4.
+fn hang_node_4_by_a_thread(cluster: &mut Cluster, cut: bool) {
+    for (one, other) in [(4, 0), (4, 1), (4, 2), (3, 0), (3, 1)] {
+        cluster.cut_link(one, other, cut);
+    }
+    cluster.run_coarsely_ms(12_000);
+}
+
+#[test]
+fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
+    let mut cluster = Cluster::start(5);
+    let partition = lone_partition_on(&mut cluster, 4, &[]);
+    hang_node_4_by_a_thread(&mut cluster, true);
+    assert!(takes_record(&mut cluster, 4, partition), "silence is no reason to step back");
+    let idle = cluster.new_connection(4);
+    cluster.delete_topic(2, "t");
+    cluster.run_coarsely_ms(7000);
+    assert!(cluster.hung_up(idle) && !takes_record(&mut cluster, 4, partition));
+    assert!(cluster.send(4, 12, &metadata(&["t"])).within(&mut cluster, 100).is_none());
+    assert_eq!(cluster.call(0, 12, &metadata(&[])).brokers.len(), 4);
+    assert!(cluster.snapshot(4).is_out_of_date && !is_ready(&cluster, 4));
+    assert_eq!(cluster.said(4, "this node is out of date"), 1);
+
+    let tells_its_state = |cluster: &mut Cluster| {
+        cluster.send(4, 0, &describe_quorum(&[])).within(cluster, 100).is_some()
+    };
+    assert!(tells_its_state(&mut cluster));
+    let answer = cluster.call(2, 1, &quota("user=ann", "producer_byte_rate", 1e6));
+    assert_eq!(answer.entries[0].error_code, 0);
+    cluster.run_coarsely_ms(3000);
+    assert!(!tells_its_state(&mut cluster), "the client's rights may be gone");
+
+    hang_node_4_by_a_thread(&mut cluster, false);
+    assert!(is_ready(&cluster, 4));
+    assert_eq!(leaders(&mut cluster, 4, "t"), []);
+}
