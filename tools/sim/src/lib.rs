@@ -30,7 +30,7 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-pub use crate::base::{Options, Report, lie};
+pub use crate::base::{Lasting, Options, Report, lie};
 pub use crate::machine::access;
 use crate::run::Run;
 

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-use hutong_sim::{Options, Report, run};
+use hutong_sim::{Lasting, Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
                   [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
-                  [--small-steps] [--bucket]
+                  [--small-steps] [--bucket] [--lasting KINDS]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -29,6 +29,9 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --mirror      let mirrors copy a log with gaps, with little other load
   --small-steps spread checkpoints, retention and the results of jobs over many turns
   --bucket      move the old records of uncompacted topics to a bucket that has faults
+  --lasting KINDS
+                add faults that last, and change the settings of topics meanwhile. KINDS is
+                any part of the list links,clocks,sectors,writes
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -130,6 +133,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.bucket {
         println!("{}", total.bucket);
     }
+    if first.lasting.is_on() {
+        println!("{}", total.lasting);
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -184,6 +190,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles, mut bucket) = (false, false, true, false);
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
+    let mut lasting = Lasting::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -196,6 +203,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--small-steps" => small_steps = true,
             "--mirror" => mirror = true,
             "--bucket" => bucket = true,
+            "--lasting" => lasting = value()?.parse()?,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -223,12 +231,6 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if !(1..=JOBS_MAX).contains(&jobs) {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
-    if mirror && transactions {
-        return Err("--mirror doesn't go with --transactions, which write to all topics".into());
-    }
-    if bucket && !settles {
-        return Err("--bucket doesn't go with --large-journals, which settle nothing".into());
-    }
     let first = Options {
         settles,
         transactions,
@@ -237,10 +239,28 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         small_steps,
         mirror,
         bucket,
+        lasting,
         print: trace,
         ..Options::new(from, nodes)
     };
+    check_together(&first)?;
     Ok(Arguments { first, to, jobs, keep_going })
+}
+
+/// Checks that the options go with each other.
+fn check_together(options: &Options) -> Result<(), &'static str> {
+    let Options { mirror, transactions, queues, bucket, settles, lasting, .. } = *options;
+    if mirror && transactions {
+        return Err("--mirror doesn't go with --transactions, which write to all topics");
+    }
+    if bucket && !settles {
+        return Err("--bucket doesn't go with --large-journals, which settle nothing");
+    }
+    if lasting.is_on() && (mirror || transactions || queues || bucket) {
+        return Err("--lasting has a load of its own: leave out --transactions, --queues, \
+                    --mirror and --bucket");
+    }
+    Ok(())
 }
 
 fn number(text: &str) -> Result<u64, String> {

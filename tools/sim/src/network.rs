@@ -243,7 +243,8 @@ impl Network {
             }
             (Parcel::Bytes(frames), State::Open) => {
                 sent = sender_is_open.then_some(frames.len());
-                Input::Frames { connection, frames: lie::on_the_way(world.lie, frames) }
+                let frames = lie::on_the_way(world.lie, world.has_links_down(), frames);
+                Input::Frames { connection, frames }
             }
             (Parcel::Closed, State::Open | State::Closing) => {
                 end.state = State::Gone;
@@ -377,6 +378,7 @@ impl Network {
         let one = world.random.below(nodes) as usize;
         let two = (one + 1 + world.random.below(nodes - 1) as usize) % nodes as usize;
         let until = world.now + world.random.around(world.plan.cut_for);
+        world.upset(until.max(world.now + world.plan.cut_for));
         match world.random.below(11) {
             // Connections break, and can be opened again.
             0..3 => {
@@ -416,13 +418,15 @@ impl Network {
 
     /// Cuts these nodes off from all others.
     pub fn cut_off(&mut self, world: &mut World, nodes: &[usize], until: u64) {
+        world.upset(until);
         let all = 0..world.hosts.len();
         let pairs = all.clone().flat_map(|a| all.clone().map(move |b| (a, b)));
         let pairs = Vec::from_iter(pairs.filter(|(a, b)| nodes.contains(a) != nodes.contains(b)));
         self.silence(world, &pairs, until);
     }
 
-    fn silence(&mut self, world: &mut World, pairs: &[(usize, usize)], until: u64) {
+    /// Lets nothing get from these senders to their receivers.
+    pub fn silence(&mut self, world: &mut World, pairs: &[(usize, usize)], until: u64) {
         world.trace.event(world.now, &[33, until], || {
             format!("nothing gets over {pairs:?} until {:.3}", until as f64 / 1e9)
         });

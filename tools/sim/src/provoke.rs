@@ -67,7 +67,25 @@ impl Plan {
                 self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
             }
             Lie::CountsBytesTwice => (self.retained_percent, self.think) = (100, 10 * MS),
+            _ if self.lasting.is_on() => self.provoke_while_lasting(lie),
             _ => self.provoke_in_bucket(lie),
+        }
+    }
+
+    fn provoke_while_lasting(&mut self, lie: Lie) {
+        (self.rot_every, self.settling.damage_every) = (RARE, RARE);
+        (self.settling.has_large_runs, self.retention_interval) = (false, SECOND);
+        match lie {
+            Lie::KeepsOldRetention | Lie::TrustsWrongClock => self.retained_percent = 100,
+            Lie::KeepsCompacting => self.settling.topics = 3,
+            Lie::NeedsAllVotes => (self.groups, self.topics) = (3, 4),
+            Lie::SkipsRepair => {
+                (self.scrub_bytes_per_second, self.faults_for) = (8 << 20, 20 * SECOND)
+            }
+            _ => self.retained_percent = 0,
+        }
+        if self.lasting.sectors {
+            self.rot_every = 5 * SECOND;
         }
     }
 
@@ -87,12 +105,8 @@ impl Plan {
     fn calm_down(&mut self) {
         (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
         (self.producers, self.consumers, self.think, self.fat) = (1, 1, 50 * MS, false);
-        (self.groups, self.spares, self.clean_percent, self.vote_crash_percent) = (1, 0, 0, 0);
-        (self.write, self.read, self.scrub_bytes_per_second) = (MS, 2 * MS, 0);
-        [self.crash_every, self.stall_every, self.full_every, self.fail_every] = [RARE; 4];
-        [self.step_every, self.cut_every, self.pause_every] = [RARE; 3];
-        [self.change_every, self.wipe_at] = [RARE; 2];
-        (self.settling.fail_percent, self.settling.crash_percent) = (0, 0);
+        (self.groups, self.clean_percent, self.write, self.read) = (1, 0, MS, 2 * MS);
+        self.without_brief_faults();
         self.settling.journal_bytes.fill(0);
     }
 

@@ -100,6 +100,12 @@ pub enum Fault {
     Rack,
     /// A client loses its connection.
     Disconnect,
+    /// Links go down for long, or are back.
+    Links,
+    /// A wall clock is set days off, or right again.
+    Clock,
+    /// A write turns out to be lost or misdirected, or a segment to be old.
+    Write,
 }
 
 /// The queue of future events.

@@ -151,6 +151,22 @@ pub enum Lie {
     KeepsOwner,
     /// The collector takes no notice of a twin's claim.
     IgnoresTwin,
+    /// A change that turns retention off is confirmed, and the nodes go on with the old one.
+    KeepsOldRetention,
+    /// The same for compaction.
+    KeepsCompacting,
+    /// All nodes believe a clock that is days ahead.
+    TrustsWrongClock,
+    /// The deletion of a topic is confirmed, and its leaders never learn of it.
+    MissesDeletion,
+    /// No election is won while a link is down.
+    NeedsAllVotes,
+    /// The repair of an entry is reported, and not written.
+    SkipsRepair,
+    /// Nothing is settled while an entry is damaged.
+    StopsAtDamage,
+    /// A damaged entry takes the next one with it.
+    LosesNeighbour,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -160,8 +176,9 @@ const REJECT_AT: usize = 1;
 const VOTE_RESPONSE: u8 = 6;
 
 /// Falsifies frames that arrive from another node.
-pub fn on_the_way(lie: Lie, received: Bytes) -> Bytes {
-    if lie != Lie::CountsVoteTwice {
+pub fn on_the_way(lie: Lie, has_links_down: bool, received: Bytes) -> Bytes {
+    let refuses = lie == Lie::NeedsAllVotes && has_links_down;
+    if lie != Lie::CountsVoteTwice && !refuses {
         return received;
     }
     let mut bent = Vec::with_capacity(received.len());
@@ -171,7 +188,7 @@ pub fn on_the_way(lie: Lie, received: Bytes) -> Bytes {
             && message[TYPE_AT] == VOTE_RESPONSE
         {
             let message_at = payload.len() - message.len();
-            payload[message_at + REJECT_AT] = 0;
+            payload[message_at + REJECT_AT] = u8::from(refuses);
         }
         duplex::put(&mut bent, frame.kind, frame.serial, &payload);
     }

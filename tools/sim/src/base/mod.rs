@@ -3,10 +3,11 @@
 //! `plan` has the options of a run and what its seed decides, and `random` makes these decisions.
 //! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
 //! partitions. `lie` lists the planted bugs, and `report` has the results of a run.
-//! `tiers` is the part of a plan that concerns the bucket.
+//! `tiers` is the part of a plan that concerns the bucket. `lasting` names the faults that last.
 
 mod events;
 mod ids;
+mod lasting;
 pub mod lie;
 mod plan;
 mod random;
@@ -16,6 +17,7 @@ mod trace;
 
 pub use events::{BucketStep, Event, Events, Fault, ShardEvent};
 pub use ids::{PartitionId, Place, name};
+pub use lasting::Lasting;
 pub use lie::Lie;
 pub use plan::{MS, Options, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
 pub use random::Random;

@@ -1,11 +1,13 @@
 //! The circumstances of a run, which its seed decides: sizes, speeds, and the kinds and rates of
 //! faults.
 
+use crate::base::lasting::Lasting;
 use crate::base::lie::Lie;
 use crate::base::random::Random;
 use crate::base::tiers::Tiers;
 use hutong_protocol::limits::{
-    CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, PRODUCER_EPOCH_MAX, SEGMENT_BYTES_MIN,
+    CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,
+    SEGMENT_BYTES_MIN,
 };
 
 /// A millisecond in the simulator's unit of time.
@@ -47,6 +49,8 @@ pub struct Options {
     pub mirror: bool,
     /// Whether old records go to a bucket. It needs `settles`.
     pub bucket: bool,
+    /// The faults that last.
+    pub lasting: Lasting,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -66,6 +70,7 @@ impl Options {
             small_steps,
             mirror,
             bucket: false,
+            lasting: Lasting::default(),
             print,
         }
     }
@@ -74,6 +79,7 @@ impl Options {
     pub fn failure(&self, why: &str) -> String {
         let Options { seed, nodes, .. } = self;
         let journals = if self.settles { "" } else { " --large-journals" };
+        let lasting = format!(" --lasting {}", self.lasting);
         let loads = [
             (self.transactions, " --transactions"),
             (self.queues, " --queues"),
@@ -81,6 +87,7 @@ impl Options {
             (self.small_steps, " --small-steps"),
             (self.mirror, " --mirror"),
             (self.bucket, " --bucket"),
+            (self.lasting.is_on(), lasting.as_str()),
         ];
         let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
         format!(
@@ -184,6 +191,9 @@ pub struct Plan {
     pub racks: Vec<&'static str>,
     /// Set in a run with a bucket.
     pub bucket: Option<Tiers>,
+    pub lasting: Lasting,
+    /// The time between two checks of retention. A bucket has its own.
+    pub retention_interval: u64,
 }
 
 /// The circumstances of settling and compaction.
@@ -299,6 +309,8 @@ impl Plan {
             step_items: hutong_protocol::limits::STEP_ITEMS,
             racks: Vec::new(),
             bucket: None,
+            lasting: Lasting::default(),
+            retention_interval: RETENTION_INTERVAL.as_nanos() as u64,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);
@@ -400,6 +412,50 @@ impl Plan {
             // A queue can't get past records that nobody can repair.
             (self.rot_every, self.settling.damage_every) = (RARE, RARE);
         }
+    }
+
+    /// Adds faults that last. Most of these runs have few other faults, so that progress is due.
+    pub fn with_lasting(&mut self, lasting: Lasting, random: &mut Random) {
+        self.lasting = lasting;
+        self.faults_for = random.between(50, 80) * SECOND;
+        self.retention_interval = random.pick(&[1, 3, 10]) * SECOND;
+        (self.groups, self.topics) = (random.pick(&[2, 2, 3]), self.topics.max(2));
+        if random.chance(70) {
+            self.without_brief_faults();
+            (self.rot_every, self.settling.damage_every) = (RARE, RARE);
+        }
+        if lasting.links || lasting.clocks {
+            (self.retained_percent, self.think) = (70, self.think.max(100 * MS));
+        }
+        if lasting.clocks {
+            self.consumer_groups = random.pick(&[0, 0, 1]);
+            // Compaction may wait for days for what a wrong clock has dated ahead.
+            self.settling.awaits_compaction = false;
+        }
+        if lasting.sectors {
+            self.rot_every = random.between(2, 10) * SECOND;
+            self.settling.damage_every = or_rare(random, 40, 4, 15);
+        }
+        if lasting.sectors || lasting.writes {
+            (self.journal_cache_bytes, self.consumers) = (64 << 10, 2);
+        }
+        if (lasting.sectors || lasting.writes) && self.is_cluster() {
+            self.scrub_bytes_per_second = 8 << 20;
+            // Followers catch up then, and new leaders replace entries.
+            if !lasting.links {
+                (self.cut_every, self.cut_for) = (3 * SECOND, SECOND);
+                self.crash_every = self.crash_every.min(25 * SECOND);
+            }
+        }
+    }
+
+    /// Leaves out the faults of nodes, disks and the network that pass by themselves.
+    pub fn without_brief_faults(&mut self) {
+        (self.spares, self.vote_crash_percent, self.scrub_bytes_per_second) = (0, 0, 0);
+        [self.crash_every, self.stall_every, self.full_every, self.fail_every] = [RARE; 4];
+        [self.step_every, self.cut_every, self.pause_every] = [RARE; 3];
+        [self.change_every, self.wipe_at] = [RARE; 2];
+        (self.settling.fail_percent, self.settling.crash_percent) = (0, 0);
     }
 
     /// Puts the first nodes into racks so that neighbours share one, and the others into any.

@@ -17,6 +17,7 @@ pub struct Report {
     pub racks: RackCounts,
     pub mirror: MirrorCounts,
     pub bucket: BucketCounts,
+    pub lasting: LastingCounts,
 }
 
 impl Report {
@@ -32,6 +33,7 @@ impl Report {
         self.racks.add(other.racks);
         self.mirror.add(other.mirror);
         self.bucket.add(other.bucket);
+        self.lasting.add(other.lasting);
     }
 }
 
@@ -237,5 +239,21 @@ counts! {
         gets: "whole objects read",
         failed: "requests failed",
         removed: "objects removed for a while",
+    }
+}
+
+counts! {
+    /// The faults that last, and what clients have done meanwhile.
+    LastingCounts {
+        outages: "long outages of links",
+        probes: "probes taken during them",
+        clocks: "wrong clocks",
+        sectors: "unreadable sectors",
+        lost: "lost writes",
+        revived: "returns of replaced entries",
+        misdirected: "misdirected writes",
+        old_segments: "old segments",
+        policies: "changes of policy",
+        reuses: "names used again",
     }
 }

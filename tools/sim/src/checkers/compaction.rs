@@ -1,7 +1,8 @@
 //! Checks which records a dense file or a Fetch response may lack:
 //!
 //! - Every record is the one that was committed at its offset, and offsets rise.
-//! - Only a compacted topic has gaps, and only among records older than `min.compaction.lag.ms`.
+//! - A record only goes if its topic may have been compacted after it was written, and if it is
+//!   older than `min.compaction.lag.ms`.
 //! - The last value of each key stays, and so does the last record of a partition.
 //! - Nothing goes from the last stable offset on. An aborted record replaces no other.
 //! - A key's last tombstone stays until no member has had a value of the key for
@@ -15,7 +16,8 @@ use crate::base::{MS, PartitionId};
 use crate::checkers::Checker;
 use crate::checkers::ledger::History;
 use crate::disk::dense::Name;
-use crate::kafka::{Asked, FetchedPart, Keyed, Record, RecordId, Role, Topic, wire};
+use crate::kafka::{Asked, FetchedPart, Record, RecordId, Role, Topic, wire};
+use crate::machine::true_wallclock;
 use hutong_core::dense::Block;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
@@ -74,7 +76,7 @@ impl Checker<'_> {
             {
                 continue;
             }
-            if let Some(why) = self.must_stay(topic.keyed, history, record) {
+            if let Some(why) = self.must_stay(topic, history, record) {
                 return wrong(format!("{record:?} is left out, though {why}"));
             }
             lacking.push(*record);
@@ -82,11 +84,16 @@ impl Checker<'_> {
         Ok(lacking)
     }
 
-    fn must_stay(&self, rules: Option<Keyed>, history: &History, record: &Record) -> Option<&str> {
-        let Some(rules) = rules.filter(|rules| rules.may_compact) else {
+    /// Why compaction may not take a record, if it may not.
+    pub fn must_stay(&self, topic: &Topic, history: &History, record: &Record) -> Option<&str> {
+        let Some(rules) = topic.keyed.filter(|_| topic.policies.may_compact()) else {
             return Some("its topic isn't compacted");
         };
-        let age = self.wallclock_ms() - record.timestamp + self.clock_slack_ms();
+        let mut policies = topic.policies.between(history.written_at(record), self.now);
+        if !policies.any(|(policy, _)| policy.compacts) {
+            return Some("compaction was turned off before it was written");
+        }
+        let age = self.wallclock_ms() - history.born(record) + self.clock_slack_ms();
         let is_last = history.is_last_of_key(record);
         let stable = history.stable_offset(history.records.len() as i64);
         let reasons = [
@@ -99,9 +106,9 @@ impl Checker<'_> {
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
 
-    /// What the first node's wall clock shows.
+    /// The true time.
     pub fn wallclock_ms(&self) -> i64 {
-        self.hosts[0].clocks(self.now).wallclock.0
+        true_wallclock(self.now)
     }
 
     /// A group's dense files are damaged on this node, or look so because a read has failed.

@@ -294,6 +294,7 @@ impl Consensus {
         now: u64,
     ) -> Result<Vec<(u32, u64)>, String> {
         let mut elected = Vec::new();
+        self.ledger.now = now;
         for group in shard.groups().iter() {
             let (id, term) = (group.log.id.0, group.log.replica.term().0);
             if group.log.replica.is_leader() {
@@ -402,9 +403,15 @@ impl Consensus {
         })
     }
 
-    /// Chooses an entry that is on a node's disk for sure. So many entries follow it that no crash
-    /// can excuse its loss. Returns its group, position and size.
+    /// Chooses one of a node's safe entries.
     pub fn safe_entry(&self, node: usize, chance: u64) -> Option<(RaftGroupId, Position, u32)> {
+        let all = self.safe_entries(node);
+        (!all.is_empty()).then(|| all[chance as usize % all.len()])
+    }
+
+    /// The entries that are on a node's disk for sure. So many entries follow them that no crash
+    /// can excuse their loss. Each has its group, position and size.
+    pub fn safe_entries(&self, node: usize) -> Vec<(RaftGroupId, Position, u32)> {
         let mut found = Vec::new();
         for ((_, group), written) in self.written.range((node, 0)..(node + 1, 0)) {
             let flushed = self.flushed.get(&(node, *group)).copied().unwrap_or(0);
@@ -416,7 +423,7 @@ impl Consensus {
                     .map(|entry| (RaftGroupId(*group), Position(entry.position), entry.bytes)),
             );
         }
-        (!found.is_empty()).then(|| found[chance as usize % found.len()])
+        found
     }
 
     /// Whether any node has applied the entry at this position.
@@ -462,8 +469,13 @@ impl Consensus {
                     let segment_bytes = group.log.journal.segment_bytes();
                     let segment = SegmentId(entry.position / segment_bytes);
                     let mut bytes = vec![0; entry.bytes as usize];
-                    disk.read(group.log.id, segment, entry.position % segment_bytes, &mut bytes)?;
-                    let found = Entry::read(&bytes, Position(entry.position));
+                    let read = disk.read(
+                        group.log.id,
+                        segment,
+                        entry.position % segment_bytes,
+                        &mut bytes,
+                    );
+                    let found = read.ok().and(Entry::read(&bytes, Position(entry.position)));
                     let is_rotten = rotten.contains(&(group.log.id, Position(entry.position)));
                     if found.is_none_or(|found| found.crc != entry.crc) && !is_rotten {
                         return Err(format!(

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use crate::kafka::shares::{Letter, letters};
 use crate::kafka::{Record, Role, wire};
+use crate::machine::true_wallclock;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_core::packs;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -14,6 +15,8 @@ use hutong_protocol::model::position::Position;
 /// The committed records of all partitions.
 #[derive(Debug, Default)]
 pub struct Ledger {
+    /// The time of the turn that is being checked.
+    pub now: u64,
     journals: BTreeMap<RaftGroupId, Journal>,
     partitions: BTreeMap<PartitionKey, History>,
     /// Offsets that log starts have passed, and that `retention` hasn't checked yet.
@@ -36,6 +39,8 @@ pub struct History {
     pub records: Vec<Record>,
     /// The position of each record's entry.
     pub entries: Vec<Position>,
+    /// When any node first wrote each of these entries.
+    entry_times: BTreeMap<Position, u64>,
     /// The size of each run, by its last offset.
     run_bytes: BTreeMap<i64, u64>,
     /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
@@ -77,6 +82,16 @@ impl History {
             let offsets = self.keys.entry(key).or_default();
             offsets.insert(offsets.partition_point(|other| *other < offset), offset);
         }
+    }
+
+    /// When a record was first written. No durable acknowledgement is earlier.
+    pub fn written_at(&self, record: &Record) -> u64 {
+        self.entry_times[&self.entries[record.offset as usize]]
+    }
+
+    /// The time from which a record's age counts: its timestamp, unless that lay in the future.
+    pub fn born(&self, record: &Record) -> i64 {
+        record.timestamp.min(true_wallclock(self.written_at(record)))
     }
 
     /// The last stable offset at the time of this high watermark.
@@ -144,6 +159,7 @@ struct Journal {
 
 #[derive(Debug)]
 struct Written {
+    at: u64,
     position: Position,
     previous_crc: u32,
     /// The records of each run, and its size.
@@ -154,7 +170,7 @@ struct Written {
 }
 
 impl Written {
-    fn of(entry: &Entry<'_>, has_letters: bool) -> Written {
+    fn of(entry: &Entry<'_>, at: u64, has_letters: bool) -> Written {
         let (mut records, mut log_starts, mut dead) = (Vec::new(), Vec::new(), Vec::new());
         let mut about_packs = Vec::new();
         for (run, data) in entry.runs() {
@@ -176,7 +192,7 @@ impl Written {
             }
         }
         let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
-        Written { position, previous_crc, records, log_starts, letters: dead, about_packs }
+        Written { at, position, previous_crc, records, log_starts, letters: dead, about_packs }
     }
 }
 
@@ -186,8 +202,13 @@ impl Ledger {
         let journal = self.journals.entry(group).or_default();
         let index = head.header.index.0;
         if index > journal.applied {
-            let read =
-                || Written::of(&Entry::of_page(bytes, head.header.position), self.has_letters);
+            let read = || {
+                Written::of(
+                    &Entry::of_page(bytes, head.header.position),
+                    self.now,
+                    self.has_letters,
+                )
+            };
             journal.written.entry((index, head.crc)).or_insert_with(read);
         }
     }
@@ -211,6 +232,7 @@ impl Ledger {
             self.about_packs.extend(entry.about_packs.into_iter().map(|it| (group, it)));
             for (partition, records, bytes) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
+                history.entry_times.insert(entry.position, entry.at);
                 history.run_bytes.extend(records.last().map(|it| (it.offset, bytes as u64)));
                 for record in records {
                     for offset in

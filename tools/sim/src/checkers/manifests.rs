@@ -5,11 +5,12 @@
 //! - No member has a value without the tombstone that has deleted it.
 //!
 //! When the faults have stopped, all damage is repaired, journals are back at their size, no dead
-//! file is left, and compaction comes to an end.
+//! file is left, and compaction comes to an end. A single node can't repair, but a damaged entry
+//! only costs it that entry's records, and its journals get short all the same.
 
 use std::collections::BTreeSet;
 
-use crate::base::Place;
+use crate::base::{Place, RARE};
 use crate::checkers::Checker;
 use crate::machine::{Replica, replicas};
 use hutong_core::dense::Block;
@@ -31,6 +32,10 @@ impl Checker<'_> {
     }
 
     fn check_manifest(&mut self, node: usize, id: RaftGroupId) -> Result<(), String> {
+        if !self.plan.is_cluster() && self.hosts[node].has_rotten(id) {
+            // Settling passes over the damaged entries.
+            self.hurt(node, id);
+        }
         let host = &self.hosts[node];
         let Some(group) = host.held(id) else { return Ok(()) };
         if group.is_filling() {
@@ -172,9 +177,14 @@ impl Checker<'_> {
     pub fn manifests_unfinished(&self) -> Option<String> {
         let is_on =
             self.plan.settling.is_on() && self.checks.consensus.level() > FeatureLevel::FIRST;
-        // Nobody can repair what a single node has lost.
-        if !is_on || !self.plan.is_cluster() && self.hosts[0].is_damaged() {
+        if !is_on {
             return None;
+        }
+        if !self.plan.is_cluster() && self.hosts[0].is_damaged() {
+            return self.hosts[0].replicas().find_map(|group| {
+                let why = self.long_journal(0, group).or_else(|| self.needless_loss(group))?;
+                Some(format!("group {}: behind damage, {why}", group.log.id))
+            });
         }
         replicas(self.hosts)
             .find_map(|(node, group)| {
@@ -195,6 +205,16 @@ impl Checker<'_> {
         {
             return Some("a dead file is left".into());
         }
+        if let Some(why) = self.long_journal(node, group) {
+            return Some(why);
+        }
+        let rests = |waits: &Waits| matches!(waits, Waits::Settling | Waits::Ratio);
+        let busy = settled.waits.iter().find(|(_, waits)| !rests(waits));
+        let (key, waits) = busy.filter(|_| self.plan.settling.awaits_compaction)?;
+        Some(format!("the compaction of partition key {key} waits for: {}", waits.name()))
+    }
+
+    fn long_journal(&self, node: usize, group: &Replica) -> Option<String> {
         // The oldest segment stays until the journal has its size without it. One that no partition
         // needs stays until the next checkpoint.
         let segment = self.plan.segment_bytes;
@@ -207,12 +227,27 @@ impl Checker<'_> {
                 .iter()
                 .filter_map(Partition::oldest_position)
                 .all(|oldest| oldest.0 + size >= group.log.applied().end.0);
-        if length > size && !waits {
-            return Some(format!("the journal keeps {length} bytes"));
+        (length > size && !waits).then(|| format!("the journal keeps {length} bytes"))
+    }
+
+    /// A record that a single node lacks, though its entry was never damaged. Settled records share
+    /// a checksum, so this only holds in a run that harms no dense file and keeps no segment.
+    fn needless_loss(&self, group: &Replica) -> Option<String> {
+        let (dense, plan) = (self.report.dense, self.plan);
+        if dense.rotten + dense.lost + dense.kept + plan.settling.fail_percent > 0
+            || plan.fail_every < RARE
+        {
+            return None;
         }
-        let rests = |waits: &Waits| matches!(waits, Waits::Settling | Waits::Ratio);
-        let busy = settled.waits.iter().find(|(_, waits)| !rests(waits));
-        let (key, waits) = busy.filter(|_| self.plan.settling.awaits_compaction)?;
-        Some(format!("the compaction of partition key {key} waits for: {}", waits.name()))
+        group.log.partitions.iter().find_map(|partition| {
+            let (topic, history) = self.history(partition.key)?;
+            let missing = group.log.settled.missing(partition);
+            let offset = missing.iter().flat_map(|gap| gap.start.0..gap.end.0).find(|offset| {
+                let entry = (group.log.id, history.entries[*offset as usize]);
+                !self.hosts[0].ever_rotten.contains(&entry)
+                    && self.must_stay(topic, history, &history.records[*offset as usize]).is_some()
+            })?;
+            Some(format!("the intact offset {offset} of partition key {} is lost", partition.key))
+        })
     }
 }

@@ -5,10 +5,11 @@
 //! each turn. `responses`, `deadlines` and `liveness` check when clients get responses. `placement`
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
 //! rights and quotas. `compaction` and `manifests` compare dense files with the committed records,
-//! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
+//! which `ledger` knows. `retention` checks why records were deleted. `full_disks` checks that a
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
 //! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
+//! `service` checks what clients get while a fault lasts.
 
 pub mod access;
 pub mod compaction;
@@ -33,6 +34,7 @@ pub mod queues;
 pub mod repairs;
 pub mod responses;
 pub mod retention;
+pub mod service;
 pub mod shares;
 pub mod transactions;
 pub mod visibility;
@@ -66,6 +68,8 @@ pub struct Checks {
     /// When each node began to serve each Raft group after its last election.
     pub serves_since: BTreeMap<(usize, u32), u64>,
     pub transactions: transactions::Transactions,
+    /// When a process, a link or a clock last changed, or a brief cut of the network ends.
+    pub upset_until: u64,
 }
 
 /// The checks with the parts of the world that they look at. These include no random numbers and

@@ -41,6 +41,11 @@ impl Placement {
         self.catalog.as_ref().map_or(FeatureLevel::FIRST, Catalog::level)
     }
 
+    /// The version of the catalog.
+    pub fn version(&self) -> u64 {
+        self.catalog.as_ref().map_or(0, |catalog| catalog.version)
+    }
+
     /// The group that keeps a consumer group.
     pub fn coordinator_for(&self, consumer_group: &str) -> Option<u32> {
         Some(self.catalog.as_ref()?.coordinator_of(consumer_group).0)

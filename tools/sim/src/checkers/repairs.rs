@@ -1,6 +1,7 @@
 //! Checks that damaged journals are repaired once the faults have stopped.
 
 use crate::machine::Host;
+use hutong_core::journal::format::Entry;
 
 /// Faults stopped long ago, and every journal was checked since then. Checks that no entry is
 /// damaged that another node still has, and that no node waits for a snapshot. Then any node
@@ -18,13 +19,15 @@ pub fn all_repaired(hosts: &[Host]) -> Result<(), String> {
             return Err(format!("liveness: node {node} isn't mended, and can't start"));
         }
         for &(group, position) in &host.rotten {
-            let has_it = |host: &Host| {
-                host.reach(group).is_some_and(|reach| reach.contains(&position))
-                    && host.disk.entry(group, position).is_some()
+            // Old bytes may be a valid entry, so the checksums are compared.
+            let crc =
+                |host: &Host| Some(Entry::read(&host.disk.entry(group, position)?, position)?.crc);
+            let has_better = |other: &Host| {
+                other.reach(group).is_some_and(|reach| reach.contains(&position))
+                    && crc(other).is_some_and(|theirs| Some(theirs) != crc(host))
             };
-            let is_damaged = host.disk.entry(group, position).is_none();
             let needs_it = host.reach(group).is_some_and(|reach| position >= reach.start);
-            if is_damaged && needs_it && hosts.iter().any(has_it) {
+            if needs_it && hosts.iter().any(has_better) {
                 return Err(format!(
                     "liveness: the entry of group {group} at {position} is damaged on node {node}, \
                      and nobody mends it"

@@ -1,39 +1,53 @@
-//! Checks that retention deletes no record too early, whether it is settled, packed or neither.
+//! Checks that a log start only passes records that may go, whether settled, packed or neither.
+//!
+//! The check asks no node for its settings or its clock. A record may go if a client has asked for
+//! that, or if a policy allows it that may have been in force after the record was written. Its
+//! age counts by the true time, up to the end of that policy. `compaction` and `manifests` hold
+//! each replica to the same rule.
 
+use crate::base::SECOND;
 use crate::checkers::Checker;
+use crate::machine::true_wallclock;
 
 impl Checker<'_> {
     /// Checks the log starts that were committed since the last call.
     ///
     /// # Errors
-    /// A record that was too young, or a partition that is left too small.
+    /// A record that no policy lets go.
     pub fn check_retention(&mut self) -> Result<(), String> {
         while let Some((key, offsets)) = self.checks.consensus.ledger.deleted.pop() {
             let Some((topic, history)) = self.history(key) else { continue };
             // A node has to guess the age of the records that it has lost.
             let has_lost =
                 self.report.counts.rotten + self.report.dense.rotten + self.report.dense.lost > 0;
-            let asked =
-                self.checks.visibility.deletable(&self.checks.consensus.placement.ids[&key]);
-            if has_lost || offsets.end <= asked {
+            if has_lost {
                 continue;
             }
-            if let Some(bytes) = topic.retention_bytes
-                && let left = history.bytes_from(offsets.end)
-                && left < bytes
-            {
-                let (name, start) = (&topic.name, offsets.end);
-                return Err(format!(
-                    "retention: {name} keeps {left} of {bytes} bytes from {start}"
-                ));
-            }
-            let Some(retention_ms) = topic.retention_ms else { continue };
-            let expired =
-                history.records.get(offsets.start.max(asked) as usize..offsets.end as usize);
-            let newest = self.wallclock_ms() + self.clock_slack_ms() - retention_ms;
-            if let Some(record) = expired.into_iter().flatten().find(|it| it.timestamp > newest) {
-                let (name, early) = (&topic.name, record.timestamp - newest);
-                return Err(format!("retention: {record:?} of {name} is deleted {early} ms early"));
+            let partition = &self.checks.consensus.placement.ids[&key];
+            let first = offsets.start.max(self.checks.visibility.deletable(partition));
+            let left = history.bytes_from(offsets.end);
+            let passed = history.records.get(first as usize..offsets.end as usize);
+            for record in passed.into_iter().flatten().rev() {
+                let (written_at, born) = (history.written_at(record), history.born(record));
+                let policies = || topic.policies.between(written_at, self.now);
+                let may_go = policies().any(|(policy, until)| {
+                    let age = true_wallclock(until) + self.clock_slack_ms() - born;
+                    policy.retention_ms.is_some_and(|ms| age >= ms)
+                        || policy.retention_bytes.is_some_and(|bytes| left >= bytes)
+                });
+                if !may_go && self.must_stay(topic, history, record).is_some() {
+                    return Err(format!(
+                        "retention: offset {} of partition {} of {} is deleted early. It was \
+                         written at {:.3} s and is {} ms old, and the partition keeps {left} \
+                         bytes. The policies since, each with its end: {:?}",
+                        record.offset,
+                        partition.1,
+                        topic.name,
+                        written_at as f64 / SECOND as f64,
+                        self.wallclock_ms() - born,
+                        Vec::from_iter(policies())
+                    ));
+                }
             }
         }
         Ok(())

@@ -255,7 +255,7 @@ impl Checker<'_> {
         let (topic, history) = self.history(key).filter(|_| ask.group.is_ordered)?;
         let fates = shares.fates.get(&(ask.group.number, ask.partition));
         let start = shares.start(ask.group.number, ask.partition).max(history.log_start);
-        let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
+        let may_compact = topic.policies.may_compact();
         // The records of transactions have no headers, so their priority is another.
         let mut others =
             history.of_key(record).filter(|it| it.offset >= start && it.role == record.role);
@@ -292,8 +292,7 @@ impl Checker<'_> {
         let key = self.checks.consensus.placement.keys[&partition];
         let Some((topic, history)) = self.history(key) else { return Ok(()) };
         let record = history.records.get(letter.offset as usize).ok_or("has no record")?;
-        let may_be_gone =
-            letter.offset < history.log_start || topic.keyed.is_some_and(|it| it.may_compact);
+        let may_be_gone = letter.offset < history.log_start || topic.policies.may_compact();
         if letter.value != record.value && !(may_be_gone && letter.value.is_none()) {
             return Err("has the wrong value".into());
         }
@@ -319,7 +318,7 @@ impl Checker<'_> {
         let start = shares.start(group.number, partition);
         let key = self.checks.consensus.placement.keys.get(&partition);
         key.and_then(|key| self.history(*key)).into_iter().flat_map(move |(topic, history)| {
-            let may_compact = topic.keyed.is_some_and(|it| it.may_compact);
+            let may_compact = topic.policies.may_compact();
             let kept = history.records.iter().skip(history.log_start.max(start) as usize);
             kept.filter_map(move |record| {
                 let fate = fates.and_then(|fates| fates.get(&record.offset));

@@ -11,7 +11,7 @@ use crate::base::MS;
 use crate::base::lie;
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
-use crate::kafka::{What, text};
+use crate::kafka::{Policies, Policy, What, text};
 use crate::world::World;
 
 /// The administrator.
@@ -76,8 +76,8 @@ impl Admin {
         }
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
-        (topic.retained, topic.retention_ms) = (retained, retention_ms);
-        (topic.retention_bytes, topic.is_tiered) = (retention_bytes, is_tiered);
+        (topic.retained, topic.is_tiered) = (retained, is_tiered);
+        topic.policies = Policies::new(Policy { retention_ms, retention_bytes, compacts: false });
     }
 
     fn delete(&mut self, world: &mut World, id: u64) {
@@ -156,6 +156,8 @@ impl Behaviour for Admin {
                 2..6 => self.delete_records(world, id),
                 6..12 => self.metadata(world, id),
                 12..13 => self.create(world, id),
+                // A leader that misses a new topic takes no records for it.
+                13..18 if world.has_links_down() && live < 8 => self.create(world, id),
                 _ => {}
             }
         }

@@ -64,7 +64,7 @@ impl Behaviour for Auditor {
             _ if audit.wrote.is_none() => {
                 let first = RecordId { producer: self.number, sequence: self.next_sequence };
                 self.next_sequence += 1;
-                let records = wire::batch(first, 1, 0, world.clocks(0).wallclock.0, Producer::NONE);
+                let records = wire::batch(first, 1, 0, world.timestamp(0), Producer::NONE);
                 let sent = SentBatch { partition, first, count: 1 };
                 Produce::DURABLE.send(world, id, &[Batch { sent, records }]);
             }

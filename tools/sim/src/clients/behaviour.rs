@@ -49,6 +49,14 @@ impl Link {
         self.open(world).is_some_and(Connection::is_waiting)
     }
 
+    /// The same for a client that hangs up at this time.
+    pub fn waits_until(&mut self, world: &mut World, deadline: u64) -> bool {
+        if world.now > deadline && self.is_waiting(world) {
+            self.hang_up(world);
+        }
+        self.is_waiting(world)
+    }
+
     /// Closes the connection, if there is one.
     pub fn hang_up(&mut self, world: &mut World) {
         if let Some(id) = self.connection.take() {

@@ -5,9 +5,9 @@
 
 use crate::base::{MS, PartitionId, Random, SECOND};
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::{Fetch, Produce, TOPIC, alter, create_topic};
+use crate::clients::requests::{Fetch, Produce, change_policy, create_topic};
 use crate::kafka::shares::headers;
-use crate::kafka::{Batch, Keyed, RecordId, Reply, SentBatch, Topic, What};
+use crate::kafka::{Batch, Keyed, Policies, Policy, RecordId, Reply, SentBatch, Topic};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 use hutong_protocol::model::release::FeatureLevel;
@@ -55,7 +55,6 @@ impl Writer {
         self.compacts = !world.releases.may_rise() && !self.changes_policy;
         let (partitions, retained) = (random.between(1, 3) as i32, random.chance(20));
         let mut keyed = Keyed {
-            may_compact: self.compacts,
             delete_retention_ms: random.pick(&[0, 500, 3000, 15_000]),
             min_lag_ms: random.pick(&[0, 0, 0, 2000, 12_000]),
             has_deadline: false,
@@ -63,10 +62,11 @@ impl Writer {
         let lags = [keyed.min_lag_ms + 3000, i64::MAX, keyed.min_lag_ms + 20_000];
         let max_lag_ms = random.pick(&lags[..2 + usize::from(world.plan.settling.has_large_runs)]);
         keyed.has_deadline = self.compacts && max_lag_ms < i64::MAX;
-        let retention_ms = if retained { random.between(10_000, 60_000) as i64 } else { -1 };
+        let retention_ms = retained.then(|| random.between(10_000, 60_000) as i64);
+        let policy = Policy { retention_ms, retention_bytes: None, compacts: self.compacts };
         let configs = [
-            ("cleanup.policy", policy(self.compacts, retained).to_string()),
-            ("retention.ms", retention_ms.to_string()),
+            ("cleanup.policy", policy.cleanup().to_string()),
+            ("retention.ms", retention_ms.unwrap_or(-1).to_string()),
             ("delete.retention.ms", keyed.delete_retention_ms.to_string()),
             ("min.compaction.lag.ms", keyed.min_lag_ms.to_string()),
             ("max.compaction.lag.ms", max_lag_ms.to_string()),
@@ -77,19 +77,19 @@ impl Writer {
         ];
         let topic = create_topic(world, id, &name, partitions, &configs, (CREATION / MS) as i32);
         (topic.retained, topic.keyed) = (retained, Some(keyed));
+        topic.policies = Policies::new(policy);
         self.topic = Some((name, world.now));
     }
 
     fn change_policy(&mut self, world: &mut World, id: u64, name: String) {
         self.compacts = !self.compacts;
-        let topic = world.topics.named(&name);
-        topic.keyed = topic.keyed.map(|keyed| Keyed { may_compact: true, ..keyed });
-        let settings = [("cleanup.policy", policy(self.compacts, topic.retained))];
-        world.ask(id, 1, What::ChangePolicy, None, &alter(TOPIC, &name, &settings));
+        let policy =
+            Policy { compacts: self.compacts, ..world.topics.named(&name).policies.last() };
+        change_policy(world, id, &name, policy, false);
     }
 
     fn write(&mut self, world: &mut World, id: u64, partition: PartitionId) {
-        let timestamp = world.clocks(0).wallclock.0;
+        let timestamp = world.timestamp(0);
         let random = &mut world.random;
         let first = RecordId { producer: PRODUCER, sequence: self.sequence };
         let count = random.between(1, 8) as u32;
@@ -153,20 +153,16 @@ impl Behaviour for Writer {
         let partition = (topic, self.partition);
         let Some(id) = link.follow_leader(world, &partition) else { return again };
         let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
-        if world.checks.consensus.level() > FeatureLevel::FIRST && world.random.chance(percent) {
+        // While faults last, `steward` changes the policies.
+        if !world.plan.lasting.is_on()
+            && world.checks.consensus.level() > FeatureLevel::FIRST
+            && world.random.chance(percent)
+        {
             self.change_policy(world, id, name);
         } else {
             self.write(world, id, partition);
         }
         again
-    }
-}
-
-fn policy(compacts: bool, retained: bool) -> &'static str {
-    match (compacts, retained) {
-        (false, _) => "delete",
-        (true, false) => "compact",
-        (true, true) => "compact,delete",
     }
 }
 

@@ -9,7 +9,9 @@ use crate::base::{MS, PartitionId, SECOND};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{TOPIC, alter, create_topic, list_offsets, produce_request};
 use crate::kafka::shares::headers;
-use crate::kafka::{Batch, Keyed, LATEST, RecordId, Reply, SentBatch, What, wire};
+use crate::kafka::{
+    Batch, Keyed, LATEST, Policies, Policy, RecordId, Reply, SentBatch, What, wire,
+};
 use crate::world::World;
 use hutong_protocol::kafka::compact::retain;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -56,12 +58,8 @@ impl Owner {
         ];
         let settings = settings.map(|(name, value)| (name, value.to_owned()));
         let topic = create_topic(world, id, &name, 1, &settings, (TIMEOUT / MS) as i32);
-        topic.keyed = Some(Keyed {
-            may_compact,
-            delete_retention_ms: 3000,
-            min_lag_ms: 0,
-            has_deadline: false,
-        });
+        topic.policies = Policies::new(Policy { compacts: may_compact, ..Policy::default() });
+        topic.keyed = Some(Keyed { delete_retention_ms: 3000, min_lag_ms: 0, has_deadline: false });
         self.topic = Some((name, world.now));
         self.promotes_at = world.plan.faults_for / 2 + world.random.below(world.plan.faults_for);
     }
@@ -69,7 +67,7 @@ impl Owner {
 
 /// Adds an excerpt with gaps between its batches, within them and behind them.
 fn make_up(world: &mut World) -> Result<(), String> {
-    let (timestamp, is_large) = (world.clocks(0).wallclock.0, world.plan.settling.has_large_runs);
+    let (timestamp, is_large) = (world.timestamp(0), world.plan.settling.has_large_runs);
     let (source, random) = (&mut world.checks.mirror, &mut world.random);
     let from = source.excerpts.last_key_value().map_or(0, |(_, (_, end))| *end);
     let (mut excerpt, mut next) = (Excerpt::new(from, 0), from);
@@ -123,13 +121,13 @@ impl Behaviour for Owner {
         if world.now > self.promotes_at && world.random.chance(10) {
             world.checks.mirror.may_be_promoted = true;
             let request = alter(TOPIC, &name, &[(MIRROR_SOURCE, ""), ("retention.ms", "-1")]);
-            world.ask(id, 1, What::ChangePolicy, None, &request);
+            world.ask(id, 1, What::Promote, None, &request);
         } else if world.random.chance(20) {
             let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };
             // A share group that filters expects a header with each even key.
             let record =
                 NewRecord { key: Some(&[1; 4]), value: Some(b"own"), timestamp_delta_ms: 0 };
-            let batch = build_timed_batch(&[record], world.clocks(0).wallclock.0, producer);
+            let batch = build_timed_batch(&[record], world.timestamp(0), producer);
             send(world, id, partition, -1, batch.into());
         }
         again

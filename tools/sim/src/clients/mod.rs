@@ -3,8 +3,8 @@
 //!
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
-//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor` and
-//! `offset_auditor`.
+//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor`,
+//! `offset_auditor`, `prober`, `steward` and `tenant`.
 
 mod admin;
 mod auditor;
@@ -15,9 +15,12 @@ pub mod member;
 mod mirror;
 mod offset_auditor;
 pub mod operator;
+mod prober;
 mod producer;
 mod requests;
 mod shares;
+mod steward;
+mod tenant;
 pub mod transactions;
 mod vandal;
 mod warden;
@@ -35,8 +38,11 @@ use crate::clients::member::Member;
 use crate::clients::mirror::{Mirror, Owner};
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
+use crate::clients::prober::Prober;
 use crate::clients::producer::Producer;
 use crate::clients::shares::{Subscriber, Worker};
+use crate::clients::steward::Steward;
+use crate::clients::tenant::Tenant;
 use crate::clients::transactions::{Job, Transactor};
 use crate::clients::vandal::Vandal;
 use crate::clients::warden::Warden;
@@ -141,6 +147,13 @@ impl Clients {
                 self.add(Worker::new(group), world);
             }
         }
+    }
+
+    /// Adds the clients of a run with faults that last.
+    pub fn begin_lasting(&mut self, world: &mut World) {
+        self.add(Prober::default(), world);
+        self.add(Steward::default(), world);
+        self.add(Tenant::default(), world);
     }
 
     /// Adds the clients of a mirror topic.

@@ -132,7 +132,7 @@ impl Producer {
     }
 
     fn send_new(&mut self, world: &mut World, id: u64, target: &Target) {
-        let timestamp = world.clocks(target.place.node).wallclock.0;
+        let timestamp = world.timestamp(target.place.node);
         let random = &mut world.random;
         let mut sent = Vec::new();
         for partition in target.partitions.clone() {

@@ -18,8 +18,9 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use crate::base::{MS, PartitionId, lie};
-use crate::kafka::{Batch, FetchSession, Topic, What, text};
+use crate::kafka::{Batch, FetchSession, Policy, RecordId, SentBatch, Topic, What, text, wire};
 use crate::world::World;
+use hutong_protocol::kafka::record_batch::Producer;
 
 /// Kafka's resource types, in ACLs and settings.
 pub const TOPIC: i8 = 2;
@@ -62,6 +63,13 @@ pub fn produce_request(topic: &str, batches: &[Batch]) -> ProduceRequest {
         .with_topic_id(Uuid::from_bytes(batches[0].sent.partition.0))
         .with_partition_data(partitions.collect());
     ProduceRequest::default().with_topic_data(vec![topic])
+}
+
+/// A batch of one record, which may overtake the earlier ones of its producer.
+pub fn lone_record(world: &mut World, partition: PartitionId, first: RecordId) -> Batch {
+    world.checks.order.reconnected(first.producer, first.sequence);
+    let records = wire::batch(first, 1, 0, world.timestamp(0), Producer::NONE);
+    Batch { sent: SentBatch { partition, first, count: 1 }, records }
 }
 
 /// The settings of a Fetch request.
@@ -205,6 +213,26 @@ pub fn alter(kind: i8, name: &str, settings: &[(&str, &str)]) -> IncrementalAlte
         .with_resource_name(text(name))
         .with_configs(configs.collect());
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+/// Changes what a topic deletes. With a planted bug, the change is confirmed but `is_ignored`.
+pub fn change_policy(
+    world: &mut World,
+    connection: u64,
+    name: &str,
+    policy: Policy,
+    is_ignored: bool,
+) {
+    let topic = world.topics.named(name);
+    let what = What::ChangePolicy { name: name.into(), number: topic.policies.send(policy) };
+    topic.keyed.iter_mut().for_each(|keyed| keyed.has_deadline = false);
+    if let Some(id) = topic.id.filter(|_| policy.has_retention()) {
+        world.checks.visibility.retains(id);
+    }
+    let settings = policy.settings();
+    let settings = settings.each_ref().map(|(name, value)| (*name, value.as_str()));
+    let request = alter(TOPIC, name, &settings).with_validate_only(is_ignored);
+    world.ask(connection, 1, what, None, &request);
 }
 
 /// FindCoordinator, for a consumer group.

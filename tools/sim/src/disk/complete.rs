@@ -12,7 +12,7 @@ use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::Position;
 
 /// How many removed segments of each group are kept for reuse, as in the runtime.
@@ -45,6 +45,8 @@ impl Disk {
 
     pub(super) fn carry_out(&mut self, operation: &Operation) {
         match *operation {
+            WriteJournal { write, .. }
+                if self.lie == Lie::SkipsRepair && write.purpose == WriteFor::Repair => {}
             WriteJournal { group, segment, at, ref page, .. } => {
                 let journal = Journal { group, segment, at, page: page.clone() };
                 let before = self.apply_journal(&journal);
@@ -84,6 +86,9 @@ impl Disk {
             ReadJournal { group, read, segment, at, bytes, .. } => {
                 let file = self.groups[&group.0].segments.get(&segment.0);
                 let file = result.and(file.ok_or_else(|| IoFailure::Failed("no such file".into())));
+                let file = file.and_then(|file| {
+                    file.bad.check(at, bytes).map(|()| file).map_err(IoFailure::Failed)
+                });
                 let result = file.map(|file| {
                     MemoryPage::build(bytes, |into| {
                         file.read(at, into);
@@ -124,6 +129,9 @@ impl Disk {
 
     /// Returns the data that was replaced.
     pub(super) fn apply_journal(&mut self, journal: &Journal) -> Vec<u8> {
+        if self.remembers_replaced {
+            self.remember_replaced(journal);
+        }
         let lie = self.lie;
         let position = journal.segment.0 * self.segment_bytes + journal.at;
         let file = self.files(journal.group).segments.get_mut(&journal.segment.0);
@@ -168,6 +176,7 @@ impl Disk {
         let spare = usable.and_then(|at| files.spares.remove(at)).map(|(_, file)| file);
         let mut file = spare.unwrap_or_else(|| Segment::new(blocks));
         file.write(0, &MemoryPage::from(header.to_vec()));
+        file.replaced.clear();
         file.space = part.end;
         files.segments.insert(segment.0, file);
     }

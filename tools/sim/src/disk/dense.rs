@@ -10,6 +10,7 @@ use std::ops::Range;
 use crate::base::{Lie, Random};
 use crate::disk::Disk;
 use crate::disk::faults::SECTOR_BYTES;
+use crate::disk::segment::{BadSectors, RUINED};
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::remains::HEADER;
 use hutong_core::dense::{Block, Directory, Storage};
@@ -25,6 +26,7 @@ pub type Name = (RaftGroupId, DenseId);
 #[derive(Debug, Default)]
 pub struct DenseFiles {
     pub files: BTreeMap<Name, Vec<u8>>,
+    bad: BTreeMap<Name, BadSectors>,
     /// Files that are being written, and whether they may use the reserve.
     unfinished: BTreeMap<Name, (Vec<u8>, bool)>,
     /// Removed files that a crash may bring back.
@@ -45,15 +47,23 @@ impl DenseFiles {
     /// Reads from a file. Bytes past its end are zeros.
     ///
     /// # Errors
-    /// If the file doesn't exist.
+    /// If the file doesn't exist, or a sector is unreadable.
     pub fn read(&self, name: Name, at: u64, into: &mut [u8]) -> Result<(), String> {
         assert_aligned(at, into);
         let file = self.files.get(&name).ok_or("no such file")?;
+        self.bad.get(&name).map_or(Ok(()), |bad| bad.check(at, into.len()))?;
         let rest = file.get(at as usize..).unwrap_or_default();
         let (there, beyond) = into.split_at_mut(rest.len().min(into.len()));
         there.copy_from_slice(&rest[..there.len()]);
         beyond.fill(0);
         Ok(())
+    }
+
+    /// Makes the sector with this byte of a file unreadable.
+    pub fn ruin(&mut self, name: Name, byte: u64) {
+        let start = self.bad.entry(name).or_default().add(byte) as usize;
+        let file = self.files.get_mut(&name).expect("it was listed");
+        file[start..][..RUINED.len()].copy_from_slice(&RUINED);
     }
 
     /// Whether a file is a kept segment.
@@ -103,6 +113,7 @@ impl DenseFiles {
         self.files.retain(|(of, _), _| *of != group);
         self.removed.retain(|(of, _), _| *of != group);
         self.damaged.remove(&group);
+        self.bad.retain(|(of, _), _| *of != group);
     }
 
     /// Whether a file was begun, and was neither finished nor discarded.
@@ -194,6 +205,7 @@ impl Storage for JobDisk<'_> {
         let (dense, name) = (&mut self.disk.dense, (group, file));
         let exists = dense.files.contains_key(&name) || dense.unfinished.contains_key(&name);
         assert!(!exists, "contract: dense file {file} of group {group} is made twice");
+        dense.bad.remove(&name);
         if self.is_full && !frees_space {
             return Err(IoFailure::NoSpace);
         }
@@ -236,8 +248,13 @@ impl Storage for JobDisk<'_> {
         assert_aligned(0, end);
         // The file is the one that has the segment's name now.
         let mut bytes = vec![0; self.disk.segment_bytes() as usize];
-        self.read_journal(group, segment, 0, &mut bytes)?;
+        self.call()?;
+        let found = self.disk.files(group).segments.get(&segment.0);
+        let found = found.ok_or(IoFailure::Failed("no such file".into()))?;
+        found.read(0, &mut bytes);
+        let bad = found.bad.clone();
         self.create(group, file, 0, true)?;
+        self.disk.dense.bad.insert((group, file), bad);
         self.disk.dense.unfinished.insert((group, file), (bytes, true));
         let named = self.append(group, file, end).and_then(|()| self.finish(group, file));
         self.kept = Some(segment);
@@ -274,6 +291,7 @@ impl Storage for JobDisk<'_> {
                 _ => {}
             }
             assert_aligned(start as u64, &bytes[start..end]);
+            self.disk.dense.bad.entry(name).or_default().mend(extent);
             // A torn write leaves each sector as it was, erased, or with other bytes.
             let fates: &[_] =
                 if result.is_ok() { &[Some(0)] } else { &[None, Some(0), Some(0xEE)] };

@@ -7,12 +7,14 @@
 //! test the checkers.
 //!
 //! `begin` and `complete` carry out operations, and `faults` disturbs them. `segment` and `dense`
-//! are the two large kinds of files. `losses` copies and replaces folders.
+//! are the two large kinds of files. `losses` copies and replaces folders. `lasting` has the
+//! faults that stay until their place is written again.
 
 mod begin;
 mod complete;
 pub mod dense;
 mod faults;
+mod lasting;
 pub mod losses;
 mod segment;
 
@@ -45,6 +47,8 @@ pub struct Disk {
     /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
     /// may take it.
     pub has_room_for_checkpoints: bool,
+    /// Whether it keeps the entries that are overwritten, so that they can come back.
+    pub remembers_replaced: bool,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
     /// The level that the data directory is marked for, if it is.
@@ -214,6 +218,7 @@ impl SegmentSource for Disk {
         into: &mut [u8],
     ) -> Result<(), String> {
         let file = self.files(group).segments.get(&segment.0).ok_or("no such file")?;
+        file.bad.check(at, into.len())?;
         file.read(at, into);
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! A segment file. Its blocks refer to the written pages, so a write copies nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use hutong_core::journal::format::{Entry, EntryHead};
@@ -7,24 +8,68 @@ use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
+/// What a copy of an unreadable sector has in its place.
+pub const RUINED: [u8; ENTRY_ALIGN_BYTES] = [0xEE; ENTRY_ALIGN_BYTES];
+
+/// The unreadable sectors of a file, each by its first byte.
+#[derive(Clone, Debug, Default)]
+pub struct BadSectors(BTreeSet<u64>);
+
+impl BadSectors {
+    /// Adds the sector with this byte, and returns its beginning.
+    pub fn add(&mut self, byte: u64) -> u64 {
+        let start = byte - byte % ENTRY_ALIGN_BYTES as u64;
+        self.0.insert(start);
+        start
+    }
+
+    /// These bytes are written, which mends their sectors.
+    pub fn mend(&mut self, bytes: &Range<u64>) {
+        self.0.retain(|start| !bytes.contains(start));
+    }
+
+    /// Fails if a read of so many bytes meets one.
+    pub fn check(&self, at: u64, bytes: usize) -> Result<(), String> {
+        match self.0.range(at..at + bytes as u64).next() {
+            Some(_) => Err("Input/output error (os error 5)".into()),
+            None => Ok(()),
+        }
+    }
+}
+
 /// A segment file. Blocks that were never written are zeros.
 #[derive(Clone, Debug)]
 pub struct Segment {
     blocks: Vec<Option<(MemoryPage, u32)>>,
     /// How many of its first bytes have space on disk.
     pub space: u64,
+    pub bad: BadSectors,
+    /// Entries that were overwritten by others, by their first bytes.
+    pub replaced: BTreeMap<u64, Vec<u8>>,
 }
 
 impl Segment {
     /// A file with this many blocks of zeros, and no space yet.
     pub fn new(blocks: u64) -> Segment {
-        Segment { blocks: vec![None; blocks as usize], space: 0 }
+        Segment {
+            blocks: vec![None; blocks as usize],
+            space: 0,
+            bad: BadSectors::default(),
+            replaced: BTreeMap::new(),
+        }
     }
 
     /// Overwrites these bytes with zeros. They must be aligned.
     pub fn clear(&mut self, bytes: &Range<u64>) {
         let block = |byte: u64| byte as usize / ENTRY_ALIGN_BYTES;
         self.blocks[block(bytes.start)..block(bytes.end)].fill(None);
+        self.bad.mend(bytes);
+    }
+
+    /// Makes the sector with this byte unreadable.
+    pub fn ruin(&mut self, byte: u64) {
+        let block = self.bad.add(byte) as usize / ENTRY_ALIGN_BYTES;
+        self.blocks[block] = Some((MemoryPage::from(RUINED.to_vec()), 0));
     }
 
     /// Its size.
@@ -34,6 +79,7 @@ impl Segment {
 
     /// Writes a page at byte `at`, which must be aligned.
     pub fn write(&mut self, at: u64, page: &MemoryPage) {
+        self.bad.mend(&(at..at + page.bytes().len() as u64));
         let first = at as usize / ENTRY_ALIGN_BYTES;
         for number in 0..page.bytes().len() / ENTRY_ALIGN_BYTES {
             self.blocks[first + number] = Some((page.clone(), number as u32));

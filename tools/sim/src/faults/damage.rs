@@ -1,4 +1,4 @@
-//! Bits that flip in dense files, and files that are lost.
+//! Bits that flip in dense files, sectors that become unreadable, and files that are lost.
 //!
 //! A committed record may be on just two nodes, in a journal or in a dense file. So a group's dense
 //! files are only damaged while all its other members are intact. A single node has no other copy.
@@ -36,11 +36,15 @@ impl World {
         let files = &mut self.hosts[node].disk.dense.files;
         let mut file = files.remove(&name).expect("it was listed");
         let Some(bytes) = bytes else { return self.report.dense.lost += 1 };
-        for byte in bytes {
+        for &byte in &bytes {
             file[byte as usize] ^= 1 << self.random.below(8);
         }
         files.insert(name, file);
         self.report.dense.rotten += 1;
+        if self.plan.lasting.sectors && self.random.chance(75) {
+            self.hosts[node].disk.dense.ruin(name, bytes[0]);
+            self.report.lasting.sectors += 1;
+        }
     }
 
     /// The bytes in which a bit flips. `None` if the whole file is lost.

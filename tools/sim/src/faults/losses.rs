@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use self::Kind::{MissingFolder, MissingVote, OlderFolder, OlderJournal, OlderVote};
-use crate::base::{Event, Fault, Lie, RARE, Random, SECOND};
+use crate::base::{Event, Fault, Lie, Plan, RARE, Random, SECOND};
 use crate::disk::losses::Folder;
 use crate::machine::{Life, Node, newest_release};
 use crate::world::World;
@@ -50,9 +50,11 @@ pub enum Kind {
 
 impl Losses {
     /// A third of the seeds loses files.
-    pub fn new(seed: u64, lie: Lie) -> Losses {
+    pub fn new(seed: u64, lie: Lie, plan: &Plan) -> Losses {
         let mut random = Random::new(seed ^ 0x6c6f_7373_6573);
         let loses = lie == Lie::ForgetsGroups || (lie == Lie::Honest && random.chance(33));
+        // Each loss is a crash, and progress is only due in the time between crashes.
+        let loses = loses && (!plan.lasting.is_on() || plan.crash_every < RARE);
         Losses { random, every: if loses { 4 * SECOND } else { RARE }, old: None }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! `machine` slows down a machine, and disturbs its disk and its clock. `rot` damages journals, and
 //! `damage` dense files. `losses` takes files of a group away, and `wipe` a whole disk. `strays`
-//! disturbs the messages of transactions.
+//! disturbs the messages of transactions. `writes` puts old and misplaced bytes into journals.
 
 mod damage;
 pub mod losses;
@@ -10,3 +10,4 @@ mod machine;
 mod rot;
 mod strays;
 mod wipe;
+pub mod writes;

@@ -1,4 +1,4 @@
-//! Bits that flip on a disk long after they were written.
+//! Bits that flip on a disk long after they were written, and sectors that become unreadable.
 //!
 //! An entry that is damaged on a majority of its nodes is lost, and nothing is promised for it. So
 //! no entry is ever damaged on a majority. A block of a kept segment has one seal for the runs of
@@ -28,6 +28,9 @@ impl World {
         if !self.may_rot(node, group, position) {
             return;
         }
+        if self.plan.lasting.sectors && self.random.chance(75) {
+            return self.ruin_sector(node, group, position, bytes);
+        }
         let host = &mut self.hosts[node];
         // Small entries are mostly padding, where damage has no effect. So the bit is usually in
         // the used part.
@@ -35,7 +38,7 @@ impl World {
         let used = found.map(|bytes| Entry::of_page(&bytes, position).used_bytes() as u32);
         let bytes = used.filter(|_| self.random.chance(95)).unwrap_or(bytes);
         if host.disk.rot(group, position, bytes, &mut self.random) {
-            host.rotten.push((group, position));
+            self.note_rotten(node, group, position);
             self.report.counts.rotten += 1;
             self.trace.event(self.now, &[60, node as u64, position.0], || {
                 format!("a bit flips on node {node} in group {group}'s entry at {position}")
@@ -43,13 +46,35 @@ impl World {
         }
     }
 
+    fn ruin_sector(&mut self, node: usize, group: RaftGroupId, position: Position, bytes: u32) {
+        let at = Position(position.0 + self.random.below(bytes.into()));
+        let disk = &mut self.hosts[node].disk;
+        if !disk.ruin_sector(group, at) {
+            return;
+        }
+        if self.lie == Lie::LosesNeighbour {
+            disk.ruin_sector(group, Position(position.0 + u64::from(bytes)));
+        }
+        self.note_rotten(node, group, position);
+        self.report.lasting.sectors += 1;
+        self.trace.event(self.now, &[67, node as u64, at.0], || {
+            format!("a sector is unreadable on node {node} in group {group}'s entry at {position}")
+        });
+    }
+
+    /// An entry was damaged.
+    pub(super) fn note_rotten(&mut self, node: usize, group: RaftGroupId, position: Position) {
+        self.hosts[node].rotten.push((group, position));
+        self.hosts[node].ever_rotten.insert((group, position));
+    }
+
     /// Whether this entry may be damaged on this node. It must stay intact on a majority, and a
     /// majority of its group must still be able to start.
-    fn may_rot(&self, node: usize, group: RaftGroupId, position: Position) -> bool {
+    pub(super) fn may_rot(&self, node: usize, group: RaftGroupId, position: Position) -> bool {
         if !self.is_cluster() {
             return true;
         }
-        if self.lie != Lie::Honest {
+        if !matches!(self.lie, Lie::Honest | Lie::SkipsRepair) {
             // If a disk lies, its effects must not be confused with those of old disks.
             return false;
         }

@@ -55,8 +55,15 @@ pub enum What {
         name: String,
     },
     Configure,
-    /// Changes a topic's `cleanup.policy`.
-    ChangePolicy,
+    /// Changes what a topic deletes. `number` counts the topic's policies.
+    ChangePolicy {
+        name: String,
+        number: usize,
+    },
+    /// Makes a mirror topic an ordinary one.
+    Promote,
+    /// A request about the topic whose name is used again.
+    Reuse,
     /// A step of a login, or a request about users, ACLs or quotas.
     Access,
     /// A step on the way to a share group's subscription.
@@ -158,7 +165,8 @@ pub enum Reply {
     /// An error code, or the member's id and epoch. `owns` has the partitions that it should own,
     /// if the coordinator sent them.
     Beaten { code: ErrorCode, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
-    /// The error code of a heartbeat, a commit, an OffsetFetch, a LeaveGroup or an excerpt.
+    /// The error code of a heartbeat, a commit, an OffsetFetch, a LeaveGroup, an excerpt, or a
+    /// change of policy.
     Told { code: ErrorCode },
     /// The records that a consumer of a share group has got, unless it must connect again.
     Shared(Option<Vec<Delivery>>),

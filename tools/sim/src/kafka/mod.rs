@@ -2,11 +2,13 @@
 //!
 //! `wire` encodes frames and records. `topics` has the topics that clients know. `connection` has
 //! the requests that are under way, and their replies. `fetch_session`, `groups`, `shares` and
-//! `transactions` have the data of those parts of the protocol.
+//! `transactions` have the data of those parts of the protocol. `policies` knows what a topic may
+//! delete.
 
 mod connection;
 mod fetch_session;
 mod groups;
+mod policies;
 pub mod shares;
 mod topics;
 mod transactions;
@@ -15,6 +17,7 @@ pub mod wire;
 pub use connection::{Asked, Connection, EARLIEST, LATEST, Reply, What};
 pub use fetch_session::FetchSession;
 pub use groups::{BOTH, Claim, Identity, Speaker, assigned, assignment, claim, subscription};
+pub use policies::{Policies, Policy};
 pub use topics::{Keyed, Topic, Topics};
 pub use transactions::{Answer, Epoch, Gain, Grant, Question, Sender, Source, Step, Verdict};
 pub use wire::{Batch, Fetched, FetchedPart, Record, RecordId, Role, SentBatch, response, text};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::base::{PartitionId, Place};
+use crate::kafka::policies::Policies;
 
-/// A topic that a client wanted to create. Names are never used twice.
+/// A topic that a client wanted to create.
 #[derive(Clone, Debug, Default)]
 pub struct Topic {
     pub name: String,
@@ -16,10 +17,7 @@ pub struct Topic {
     pub terms: Vec<i32>,
     /// Whether old records may be deleted by retention.
     pub retained: bool,
-    /// Its `retention.ms`, if nothing else limits what it keeps.
-    pub retention_ms: Option<i64>,
-    /// The same for its `retention.bytes`.
-    pub retention_bytes: Option<u64>,
+    pub policies: Policies,
     /// Whether its records go to the bucket.
     pub is_tiered: bool,
     /// Set if it belongs to `clients/keyed`.
@@ -30,13 +28,13 @@ pub struct Topic {
     pub doomed: bool,
     /// When its deletion was acknowledged.
     pub deleted_at: Option<u64>,
+    /// The version of the catalog at that time. Only `clients/tenant` notes it.
+    pub deleted_by_version: u64,
 }
 
 /// The settings of a topic whose records have keys.
 #[derive(Clone, Copy, Debug)]
 pub struct Keyed {
-    /// Whether a client has ever asked to compact it.
-    pub may_compact: bool,
     pub delete_retention_ms: i64,
     pub min_lag_ms: i64,
     /// Whether it is always compacted, and has `max.compaction.lag.ms`.
@@ -54,6 +52,8 @@ impl Topic {
 #[derive(Debug, Default)]
 pub struct Topics {
     pub by_name: BTreeMap<String, Topic>,
+    /// Those of `clients/tenant`, which all have one name. No other name is used twice.
+    pub reused: Vec<Topic>,
     /// A client has learned that its list of leaders is outdated.
     pub stale: bool,
 }
@@ -99,7 +99,7 @@ impl Topics {
 
     /// Finds a topic by its id.
     pub fn by_id(&self, id: &[u8; 16]) -> Option<&Topic> {
-        self.by_name.values().find(|topic| topic.id.as_ref() == Some(id))
+        self.by_name.values().chain(&self.reused).find(|topic| topic.id.as_ref() == Some(id))
     }
 
     /// The shard that leads a partition, if it is known.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::base::MS;
+use crate::base::{MS, SECOND};
 use crate::disk::Disk;
 use crate::disk::dense::Name;
 use crate::machine::node::{Node, Running};
@@ -18,6 +18,15 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 const WALLCLOCK_START: i64 = 1_718_000_000_000;
 /// The normal rate of a clock, in millionths.
 const RATE: u128 = 1_000_000;
+/// A node whose catalog is behind for less than this time is only following a change.
+const BRIEFLY_BEHIND: u64 = SECOND / 2;
+/// How long it may take all shards of a node to learn that its catalog has caught up.
+const OUTDATED_AFTERMATH: u64 = 5 * SECOND;
+
+/// What a right wall clock shows at this time.
+pub fn true_wallclock(now: u64) -> i64 {
+    WALLCLOCK_START + (now / MS) as i64
+}
 
 /// A node's replica of a group.
 pub type Replica = RaftGroup<MemoryPage>;
@@ -47,6 +56,8 @@ pub struct Host {
     pub failed_at: Option<u64>,
     /// Entries that were damaged by a flipped bit, long after they were written.
     pub rotten: Vec<(RaftGroupId, Position)>,
+    /// The same with those that were repaired or trimmed since.
+    pub ever_rotten: BTreeSet<(RaftGroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
     pub repaired_at: u64,
     /// Whether a repair at a start has brought other entries. Its journal may be shorter then.
@@ -69,6 +80,14 @@ pub struct Host {
     pub is_used_up: bool,
     /// How far the wall clock is ahead, in milliseconds.
     pub wallclock_ahead: i64,
+    /// How far a lasting fault has set it ahead of that. No check excuses this part.
+    pub clock_off: i64,
+    /// The last time at which such a fault had set it back.
+    pub clock_behind_until: u64,
+    /// The nodes from which nothing arrives here for long.
+    pub unheard: BTreeSet<usize>,
+    /// Until when it may send clients away, because its catalog is out of date.
+    pub outdated_until: u64,
     /// What the steady clock shows at the start. `clock_rate` is its speed in millionths.
     clock_start: u64,
     clock_rate: u64,
@@ -84,7 +103,7 @@ impl Host {
 
     /// Both of its clocks.
     pub fn clocks(&self, now: u64) -> Now {
-        let wallclock = WALLCLOCK_START + (now / MS) as i64 + self.wallclock_ahead;
+        let wallclock = true_wallclock(now) + self.wallclock_ahead + self.clock_off;
         let passed = u128::from(now) * u128::from(self.clock_rate) / RATE;
         Now { time: Time(self.clock_start + passed as u64), wallclock: Wallclock(wallclock) }
     }
@@ -101,6 +120,42 @@ impl Host {
         self.paused_until = self.paused_until.min(now);
         self.slow_until = 0;
         self.failing_until = 0;
+        self.unheard.clear();
+        self.set_clock_off(0, now);
+    }
+
+    /// Sets the wall clock far off, or right again with 0.
+    pub fn set_clock_off(&mut self, ms: i64, now: u64) {
+        self.clock_off = ms;
+        self.clock_behind_until = if ms < 0 { u64::MAX } else { self.clock_behind_until.min(now) };
+    }
+
+    /// The end of the last brief fault of its disk or its CPU.
+    pub fn troubled_until(&self) -> u64 {
+        let disk = [self.stalled_until, self.slow_until, self.failing_until, self.full_last];
+        disk.into_iter().fold(self.paused_until, u64::max)
+    }
+
+    /// The version of the newest catalog among its shards.
+    pub fn catalog_version(&self) -> Option<u64> {
+        self.running().map(|running| running.shard.catalog().version).max()
+    }
+
+    /// A shard is about to take a turn. Notes whether its catalog is behind the committed one.
+    pub fn compare_catalog(&mut self, shard: u16, committed: u64, now: u64) {
+        let Some(process) = &mut self.node else { return };
+        let running = &mut process.shards[usize::from(shard)];
+        let is_behind = running.shard.catalog().version < committed;
+        let since = running.behind_since.unwrap_or(now);
+        if since + BRIEFLY_BEHIND <= now {
+            self.outdated_until = now + OUTDATED_AFTERMATH;
+        }
+        running.behind_since = is_behind.then_some(since);
+    }
+
+    /// Whether an entry of a group's journal may be damaged.
+    pub fn has_rotten(&self, group: RaftGroupId) -> bool {
+        self.rotten.iter().any(|(of, _)| *of == group)
     }
 
     /// Whether a journal or a dense file may be damaged.

@@ -7,5 +7,5 @@ pub mod access;
 mod host;
 mod node;
 
-pub use host::{Host, Replica, Work, replicas};
+pub use host::{Host, Replica, Work, replicas, true_wallclock};
 pub use node::{BASE_PORT, Life, Node, Running, config, holds, joined, newest_release, node_ids};

@@ -14,7 +14,7 @@ use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX, QueueBounds, RETENTION_INTERVAL};
+use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX, QueueBounds};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Now;
@@ -60,6 +60,8 @@ pub struct Running {
     /// Whether the shard heard from a leader of one of its groups when its last turn began.
     /// Otherwise, it sends away clients that look for a leader.
     pub heard_leader: bool,
+    /// Since when its catalog lacks committed changes, if it does.
+    pub behind_since: Option<u64>,
     /// The number of disk reads in progress. `last_read_at` is when the last one ended. Fetch
     /// requests may wait for these reads.
     pub reads: usize,
@@ -94,7 +96,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
     let mut nodes = node_ids(plan);
     nodes.extend((node >= plan.nodes).then_some(own));
     let packs = plan.bucket.map_or(MemorySizes::DEFAULT.packs, |it| it.sizes);
-    let interval = plan.bucket.map(|it| Duration::from_nanos(it.retention_interval));
+    let interval = plan.bucket.map_or(plan.retention_interval, |tiers| tiers.retention_interval);
     ShardConfig {
         node: own,
         shard,
@@ -121,7 +123,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         bucket: Default::default(),
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         checkpoint_bytes: plan.checkpoint_bytes,
-        retention_interval: interval.unwrap_or(RETENTION_INTERVAL),
+        retention_interval: Duration::from_nanos(interval),
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
@@ -180,6 +182,7 @@ impl Node {
                 ready_at: 0,
                 stopped: false,
                 heard_leader: false,
+                behind_since: None,
                 reads: 0,
                 last_read_at: 0,
             });

@@ -2,19 +2,21 @@
 //!
 //! `turns` runs the shards, and `processes` ends and starts their nodes. `phases` leads to the
 //! audits once the faults stop. `restore` backs up a run with transactions, and `cut` checks
-//! backups of the whole cluster.
+//! backups of the whole cluster. `outages` keeps links down and clocks wrong.
 
 mod cut;
+mod outages;
 mod phases;
 mod processes;
 mod restore;
 mod turns;
 
-use crate::base::{BucketStep, Event, Fault, Options, Random, Report, ShardEvent};
+use crate::base::{BucketStep, Event, Fault, Options, Random, Report, SECOND, ShardEvent};
 use crate::checkers::liveness;
 use crate::clients::Clients;
 use crate::clients::operator::Operator;
 use crate::faults::losses::Losses;
+use crate::faults::writes::Writes;
 use crate::network::Network;
 use crate::run::processes::RACK_FAULT_EVERY;
 use crate::run::restore::Backup;
@@ -28,6 +30,7 @@ pub struct Run {
     network: Network,
     clients: Clients,
     losses: Losses,
+    writes: Writes,
     backup: Option<Backup>,
     seed: u64,
 }
@@ -36,7 +39,8 @@ impl Run {
     /// The start of a run.
     pub fn new(options: &Options) -> Run {
         let (mut world, mut clients) = (World::new(options), Clients::default());
-        let (plan, losses) = (world.plan.clone(), Losses::new(options.seed, options.lie));
+        let plan = world.plan.clone();
+        let losses = Losses::new(options.seed, options.lie, &plan);
         for node in 0..world.hosts.len() {
             world.events.push(0, Event::Start { node });
         }
@@ -71,8 +75,30 @@ impl Run {
             world.events.push(0, Event::Bucket(BucketStep::Tick));
             world.after(tiers.outage_every, Event::Bucket(BucketStep::Outage));
         }
+        if plan.lasting.is_on() {
+            clients.begin_lasting(&mut world);
+        }
+        for (is_on, fault) in [
+            (plan.lasting.links && plan.is_cluster(), Fault::Links),
+            (plan.lasting.clocks, Fault::Clock),
+            (plan.lasting.writes, Fault::Write),
+        ] {
+            if is_on {
+                world
+                    .events
+                    .push(world.random.between(3 * SECOND, 15 * SECOND), Event::Fault(fault));
+            }
+        }
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
-        Run { world, network, clients, losses, backup, seed: options.seed }
+        Run {
+            world,
+            network,
+            clients,
+            losses,
+            writes: Writes::default(),
+            backup,
+            seed: options.seed,
+        }
     }
 
     /// Runs until everything was checked.
@@ -158,6 +184,9 @@ impl Run {
             Fault::Pause => world.pause_node(),
             Fault::Cut => self.network.cut(world),
             Fault::Rack => self.lose_rack()?,
+            Fault::Links => self.switch_links()?,
+            Fault::Clock => self.switch_clock()?,
+            Fault::Write => self.writes.strike(world),
             Fault::Disconnect => self.clients.disconnect_someone(world),
             Fault::Wipe => {
                 let Some(node) = world.choose_wiped() else { return Ok(()) };

@@ -85,6 +85,7 @@ impl Run {
 
     fn end_life(&mut self, node: usize, clean: bool) -> Result<(), String> {
         let world = &mut self.world;
+        world.upset(world.now);
         let host = &mut world.hosts[node];
         host.node = None;
         host.life += 1;
@@ -157,6 +158,7 @@ impl Run {
             started => started?,
         };
         host.node = Some(process);
+        world.upset(world.now);
         world.trace.event(world.now, &[53, node as u64, u64::from(shards)], || {
             format!("node {node} starts with {shards} shards")
         });

@@ -30,6 +30,7 @@ impl Run {
             return Ok(());
         }
         let life = host.life;
+        host.compare_catalog(shard, world.checks.consensus.placement.version(), world.now);
         let Some(process) = &mut host.node else { return Ok(()) };
         let running = &mut process.shards[usize::from(shard)];
         running.turn_scheduled = false;
@@ -131,7 +132,8 @@ impl Run {
                 let is_shorter =
                     world.hosts[node].was_overwritten && line.contains("was on disk up to");
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
-                    || world.names_removed_object(&line);
+                    || world.names_removed_object(&line)
+                    || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();
                 consensus::alarm(node, &line, has_lost || is_shorter)?;
             }
             Output::Bucket(request) => world.ask_bucket(place, *request)?,
@@ -180,7 +182,7 @@ impl Run {
             self.network.close_link(world, place, connection);
             return Ok(());
         };
-        found.may_be_closed |= !serves;
+        found.may_be_closed |= !serves || world.now < world.hosts[place.node].outdated_until;
         responses::closed(found)?;
         found.closing = true;
         let at = found.last_response_at.max(world.now) + 1;

@@ -21,7 +21,8 @@ const COUNT_AT: usize = 57;
 impl World {
     /// Falsifies a job before its first step.
     pub(super) fn bend_job(&self, node: usize, job: &mut Job) {
-        match (self.lie, &mut job.task) {
+        let stops = self.lie == Lie::StopsAtDamage && self.hosts[node].has_rotten(job.group);
+        match (if stops { Lie::NeverSettles } else { self.lie }, &mut job.task) {
             (Lie::LeavesRunOut, Task::Settle(task)) => {
                 task.settlers.iter_mut().for_each(|settler| settler.copy_from.0 += LEFT_OUT);
             }

@@ -29,7 +29,7 @@ use crate::base::{
 use crate::checkers::{Checker, Checks, liveness};
 use crate::disk::Disk;
 use crate::kafka::{Connection, Topics};
-use crate::machine::{Host, access, holds, node_ids};
+use crate::machine::{Host, access, holds, node_ids, true_wallclock};
 use crate::world::bucket::Bucket;
 use crate::world::membership::Operations;
 use crate::world::releases::Releases;
@@ -98,32 +98,7 @@ impl World {
     /// The start of a run.
     pub fn new(options: &Options) -> World {
         let mut random = Random::new(options.seed);
-        let mut plan = Plan::new(&mut random, options.nodes);
-        plan.secured = access::is_secured(options);
-        // Other runs would only cost time in the search for a planted bug of dense files.
-        let must_dwell =
-            options.lie != Lie::Honest || options.transactions || options.queues || options.mirror;
-        let must_dwell = must_dwell || options.bucket && random.chance(85);
-        if options.settles && (must_dwell || options.bucket || random.chance(80)) {
-            plan.settles(&mut random, must_dwell);
-        }
-        if options.transactions {
-            plan.transacts(&mut random);
-        }
-        if options.queues {
-            plan.queues(&mut random);
-        }
-        if options.racks {
-            plan.in_racks(&mut random);
-        }
-        if options.small_steps {
-            plan.step_items = random.pick(&[1, 1, 3]);
-        }
-        plan.may_keep(options.seed);
-        if options.bucket {
-            plan.with_bucket(&mut random);
-        }
-        plan.provoke(options.lie);
+        let plan = new_plan(options, &mut random);
         let mut trace = Trace::new(options.print);
         let seed = options.seed;
         trace.event(0, &[seed], || format!("seed {seed}: {plan:?}"));
@@ -204,6 +179,21 @@ impl World {
         self.hosts[node].clocks(self.now)
     }
 
+    /// The wall clock of a client beside this node. It has the node's small steps only.
+    pub fn timestamp(&self, node: usize) -> i64 {
+        true_wallclock(self.now) + self.hosts[node].wallclock_ahead
+    }
+
+    /// The faults change now, or a brief one goes on until then.
+    pub fn upset(&mut self, until: u64) {
+        self.checks.upset_until = self.checks.upset_until.max(until);
+    }
+
+    /// Whether any link is down for long.
+    pub fn has_links_down(&self) -> bool {
+        self.hosts.iter().any(|host| !host.unheard.is_empty())
+    }
+
     /// Whether there are several nodes.
     pub fn is_cluster(&self) -> bool {
         self.plan.is_cluster()
@@ -242,9 +232,43 @@ impl World {
     }
 }
 
+fn new_plan(options: &Options, random: &mut Random) -> Plan {
+    let mut plan = Plan::new(random, options.nodes);
+    plan.secured = access::is_secured(options);
+    // Other runs would only cost time in the search for a planted bug of dense files.
+    let must_dwell =
+        options.lie != Lie::Honest || options.transactions || options.queues || options.mirror;
+    let must_dwell = must_dwell || options.lasting.is_on() || options.bucket && random.chance(85);
+    if options.settles && (must_dwell || options.bucket || random.chance(80)) {
+        plan.settles(random, must_dwell);
+    }
+    if options.transactions {
+        plan.transacts(random);
+    }
+    if options.queues {
+        plan.queues(random);
+    }
+    if options.racks {
+        plan.in_racks(random);
+    }
+    if options.small_steps {
+        plan.step_items = random.pick(&[1, 1, 3]);
+    }
+    plan.may_keep(options.seed);
+    if options.bucket {
+        plan.with_bucket(random);
+    }
+    if options.lasting.is_on() {
+        plan.with_lasting(options.lasting, random);
+    }
+    plan.provoke(options.lie);
+    plan
+}
+
 fn new_host(plan: &Plan, node: usize, lie: Lie, random: &mut Random) -> Host {
     let groups = (0..plan.groups).filter(|group| holds(plan, node, RaftGroupId(*group)));
-    let disk = Disk::new(plan.segment_bytes, groups, lie);
+    let mut disk = Disk::new(plan.segment_bytes, groups, lie);
+    disk.remembers_replaced = plan.lasting.writes;
     if plan.nodes == 1 {
         return Host::new(disk, plan.shards, 0, 1_000_000);
     }

@@ -171,6 +171,10 @@ impl World {
         if host.rotten.len() < before {
             // Requests that wait for the damaged data will soon be answered.
             host.repaired_at = self.now;
+            if !self.is_cluster() {
+                // The records of the damaged entries are missing among the settled ones.
+                self.checker().hurt(node, group);
+            }
         }
         self.checks.consensus.removed(node, group, gone);
     }

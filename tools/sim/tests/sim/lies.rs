@@ -382,7 +382,7 @@ mod packs {
 
     #[test]
     fn counting_bytes_twice() {
-        breaks(bucket(1), Lie::CountsBytesTwice, 2, "bytes from");
+        breaks(bucket(1), Lie::CountsBytesTwice, 2, "retention_bytes: Some");
     }
 
     #[test]

@@ -194,7 +194,7 @@ impl Transactor {
         let producer = Producer { id, epoch, base_sequence: *sequence };
         *sequence += count as i32;
         world.checks.transactions.writes(partition, producer);
-        let timestamp = world.clocks(0).wallclock.0;
+        let timestamp = world.timestamp(0);
         let random = &mut world.random;
         let records = if world.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some()) {
             // Old keys go out of use, so that their last values and tombstones get old.

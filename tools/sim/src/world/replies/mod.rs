@@ -60,6 +60,7 @@ impl World {
             || shard.ready_at >= arrived
             || host.paused_until >= arrived && host.paused_until > 0
             || connection.paused
+            || connection.closing
             || connection.paused_at >= arrived
             || reads && (shard.reads > 0 || shard.last_read_at >= arrived)
             || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
@@ -114,9 +115,11 @@ impl World {
                 }
                 Ok(Reply::Done)
             }
-            What::Configure | What::ChangePolicy => self.altered(asked, &response(version, frame)?),
+            What::Configure | What::Promote | What::ChangePolicy { .. } => {
+                self.altered(asked, &response(version, frame)?)
+            }
             What::Change(change) => self.changed(change, frame),
-            What::Access | What::Subscribe => Ok(Reply::Frame(frame.clone())),
+            What::Access | What::Subscribe | What::Reuse => Ok(Reply::Frame(frame.clone())),
             What::Share(ask) => self.read_share_reply(asked, ask, frame),
             What::Transaction(question) => {
                 self.read_transaction_reply(asked, question, frame, is_awaited)
@@ -142,7 +145,13 @@ impl World {
             // The shard's catalog may not have the topic yet, or the newest level.
             let mut allowed = vec![ErrorCode::UNKNOWN_TOPIC_OR_PARTITION];
             allowed.extend(self.releases.may_rise().then_some(ErrorCode::INVALID_CONFIG));
-            self.is_made(asked, code, &allowed)?;
+            if self.is_made(asked, code, &allowed)?
+                && let What::ChangePolicy { name, number } = &asked.what
+            {
+                self.topics.named(name).policies.confirm(*number, asked.sent_at, self.now);
+                self.report.lasting.policies += 1;
+                return Ok(Reply::Told { code: ErrorCode::NONE });
+            }
         }
         Ok(Reply::Done)
     }
@@ -216,6 +225,7 @@ impl World {
         }
         let level = AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable);
         let mut outcomes = Vec::new();
+        let is_clock_behind = self.hosts[asked.place.node].clock_behind_until > asked.sent_at;
         for batch in batches {
             let (code, offset) =
                 self.stored(asked, batch, level.unwrap_or(AckLevel::Durable), response)?;
@@ -226,6 +236,7 @@ impl World {
                 // Only a producer that got no response for an earlier batch gets this error.
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {}
                 ErrorCode::INVALID_RECORD if lacks_keys => {}
+                ErrorCode::INVALID_TIMESTAMP if is_clock_behind => {}
                 ErrorCode::KAFKA_STORAGE_ERROR if self.lacks_space(asked.place.node) => {}
                 _ => self.allowed(asked, &batch.partition.0, code)?,
             }

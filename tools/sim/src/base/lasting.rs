@@ -1,0 +1,47 @@
+//! The kinds of faults that last.
+
+use std::fmt;
+use std::str::FromStr;
+
+const NAMES: [&str; 4] = ["links", "clocks", "sectors", "writes"];
+
+/// Which of them a run has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lasting {
+    /// Any set of links between nodes is down, also in one direction.
+    pub links: bool,
+    /// A wall clock is days off.
+    pub clocks: bool,
+    /// A sector can't be read until it is written again.
+    pub sectors: bool,
+    /// A write is lost or misdirected, or a segment is an older copy.
+    pub writes: bool,
+}
+
+impl Lasting {
+    /// Whether there is any. Then settings change, too, and a topic's name is used again.
+    pub fn is_on(self) -> bool {
+        self != Lasting::default()
+    }
+}
+
+impl FromStr for Lasting {
+    type Err = String;
+
+    fn from_str(list: &str) -> Result<Lasting, String> {
+        if let Some(kind) = list.split(',').find(|kind| !NAMES.contains(kind)) {
+            return Err(format!("'{kind}' is no lasting fault: choose from {}", NAMES.join(",")));
+        }
+        let [links, clocks, sectors, writes] =
+            NAMES.map(|name| list.split(',').any(|kind| kind == name));
+        Ok(Lasting { links, clocks, sectors, writes })
+    }
+}
+
+impl fmt::Display for Lasting {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kinds = [self.links, self.clocks, self.sectors, self.writes].into_iter().zip(NAMES);
+        let names = kinds.filter_map(|(is_on, name)| is_on.then_some(name));
+        out.write_str(&Vec::from_iter(names).join(","))
+    }
+}

@@ -1,0 +1,124 @@
+//! Checks what clients get while a fault lasts:
+//!
+//! - A partition takes a durable record within [`PROGRESS`] while one of its replicas reaches a
+//!   majority of its group.
+//! - A node acknowledges no durable record into a topic that was deleted [`STEP_BACK`] ago, if it
+//!   reaches a node that knows of that.
+//!
+//! Both times count from when the faults last changed, since each change may cost an election.
+
+use crate::base::{PartitionId, SECOND};
+use crate::checkers::{Checker, liveness};
+use crate::kafka::Topic;
+use crate::machine::Host;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
+
+/// How long a node may act on a catalog that is out of date.
+const STEP_BACK: u64 = 10 * SECOND;
+/// That time, and as much again for an election and for the client to find the leader.
+const PROGRESS: u64 = 2 * STEP_BACK;
+
+/// A durable record that a node has acknowledged for a topic's name.
+#[derive(Clone, Copy, Debug)]
+pub struct Taken {
+    pub node: usize,
+    pub partition: i32,
+    pub offset: i64,
+    /// The checksum of its value.
+    pub value: Option<u32>,
+    pub sent_at: u64,
+}
+
+impl Checker<'_> {
+    /// The time from which there are only faults that last, and always the same ones.
+    fn steady_since(&self) -> u64 {
+        self.hosts.iter().map(Host::troubled_until).fold(self.checks.upset_until, u64::max)
+    }
+
+    /// Whether two nodes run, and hear each other.
+    fn are_linked(&self, one: usize, other: usize) -> bool {
+        let hears = |host: &Host, from| host.is_up() && !host.unheard.contains(&from);
+        hears(&self.hosts[one], other) && hears(&self.hosts[other], one)
+    }
+
+    /// The newest catalog among a node and those that it reaches.
+    fn newest_catalog_near(&self, node: usize) -> Option<u64> {
+        let near = (0..self.hosts.len()).filter(|other| self.are_linked(node, *other));
+        near.filter_map(|other| self.hosts[other].catalog_version()).max()
+    }
+
+    /// Whether a node and those that it reaches are a majority of intact replicas.
+    fn reaches_majority(&self, node: usize, group: RaftGroupId) -> bool {
+        let Some(layout) = self.checks.consensus.layouts().last() else { return false };
+        let counts = |other: usize| {
+            let host = &self.hosts[other];
+            self.are_linked(node, other)
+                && !host.is_damaged()
+                && host.held(group).is_some_and(|replica| !replica.is_filling())
+        };
+        let holders = layout.holders(group);
+        let reached = holders.iter().filter(|holder| counts(holder.0 as usize));
+        counts(node) && 2 * reached.count() > holders.len()
+    }
+
+    /// Whether a partition must take records. Among more than three nodes, the majority of its
+    /// group may be a minority of group 0. Such a replica can't get a catalog. So it must already
+    /// serve, know the topic, and hear of no newer catalog.
+    pub fn owes_progress(&self, partition: &PartitionId) -> bool {
+        let consensus = &self.checks.consensus;
+        let Some(group) = consensus.group_of(partition) else { return false };
+        let key = consensus.placement.keys[partition];
+        self.hosts.iter().enumerate().any(|(node, host)| {
+            let has_catalog = host.is_ready()
+                && host.running().all(|running| running.shard.catalog().partition(key).is_some())
+                && host.catalog_version() == self.newest_catalog_near(node);
+            self.reaches_majority(node, RaftGroupId(group))
+                && (has_catalog || self.reaches_majority(node, CATALOG_GROUP))
+        })
+    }
+
+    /// A partition has owed progress since this time, and a client has tried in vain.
+    pub fn check_progress(&self, partition: &PartitionId, since: u64) -> Result<(), String> {
+        if self.now <= since.max(self.steady_since()) + PROGRESS {
+            return Ok(());
+        }
+        Err(format!(
+            "service: partition {} of {} in group {:?} takes no record for {} s; {}\n{}",
+            partition.1,
+            self.topics.name(partition),
+            self.checks.consensus.group_of(partition),
+            PROGRESS / SECOND,
+            self.lasting_faults(),
+            liveness::state(self.hosts)
+        ))
+    }
+
+    /// Checks an acknowledgement against all topics that have had its name.
+    pub fn check_taken(&self, taken: Taken) -> Result<(), String> {
+        let consensus = &self.checks.consensus;
+        let late_for = |topic: &Topic| {
+            let deleted_at = topic.deleted_at?;
+            let key = consensus.placement.keys.get(&(topic.id?, taken.partition))?;
+            let record = consensus.ledger.history(*key)?.records.get(taken.offset as usize)?;
+            let is_late = taken.sent_at > deleted_at.max(self.steady_since()) + STEP_BACK
+                && self.newest_catalog_near(taken.node)? >= topic.deleted_by_version;
+            (is_late && record.value == taken.value).then_some(deleted_at)
+        };
+        let Some(deleted_at) = self.topics.reused.iter().find_map(late_for) else { return Ok(()) };
+        Err(format!(
+            "service: {taken:?} is acknowledged into a topic that was deleted at {:.3} s; {}",
+            deleted_at as f64 / SECOND as f64,
+            self.lasting_faults()
+        ))
+    }
+
+    fn lasting_faults(&self) -> String {
+        format!(
+            "by node, the unheard nodes are {:?}, the clocks are off by {:?} ms, and the catalogs \
+             have the versions {:?}",
+            Vec::from_iter(self.hosts.iter().map(|host| &host.unheard)),
+            Vec::from_iter(self.hosts.iter().map(|host| host.clock_off)),
+            Vec::from_iter(self.hosts.iter().map(Host::catalog_version))
+        )
+    }
+}

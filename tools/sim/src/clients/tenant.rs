@@ -1,0 +1,190 @@
+//! Creates and deletes a topic of the same name again and again, each time with another retention.
+//! It writes to that name all the time, wherever any node has last seen a leader.
+//!
+//! Other clients leave these topics alone, because a request by name may reach any of them.
+
+use bytes::Bytes;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::{
+    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, MetadataRequest,
+    MetadataResponse, ProduceResponse,
+};
+use uuid::Uuid;
+
+use crate::base::{Lie, MS, Place, SECOND};
+use crate::checkers::service::Taken;
+use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::{Fetch, lone_record, new_topic, produce_request};
+use crate::kafka::{Policies, Policy, RecordId, Reply, Topic, What, response, wire};
+use crate::world::World;
+use hutong_protocol::kafka::error_code::ErrorCode;
+
+const NAME: &str = "reused";
+const PARTITIONS: usize = 3;
+/// Its number as a producer.
+const PRODUCER: u32 = 900_001;
+const TIMEOUT_MS: i32 = 1000;
+/// How long it waits for a response.
+const PATIENCE: u64 = 2 * SECOND;
+/// This version names a topic by its id.
+const FETCH: Fetch = Fetch { version: 13, wait_ms: 0, bytes_max: 5000, committed: false, rack: "" };
+
+/// The client that uses a name again.
+#[derive(Debug, Default)]
+pub struct Tenant {
+    /// The topic that seems to have the name.
+    current: Option<[u8; 16]>,
+    leaders: [Place; PARTITIONS],
+    /// When it next creates or deletes the topic.
+    changes_at: u64,
+    asked: Option<Request>,
+    answer: Option<Bytes>,
+    sent_at: u64,
+    sequence: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Request {
+    Create(Policy),
+    Delete([u8; 16]),
+    Metadata,
+    Produce(Taken),
+}
+
+/// The topic with this id. Without a confirmed creation, its policy is unknown, so its records may
+/// vanish.
+fn topic(world: &mut World, id: [u8; 16]) -> &mut Topic {
+    let all = &mut world.topics.reused;
+    let at = all.iter().position(|topic| topic.id == Some(id)).unwrap_or(all.len());
+    if at == all.len() {
+        all.push(Topic { name: NAME.into(), id: Some(id), doomed: true, ..Topic::default() });
+    }
+    &mut all[at]
+}
+
+impl Tenant {
+    fn change(&mut self, world: &mut World, connection: u64) -> Option<Request> {
+        let Some(id) = self.current else {
+            let retention_ms = world.topics.reused.len().is_multiple_of(2).then_some(1000);
+            let policy = Policy { retention_ms, ..Policy::default() };
+            let request = new_topic(NAME, PARTITIONS as i32, &policy.settings(), TIMEOUT_MS);
+            world.ask(connection, 7, What::Reuse, None, &request);
+            return Some(Request::Create(policy));
+        };
+        topic(world, id).doomed = true;
+        world.checks.forget(&id);
+        if world.lie == Lie::MissesDeletion {
+            self.deleted(world, id);
+            return None;
+        }
+        let state = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes(id));
+        let request =
+            DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TIMEOUT_MS);
+        world.ask(connection, 6, What::Reuse, None, &request);
+        Some(Request::Delete(id))
+    }
+
+    fn deleted(&mut self, world: &mut World, id: [u8; 16]) {
+        let (now, version) = (world.now, world.checks.consensus.placement.version());
+        let topic = topic(world, id);
+        (topic.deleted_at, topic.deleted_by_version) = (Some(now), version);
+        (self.current, self.changes_at) = (None, now + world.random.pick(&[0, 0, 12 * SECOND]));
+    }
+
+    fn ask(&mut self, world: &mut World, link: &mut Link) -> Option<Request> {
+        if world.now >= self.changes_at && world.random.chance(50) {
+            let connection = link.roam(world, 100)?;
+            return self.change(world, connection);
+        }
+        if world.random.chance(20) {
+            let connection = link.roam(world, 100)?;
+            let request = MetadataRequest::default().with_topics(None);
+            world.ask(connection, 12, What::Reuse, None, &request);
+            return Some(Request::Metadata);
+        }
+        let partition = world.random.below(PARTITIONS as u64) as i32;
+        let place = self.leaders[partition as usize];
+        let connection = link.follow(world, place)?;
+        if let Some(id) = self.current.filter(|_| world.random.chance(20)) {
+            FETCH.send(world, connection, &[((id, partition), 0)], None);
+            return None;
+        }
+        self.sequence += 1;
+        let record = RecordId { producer: PRODUCER, sequence: self.sequence };
+        let batch = lone_record(world, ([0; 16], partition), record);
+        let value = wire::stored(&batch.records).expect("it was just built")[0].value;
+        let request = produce_request(NAME, &[batch]).with_acks(-1).with_timeout_ms(TIMEOUT_MS);
+        world.ask(connection, 9, What::Reuse, None, &request);
+        let (node, sent_at) = (place.node, world.now);
+        Some(Request::Produce(Taken { node, partition, offset: -1, value, sent_at }))
+    }
+
+    fn read(&mut self, world: &mut World, asked: Request, frame: &Bytes) -> Result<(), String> {
+        match asked {
+            Request::Create(policy) => {
+                let created: CreateTopicsResponse = response(7, frame)?;
+                if let Some(made) = created.topics.iter().find(|topic| topic.error_code == 0) {
+                    let id = *made.topic_id.as_bytes();
+                    world.report.lasting.reuses += u64::from(!world.topics.reused.is_empty());
+                    if policy.has_retention() {
+                        world.checks.visibility.retains(id);
+                    }
+                    let topic = topic(world, id);
+                    (topic.policies, topic.doomed) = (Policies::new(policy), false);
+                    self.current = Some(id);
+                    self.changes_at = world.now + world.random.between(5, 20) * SECOND;
+                }
+            }
+            Request::Delete(id) => {
+                let deleted: DeleteTopicsResponse = response(6, frame)?;
+                match deleted.responses.first().map(|topic| ErrorCode(topic.error_code)) {
+                    Some(ErrorCode::NONE) => self.deleted(world, id),
+                    _ => self.current = None,
+                }
+            }
+            Request::Metadata => self.described(world, &response(12, frame)?),
+            Request::Produce(taken) => {
+                let produced: ProduceResponse = response(9, frame)?;
+                let parts = produced.responses.iter().flat_map(|topic| &topic.partition_responses);
+                for part in parts.filter(|part| part.error_code == 0) {
+                    world.checker().check_taken(Taken { offset: part.base_offset, ..taken })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn described(&mut self, world: &mut World, response: &MetadataResponse) {
+        let mut all = response.topics.iter();
+        let found = all.find(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == NAME));
+        let Some(found) = found else { return };
+        let id = *found.topic_id.as_bytes();
+        if topic(world, id).deleted_at.is_none() {
+            self.current.get_or_insert(id);
+        }
+        for part in found.partitions.iter().filter(|part| part.leader_id.0 >= 0) {
+            self.leaders[part.partition_index as usize] = Place::of_broker(part.leader_id.0);
+        }
+    }
+}
+
+impl Behaviour for Tenant {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        if !world.is_loaded() {
+            return Ok(None);
+        }
+        if !link.waits_until(world, self.sent_at + PATIENCE) {
+            if let Some((asked, frame)) = self.asked.zip(self.answer.take()) {
+                self.read(world, asked, &frame)?;
+            }
+            (self.asked, self.sent_at) = (self.ask(world, link), world.now);
+        }
+        Ok(Some(200 * MS))
+    }
+
+    fn told(&mut self, _: &mut World, reply: Reply) {
+        if let Reply::Frame(frame) = reply {
+            self.answer = Some(frame);
+        }
+    }
+}
