@@ -17,18 +17,19 @@ impl Checker<'_> {
     pub fn check_retention(&mut self) -> Result<(), String> {
         while let Some((key, offsets)) = self.checks.consensus.ledger.deleted.pop() {
             let Some((topic, history)) = self.history(key) else { continue };
-            // A node has to guess the age of the records that it has lost.
-            let has_lost =
-                self.report.counts.rotten + self.report.dense.rotten + self.report.dense.lost > 0;
-            if has_lost {
-                continue;
-            }
             let partition = &self.checks.consensus.placement.ids[&key];
             let first = offsets.start.max(self.checks.visibility.deletable(partition));
             let left = history.bytes_from(offsets.end);
             let passed = history.records.get(first as usize..offsets.end as usize);
+            // A node that has lost settled records only knows that they are no younger than
+            // later ones.
+            let group = self.checks.consensus.group_of(partition);
+            let may_guess =
+                self.checks.compaction.repaired.iter().any(|(_, of)| Some(of.0) == group);
+            let mut born = i64::MAX;
             for record in passed.into_iter().flatten().rev() {
-                let (written_at, born) = (history.written_at(record), history.born(record));
+                born = history.born(record).min(if may_guess { born } else { i64::MAX });
+                let written_at = history.written_at(record);
                 let policies = || topic.policies.between(written_at, self.now);
                 let may_go = policies().any(|(policy, until)| {
                     let age = true_wallclock(until) + self.clock_slack_ms() - born;
