@@ -29,6 +29,7 @@ impl Disk {
             _ => false,
         };
         if is_full && needs_space {
+            self.has_refused = true;
             return self.report(&operation, Err(IoFailure::NoSpace));
         }
         self.carry_out(&operation);

@@ -207,6 +207,7 @@ impl Storage for JobDisk<'_> {
         assert!(!exists, "contract: dense file {file} of group {group} is made twice");
         dense.bad.remove(&name);
         if self.is_full && !frees_space {
+            self.disk.has_refused = true;
             return Err(IoFailure::NoSpace);
         }
         dense.unfinished.insert(name, (Vec::with_capacity(bytes as usize), frees_space));

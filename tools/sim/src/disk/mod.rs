@@ -47,6 +47,8 @@ pub struct Disk {
     /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
     /// may take it.
     pub has_room_for_checkpoints: bool,
+    /// Whether it has ever refused anything for lack of space.
+    pub has_refused: bool,
     /// Whether it keeps the entries that are overwritten, so that they can come back.
     pub remembers_replaced: bool,
     /// The nodes of the cluster, as this node last stored them.

@@ -82,13 +82,15 @@ impl World {
         }
         // An audit writes new records.
         let is_audited = matches!(self.phase, Phase::Auditing { .. });
+        // A queue may need room in any group, for its dead letters.
+        let lacks_space =
+            self.hosts.iter().any(|host| host.full_until > self.now && host.disk.has_refused);
         let is_asleep = self.lie == Lie::LosesWakeUp && !self.is_loaded();
         if (is_asleep || self.now > asked.sent_at + TURN)
             && ask.wait >= LONG_POLL
             && ask.records > 0
             && !is_audited
-            // The disks are still kept full then, and no queue moves on a full disk.
-            && self.phase != Phase::Emptying
+            && !lacks_space
         {
             let healed_at = self.healed_at;
             self.checker().waited(asked, ask, healed_at)?;
