@@ -173,9 +173,11 @@ impl World {
         let host = &self.hosts[node];
         // The node may still wait for a segment that it has asked for again.
         let until = host.full_last.max(host.stalled_until).max(host.slow_until);
+        let has_report = self.hosts.iter().any(|other| other.disk.has_refused);
         host.full_since_start && self.now < until + FULL_AFTERMATH
             || self.may_seem_full()
-            || host.reads_reports_at.is_some_and(|at| self.now < at + REPORT_AFTERMATH)
+            || has_report
+                && host.reads_reports_at.is_some_and(|at| self.now < at + REPORT_AFTERMATH)
     }
 
     /// Whether the running nodes of a cluster may take the disk of one of them for full.
