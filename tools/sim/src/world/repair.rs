@@ -122,8 +122,9 @@ impl World {
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let page = MemoryPage::from(bytes.clone());
-            host.was_overwritten |=
-                self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
+            if self.checks.consensus.repaired_at_start(node, group, *position, &page)? {
+                host.overwritten.insert(group);
+            }
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }
         Ok(outcome)
