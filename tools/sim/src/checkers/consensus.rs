@@ -159,7 +159,8 @@ impl Consensus {
         *compared = (*compared).min(at as u64);
     }
 
-    /// A node writes a damaged entry again.
+    /// A node writes a damaged entry again. A journal that waits for a snapshot still counts
+    /// until its removal begins, because a crash before that leaves it in use.
     ///
     /// # Errors
     /// If the entry wasn't on the node's disk, or if it differs from the one that was there.
