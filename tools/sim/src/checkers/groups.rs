@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{PartitionId, name};
-use crate::kafka::Speaker;
+use crate::kafka::{BOTH, Speaker};
 use hutong_core::coordinator::modern::ModernState;
 use hutong_core::coordinator::{Store, StoredGroup};
 
@@ -260,7 +260,7 @@ impl Groups {
             let is_modern = stored.modern().is_some();
             if is_modern || self.members.contains_key(group) {
                 let known = self.members.entry(group.clone()).or_default();
-                forget_the_gone(given, stored, known);
+                forget_the_gone(given, stored, known, group.starts_with(BOTH));
             }
             let before = self.is_modern.insert(group.clone(), is_modern);
             self.switches += u64::from(before.is_some_and(|before| before != is_modern));
@@ -370,12 +370,18 @@ impl Groups {
 /// Members that have left own nothing. If only classic members are left, epochs that only the
 /// others knew can be used again. That may last only until the next member joins, so it can't be
 /// seen from outside. Nor can it be seen whether a static member with a new id had left before.
-fn forget_the_gone(given: &mut Generations, stored: &StoredGroup, known: &mut Vec<String>) {
+/// That only matters in a group that `switches` its protocol, since no other uses an epoch again.
+fn forget_the_gone(
+    given: &mut Generations,
+    stored: &StoredGroup,
+    known: &mut Vec<String>,
+    switches: bool,
+) {
     let ids = || members(stored).map(|(id, _)| id);
     if known.iter().eq(ids()) {
         return;
     }
-    let stayed = |id: &str| known.is_empty() || known.iter().any(|it| it == id);
+    let stayed = |id: &str| !switches || known.is_empty() || known.iter().any(|it| it == id);
     let owners: BTreeSet<&str> =
         members(stored).filter_map(|(id, owner)| stayed(id).then_some(owner)).collect();
     *known = ids().map(str::to_owned).collect();
