@@ -4,7 +4,7 @@
 //! The search trusts no directory and no entry. It tries each byte as the beginning of a batch.
 
 use crate::checkers::Checker;
-use crate::kafka::{Record, Role, wire};
+use crate::kafka::{Record, wire};
 use crate::machine::{Replica, replicas};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::position::Offset;
@@ -53,15 +53,6 @@ impl Checker<'_> {
             }
         }
         removed.retain(|record| record.value.is_some());
-        // A transaction may write equal records to two partitions, of which one still keeps its.
-        for (key, blocks) in manifest.partitions() {
-            let dense = &self.hosts[node].disk.dense;
-            for batches in blocks.iter().filter_map(|it| dense.batches(group.log.id, key, it)) {
-                let mut kept = wire::stored(&batches).unwrap_or_default();
-                kept.retain(|it| it.role == Role::Transactional && it.key.is_some());
-                removed.retain(|record| !kept.contains(record));
-            }
-        }
         removed
     }
 }

@@ -94,9 +94,10 @@ impl Checker<'_> {
         // damage is only over once the node itself knows that nobody can ask for the block.
         let known = partition.log_start();
         let blocks = group.log.settled.manifest.blocks_from(key, known).iter();
+        let packed = group.log.settled.packed.end(key).min(self.checks.packs.end(key));
         let is_gone = |block: &&Block| match reads_blocks {
             // Nobody repairs a block whose records are in the bucket.
-            true if block.next <= group.log.settled.packed.end(key) => false,
+            true if block.next <= packed => false,
             true => dense.batches(group.log.id, key, block).is_none(),
             false => !dense.files.contains_key(&(group.log.id, block.file)),
         };

@@ -199,8 +199,9 @@ impl Transactor {
         let records = if world.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some()) {
             // Old keys go out of use, so that their last values and tombstones get old.
             let key = |_| ((world.now / SECOND + random.below(6)) as u32).to_be_bytes();
-            let (keys, value): (Vec<_>, _) =
-                ((0..count).map(key).collect(), first.producer.to_be_bytes());
+            let keys = Vec::from_iter((0..count).map(key));
+            // No two batches have the same value, so that a search of a disk can tell them apart.
+            let value = (first.producer << 10 ^ first.sequence as u32).to_be_bytes();
             let records = keys.iter().map(|key| NewRecord {
                 key: Some(key),
                 value: random.chance(75).then_some(&value),
