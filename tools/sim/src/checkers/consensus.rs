@@ -392,6 +392,12 @@ impl Consensus {
         self.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, it)| it.1)
     }
 
+    /// Whether a node has led a partition's group in any term.
+    pub fn has_ever_led(&self, node: usize, partition: &PartitionId) -> bool {
+        let group = self.group_of(partition);
+        self.leaders.iter().any(|((of, _), (leader, _))| Some(*of) == group && *leader == node)
+    }
+
     /// Whether a node has been the only leader of a group since this time.
     pub fn led_since(&self, node: usize, group: u32, since: u64) -> bool {
         let mut terms = self.leaders.range((group, 0)..=(group, u64::MAX)).rev();

@@ -391,8 +391,10 @@ impl World {
         let from = asked.place.node;
         let is_astray = match to == from {
             true => place == asked.place,
+            false if self.plan.rack_of(to) == rack => false,
             false => {
-                self.plan.rack_of(to) != rack && self.has_led_since(from, partition, asked.sent_at)
+                self.has_led_since(from, partition, asked.sent_at)
+                    || !self.checks.consensus.has_ever_led(to, partition)
             }
         };
         if rack.is_empty() || is_astray || has_records || part.error_code != 0 {
