@@ -1,8 +1,7 @@
 //! Bits that flip on a disk long after they were written, and sectors that become unreadable.
 //!
 //! An entry that is damaged on a majority of its nodes is lost, and nothing is promised for it. So
-//! no entry is ever damaged on a majority. A block of a kept segment has one seal for the runs of
-//! many entries. So while a member lacks an entry, damage in its whole segment counts as its own.
+//! no entry is ever damaged on a majority.
 //!
 //! There is a second limit. A starting node must read all entries after its last checkpoint. If one
 //! of them is damaged and perhaps no other node has it, the start needs a leader among the other
@@ -86,14 +85,7 @@ impl World {
             // This node may have the only other copy of what is lost there.
             return false;
         }
-        let has_it = others.clone().filter(|host| host.disk.entry(group, position).is_some());
-        // A member with a full disk may give up its journal for a snapshot.
-        let has_it = has_it.filter(|host| host.full_until <= self.now);
-        let is_rare = self.plan.settling.is_on() && has_it.count() + 1 < copies;
-        let place = |at: Position| if is_rare { at.0 / self.plan.segment_bytes } else { at.0 };
-        let is_same =
-            |it: &(RaftGroupId, Position)| (it.0, place(it.1)) == (group, place(position));
-        let same = others.clone().filter(|host| host.rotten.iter().any(is_same)).count();
+        let same = others.clone().filter(|host| host.rotten.contains(&(group, position))).count();
         let may_lack = self.plan.trims() || !self.checks.consensus.is_committed(group, position);
         let waits = may_lack && is_read_at_start(&self.hosts[node], group, position);
         let is_alone = others.filter(|host| needs_others(host)).count() < minority;
