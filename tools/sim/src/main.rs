@@ -31,7 +31,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --bucket      move the old records of uncompacted topics to a bucket that has faults
   --lasting KINDS
                 add faults that last, and change the settings of topics meanwhile. KINDS is
-                any part of the list links,clocks,sectors,writes
+                any part of the list links,one-link,clocks,sectors,writes
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 

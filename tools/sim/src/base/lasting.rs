@@ -3,13 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-const NAMES: [&str; 4] = ["links", "clocks", "sectors", "writes"];
+const NAMES: [&str; 5] = ["links", "one-link", "clocks", "sectors", "writes"];
 
 /// Which of them a run has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lasting {
     /// Any set of links between nodes is down, also in one direction.
     pub links: bool,
+    /// The same for a single link at a time.
+    pub one_link: bool,
     /// A wall clock is days off.
     pub clocks: bool,
     /// A sector can't be read until it is written again.
@@ -19,6 +21,11 @@ pub struct Lasting {
 }
 
 impl Lasting {
+    /// Whether links go down.
+    pub fn cuts_links(self) -> bool {
+        self.links || self.one_link
+    }
+
     /// Whether there is any. Then settings change, too, and a topic's name is used again.
     pub fn is_on(self) -> bool {
         self != Lasting::default()
@@ -32,15 +39,17 @@ impl FromStr for Lasting {
         if let Some(kind) = list.split(',').find(|kind| !NAMES.contains(kind)) {
             return Err(format!("'{kind}' is no lasting fault: choose from {}", NAMES.join(",")));
         }
-        let [links, clocks, sectors, writes] =
+        let [links, one_link, clocks, sectors, writes] =
             NAMES.map(|name| list.split(',').any(|kind| kind == name));
-        Ok(Lasting { links, clocks, sectors, writes })
+        Ok(Lasting { links, one_link, clocks, sectors, writes })
     }
 }
 
 impl fmt::Display for Lasting {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kinds = [self.links, self.clocks, self.sectors, self.writes].into_iter().zip(NAMES);
+        let kinds = [self.links, self.one_link, self.clocks, self.sectors, self.writes]
+            .into_iter()
+            .zip(NAMES);
         let names = kinds.filter_map(|(is_on, name)| is_on.then_some(name));
         out.write_str(&Vec::from_iter(names).join(","))
     }

@@ -424,7 +424,7 @@ impl Plan {
             self.without_brief_faults();
             (self.rot_every, self.settling.damage_every) = (RARE, RARE);
         }
-        if lasting.links || lasting.clocks {
+        if lasting.cuts_links() || lasting.clocks {
             (self.retained_percent, self.think) = (70, self.think.max(100 * MS));
         }
         if lasting.clocks {
@@ -442,7 +442,7 @@ impl Plan {
         if (lasting.sectors || lasting.writes) && self.is_cluster() {
             self.scrub_bytes_per_second = 8 << 20;
             // Followers catch up then, and new leaders replace entries.
-            if !lasting.links {
+            if !lasting.cuts_links() {
                 (self.cut_every, self.cut_for) = (3 * SECOND, SECOND);
                 self.crash_every = self.crash_every.min(25 * SECOND);
             }

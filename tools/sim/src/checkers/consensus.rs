@@ -419,10 +419,15 @@ impl Consensus {
     /// The entries that are on a node's disk for sure. So many entries follow them that no crash
     /// can excuse their loss. Each has its group, position and size.
     pub fn safe_entries(&self, node: usize) -> Vec<(RaftGroupId, Position, u32)> {
+        self.flushed_entries(node, ENTRIES_BEHIND)
+    }
+
+    /// The entries that a node has flushed, and that have at least so many `behind` them.
+    pub fn flushed_entries(&self, node: usize, behind: usize) -> Vec<(RaftGroupId, Position, u32)> {
         let mut found = Vec::new();
         for ((_, group), written) in self.written.range((node, 0)..(node + 1, 0)) {
             let flushed = self.flushed.get(&(node, *group)).copied().unwrap_or(0);
-            let safe = written.len().saturating_sub(ENTRIES_BEHIND);
+            let safe = written.len().saturating_sub(behind);
             let on_disk = written[..safe].iter().flatten();
             found.extend(
                 on_disk

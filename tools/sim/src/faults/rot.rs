@@ -23,7 +23,25 @@ impl World {
         self.after(self.plan.rot_every, Event::Fault(Fault::Rot));
         let (node, chance) = (self.random_node(), self.random.next());
         let entry = self.checks.consensus.safe_entry(node, chance);
-        let Some((group, position, bytes)) = entry else { return };
+        entry.into_iter().for_each(|entry| self.rot_entry(node, entry));
+    }
+
+    /// A node of a cluster was killed. Sometimes damages one of the last entries that it had
+    /// flushed, which it must not take for a torn tail.
+    pub fn rot_tail(&mut self, node: usize) {
+        if !self.plan.lasting.sectors || !self.is_cluster() || !self.is_loaded() {
+            return;
+        }
+        let entries = self.checks.consensus.flushed_entries(node, 0);
+        let groups = entries.chunk_by(|one, next| one.0 == next.0);
+        let last = Vec::from_iter(groups.flat_map(|group| group.iter().rev().take(2).copied()));
+        if !last.is_empty() && self.random.chance(50) {
+            let entry = self.random.pick(&last);
+            self.rot_entry(node, entry);
+        }
+    }
+
+    fn rot_entry(&mut self, node: usize, (group, position, bytes): (RaftGroupId, Position, u32)) {
         if !self.may_rot(node, group, position) {
             return;
         }

@@ -79,7 +79,7 @@ impl Run {
             clients.begin_lasting(&mut world);
         }
         for (is_on, fault) in [
-            (plan.lasting.links && plan.is_cluster(), Fault::Links),
+            (plan.lasting.cuts_links() && plan.is_cluster(), Fault::Links),
             (plan.lasting.clocks, Fault::Clock),
             (plan.lasting.writes, Fault::Write),
         ] {

@@ -73,7 +73,11 @@ impl Run {
 fn choose_links(world: &mut World) -> Vec<(usize, usize)> {
     let (nodes, one) = (world.hosts.len(), world.random_node());
     let other = (one + 1 + world.random.below(nodes as u64 - 1) as usize) % nodes;
-    let shape = if world.lie == Lie::NeedsAllVotes { 0 } else { world.random.below(8) };
+    let shape = match world.lie {
+        Lie::NeedsAllVotes => 0,
+        _ if world.plan.lasting.links => world.random.below(8),
+        _ => world.random.between(3, 5),
+    };
     let mut pairs = vec![(one, other)];
     for (from, to) in (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))) {
         let is_down = match shape {

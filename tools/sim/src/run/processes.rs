@@ -24,7 +24,12 @@ impl Run {
             world.stop(node);
             return Ok(());
         }
-        self.crash(node)
+        let was_up = world.hosts[node].is_up();
+        self.crash(node)?;
+        if was_up {
+            self.world.rot_tail(node);
+        }
+        Ok(())
     }
 
     /// Kills the nodes of a rack, or cuts them off from the others. Clients still reach them then.

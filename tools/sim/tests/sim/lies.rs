@@ -9,7 +9,7 @@ use std::io::{Write, stderr};
 use std::iter::once;
 use std::panic::Location;
 
-use crate::{bucket, nodes, queues, transactions};
+use crate::{bucket, lasting, nodes, queues, transactions};
 use hutong_sim::lie::Lie;
 use hutong_sim::{Options, run};
 
@@ -408,5 +408,50 @@ mod packs {
     #[test]
     fn ignoring_the_claim_of_a_twin() {
         breaks(bucket(1), Lie::IgnoresTwin, 1, "a twin needs");
+    }
+}
+
+/// Bugs that show while a fault lasts, or after a change of settings.
+mod while_faults_last {
+    use super::*;
+
+    #[test]
+    fn deleting_by_an_old_retention() {
+        breaks(lasting(1, "links"), Lie::KeepsOldRetention, 1, "is deleted early");
+    }
+
+    #[test]
+    fn compacting_by_an_old_policy() {
+        breaks(lasting(1, "links"), Lie::KeepsCompacting, 1, "compaction was turned off");
+    }
+
+    #[test]
+    fn deleting_by_a_wrong_clock() {
+        breaks(lasting(1, "clocks"), Lie::TrustsWrongClock, 1, "is deleted early");
+    }
+
+    #[test]
+    fn acknowledging_into_a_deleted_topic() {
+        breaks(lasting(1, "links"), Lie::MissesDeletion, 1, "a topic that was deleted");
+    }
+
+    #[test]
+    fn electing_nobody_while_a_link_is_down() {
+        breaks(lasting(3, "links"), Lie::NeedsAllVotes, 1, "takes no record");
+    }
+
+    #[test]
+    fn leaving_a_lost_write_unrepaired() {
+        breaks(
+            Options { settles: false, ..lasting(3, "writes") },
+            Lie::SkipsRepair,
+            1,
+            "doesn't hold Written",
+        );
+    }
+
+    #[test]
+    fn settling_nothing_behind_damage() {
+        breaks(lasting(1, "sectors"), Lie::StopsAtDamage, 1, "behind damage, the journal keeps");
     }
 }

@@ -21,3 +21,7 @@ fn queues(count: usize) -> Options {
 fn bucket(count: usize) -> Options {
     Options { bucket: true, ..nodes(count) }
 }
+
+fn lasting(count: usize, kinds: &str) -> Options {
+    Options { lasting: kinds.parse().expect("kinds of faults"), ..nodes(count) }
+}
