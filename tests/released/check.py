@@ -1,12 +1,13 @@
 """Starts a broker on a release's data directories, and looks for all that was stored. `open` runs it:
 
-    check.py COMMIT lone|three|backup FIRST_PORT
+    check.py COMMIT lone|three|backup|bucket|copy FIRST_PORT
 
 It compares, aborts the open transaction, raises the level, restarts and compares again. Then it uses the queues and the mirrored topic,
-if there are any. A restore aborts the transaction itself, so a backup is compared once.
+if there are any. A restore aborts the transaction itself, so a backup is compared once. The shape `bucket` is restored from the bucket
+alone, and `copy` from what `hutong backup` made.
 
 Timeouts of transactions and backoffs have 31 bits, so those here have 23 days. After them the transaction is found aborted, only the
-second comparison is made, and the jobs that were in their backoff must be delivered.
+second comparison is made, and the jobs that were in their backoff must be delivered. So must each reminder, from its day on.
 """
 
 import copy
@@ -21,23 +22,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import level_4
 from confluent_kafka import Producer, ShareConsumer
-from nodes import SECONDS, Nodes, now, wait
-from stored import Stored, client, everything, records, text, tool_as
+from nodes import HUTONG, SECONDS, Nodes, now, offline, wait
+from stored import QUEUES, Stored, client, differences, everything, records, text, tool_as
 
 # What is due within this many milliseconds may happen during the check, or not.
 MARGIN = 3600_000
-
-
-def differences(wanted: Stored, found: Stored) -> Iterator[str]:
-    for part, items in wanted.items():
-        for name in sorted(items.keys() | found[part].keys()):
-            right, seen = items.get(name), found[part].get(name)
-            if right != seen and isinstance(right, list) and isinstance(seen, list):
-                first = next((pair for pair in zip(seen, right, strict=False) if pair[0] != pair[1]), None)
-                yield f"{part} of {name}: {len(seen)} for {len(right)}, first difference {first}"
-            elif right != seen:
-                yield f"{part} of {name}: {seen}, not {right}"
 
 
 def aborted(wanted: Stored) -> Stored:
@@ -115,21 +106,44 @@ def use(nodes: Nodes, later: dict[str, Any], end_of_copy: int) -> Iterator[str]:
     yield from differences({"use": wanted}, {"use": found})
 
 
+def restore(nodes: Nodes, shape: str, later: dict[str, Any]) -> Iterator[str]:
+    if shape == "bucket":
+        names = level_4.backups(nodes)
+        yield from differences({"backups": {"the bucket": later["backups"]}}, {"backups": {"the bucket": names}})
+        for name in names:
+            offline("cluster", "verify", nodes.bucket, "--backup", name)
+    nodes.restore(nodes.bucket if shape == "bucket" else nodes.work / shape)
+    if shape == "copy":
+        # Only the list of checksums knows that this line end wasn't there.
+        with (nodes.work / "copy/hutong.json").open("a") as file:
+            file.write("\n")
+        if subprocess.run([HUTONG, "cluster", "verify", nodes.work / "copy"], capture_output=True).returncode != 1:
+            yield "the list of checksums isn't used"
+
+
 def main(release: str, shape: str, port: str) -> None:
-    folder, is_backup = Path(__file__).parent / release, shape == "backup"
+    folder, is_backup = Path(__file__).parent / release, shape not in ("lone", "three")
     wanted = json.loads(gzip.decompress((folder / f"{'lone' if is_backup else shape}.json.gz").read_bytes()))
-    unfinished, later, wrong = wanted.pop("open"), wanted.pop("later", None), []
+    unfinished, later, wrong = wanted.pop("open"), wanted.pop("later", {}), []
     is_open = not is_backup and now() < unfinished["ends"] - MARGIN
+    has_level_4 = "journals" in wanted
+
+    def found() -> Stored:
+        return level_4.everything(nodes) if has_level_4 else everything(nodes, QUEUES if later else ())
+
     with tempfile.TemporaryDirectory() as work:
-        subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", folder / f"{shape}.tar.zst", "-C", work], check=True)
-        nodes = Nodes(Path(work), int(port), shape)
+        nodes, archives = Nodes(Path(work), int(port), shape), {shape}
+        if has_level_4:
+            nodes.options = ("--bucket", nodes.bucket)
+            archives |= {"bucket", "mirror/source"}
+        for name in archives:
+            subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", folder / f"{name}.tar.zst", "-C", work], check=True)
         try:
             if is_backup:
-                nodes.tool("cluster", "verify", f"{work}/backup")
-                nodes.tool("cluster", "restore", f"{work}/backup", f"{work}/d")
+                wrong += restore(nodes, shape, later)
             nodes.start()
             if is_open:
-                wrong += differences(wanted, everything(nodes, bool(later)))
+                wrong += differences(wanted, found())
             if not is_backup:
                 # A new producer of its id aborts the open transaction, unless its timeout has done that.
                 Producer(client(nodes, {"transactional.id": unfinished["id"]})).init_transactions(SECONDS)
@@ -137,9 +151,13 @@ def main(release: str, shape: str, port: str) -> None:
             if not is_backup:
                 raise_level(nodes)
                 nodes.restart()
-            wrong += [f"after the abort, {it}" for it in differences(aborted(wanted), everything(nodes, bool(later)))]
+            wrong += [f"after the abort, {it}" for it in differences(aborted(wanted), found())]
+            if has_level_4:
+                wrong += level_4.mirror_again(nodes, later["places"])
             if later:
                 wrong += use(nodes, later, wanted["ends"]["copied/0"][1])
+            if has_level_4:
+                wrong += level_4.use(nodes, later["ordered"], wanted["journals"])
         finally:
             nodes.stop(signal.SIGKILL)
             for line in wrong:

@@ -169,6 +169,10 @@ class Filler:
         has_each_key_once = all(len({it[1] for it in part}) == len(part) for part in parts)
         return has_each_key_once and all(any(it[2] is None for it in part) == keeps_tombstones for part in parts)
 
+    def has_only_needed_files(self) -> bool:
+        most = sum(self.sizes(topic)[0] for topic in self.settled) + (4 << 20)
+        return sum(file.stat().st_size for file in self.nodes.work.glob("d*/group-*/dense-*")) < most
+
     def set_up(self) -> None:
         compacted = FOREVER | {"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
         topics = [
@@ -209,8 +213,7 @@ class Filler:
         self.keyed("purged", 2)
         self.plain(2)
         wait("compaction", lambda: self.is_compacted("prices", True) and self.is_compacted("purged", False), pause=2)
-        most = sum(self.sizes(topic)[0] for topic in self.settled) + (4 << 20)
-        wait("the filler's files go", lambda: sum(it.stat().st_size for it in self.nodes.work.glob("d*/group-*/dense-*")) < most)
+        wait("the filler's files go", self.has_only_needed_files)
         # From here on no release may compact `prices`, so that its records stay as they are written down.
         self.configure("prices", {"min.compaction.lag.ms": str(YEARS_50), "segment.ms": str(YEARS_50)})
 
@@ -239,7 +242,7 @@ class Filler:
 
     def finish(self, into: Path) -> dict[str, Any]:
         """Returns what later releases must find."""
-        return everything(self.nodes, with_queues=False)
+        return everything(self.nodes)
 
     def kill(self) -> None:
         self.nodes.stop(signal.SIGKILL)

@@ -31,11 +31,17 @@ def wait(what: str, find: Callable[[], T | None], pause: float = 0.5) -> T:
     return found
 
 
+def offline(*command: str | Path) -> str:
+    """Runs a command that needs no node."""
+    return subprocess.run([HUTONG, *command], check=True, stdout=subprocess.PIPE, text=True, timeout=SECONDS).stdout
+
+
 class Nodes:
     """The shape `three` has one shard on each node. Any other is a lone node with two."""
 
     def __init__(self, work: Path, first_port: int, shape: str, *options: str) -> None:
         self.work, self.first_port, self.options = work, first_port, options
+        self.bucket = f"file://{work}/bucket"
         self.is_lone = shape != "three"
         self.ids = [0] if self.is_lone else [1, 2, 3]
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -45,7 +51,7 @@ class Nodes:
             # Nodes of a cluster with ACLs need certificates. Any will do.
             certificates = str(work / "nodes")
             for command in (["create-ca", certificates], ["create-node", certificates, "--host", "127.0.0.1"]):
-                subprocess.run([HUTONG, "cert", *command], check=True, stdout=subprocess.DEVNULL)
+                offline("cert", *command)
 
     def address(self, node: int, further: int = 0) -> str:
         return f"127.0.0.1:{self.first_port + 10 * node + further}"
@@ -62,6 +68,10 @@ class Nodes:
         files = ["--peer-ca", "nodes/ca.crt", "--peer-certificate", "nodes/node.crt", "--peer-key", "nodes/node.key"]
         # Each further group would add three journals to unpack.
         return [*common, "--shards", "1", "--groups", "3", "--node-id", str(node), "--cluster-id", "test", "--peers", peers, *files]
+
+    def restore(self, backup: str | Path) -> None:
+        offline("cluster", "verify", backup)
+        offline("cluster", "restore", backup, self.work / "d")
 
     def start(self) -> None:
         logs = [self.work / f"{folder}.log" for folder in self.folders()]
@@ -97,8 +107,11 @@ class Nodes:
     def ask(self, *command: str) -> list[dict[str, Any]]:
         return json.loads(self.tool(*command, "--json"))
 
+    def samples(self, name: str) -> list[str]:
+        """The lines of a metric on all nodes."""
+        pages = (urllib.request.urlopen(f"http://{self.address(node, 8)}/metrics").read().decode() for node in self.ids)
+        return [line for page in pages for line in page.splitlines() if line.startswith(name + "{")]
+
     def metric(self, name: str, topic: str) -> float:
         """The sum of a topic's metric over all nodes."""
-        pages = (urllib.request.urlopen(f"http://{self.address(node, 8)}/metrics").read().decode() for node in self.ids)
-        lines = (line for page in pages for line in page.splitlines())
-        return sum(float(line.split()[-1]) for line in lines if line.startswith(name + "{") and f'topic="{topic}"' in line)
+        return sum(float(line.split()[-1]) for line in self.samples(name) if f'topic="{topic}"' in line)

@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
@@ -25,6 +25,17 @@ LOGINS = (("alice", "SCRAM-SHA-256"), ("alice", "SCRAM-SHA-512"), ("bob", "SCRAM
 
 # Each part of what is stored, by the names of its items.
 Stored = dict[str, dict[str, Any]]
+
+
+def differences(wanted: Stored, found: Stored) -> Iterator[str]:
+    for part, items in wanted.items():
+        for name in sorted(items.keys() | found[part].keys()):
+            right, seen = items.get(name), found[part].get(name)
+            if right != seen and isinstance(right, list) and isinstance(seen, list):
+                first = next((pair for pair in zip(seen, right, strict=False) if pair[0] != pair[1]), None)
+                yield f"{part} of {name}: {len(seen)} for {len(right)}, first difference {first}"
+            elif right != seen:
+                yield f"{part} of {name}: {seen}, not {right}"
 
 
 def client(nodes: Nodes, more: dict[str, Any] | None = None) -> dict[str, Any]:
@@ -106,16 +117,18 @@ def settings_of(admin: AdminClient, kind: ResourceType, name: str, *sources: Con
     return {key: it.value for key, it in sorted(described.result(SECONDS).items()) if ConfigSource(it.source) in sources}
 
 
-def of_topics(nodes: Nodes, admin: AdminClient) -> Stored:
+def of_topics(nodes: Nodes, admin: AdminClient, without: str) -> Stored:
     found: Stored = {part: {} for part in ("records", "committed", "ends", "settings")}
     reader = Consumer(client(nodes, {"group.id": "check", "isolation.level": "read_uncommitted"}))
     for topic, about in sorted(admin.list_topics(timeout=SECONDS).topics.items()):
+        if topic == without:
+            continue
         found["settings"][topic] = settings_of(admin, ResourceType.TOPIC, topic, ConfigSource.DYNAMIC_TOPIC_CONFIG)
         for number in sorted(about.partitions):
             name = f"{topic}/{number}"
             found["records"][name] = records(nodes, topic, number, "read_uncommitted")
             found["ends"][name] = list(from_leader(reader.get_watermark_offsets, TopicPartition(topic, number)))
-            if topic in ("payments", "prices", "copied"):
+            if topic in ("payments", "prices", "copied", "events"):
                 found["committed"][name] = records(nodes, topic, number, "read_committed")
     reader.close()
     return found
@@ -137,9 +150,10 @@ def of_access(nodes: Nodes, admin: AdminClient) -> Stored:
     }
 
 
-def everything(nodes: Nodes, with_queues: bool) -> Stored:
+def everything(nodes: Nodes, queues: tuple[str, ...] = (), without: str = "") -> Stored:
+    """`without` names a topic that is left out."""
     admin = AdminClient(client(nodes))
-    found = of_topics(nodes, admin) | of_access(nodes, admin)
+    found = of_topics(nodes, admin, without) | of_access(nodes, admin)
     sources = (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, ConfigSource.DYNAMIC_BROKER_CONFIG)
     found["settings"]["(broker)"] = settings_of(admin, ResourceType.BROKER, str(nodes.ids[0] * 1000), *sources)
     found["offsets"] = {group: offsets(nodes, group) for group in GROUPS}
@@ -147,8 +161,8 @@ def everything(nodes: Nodes, with_queues: bool) -> Stored:
     found["groups"] = {it.group_id: it.type.name for it in groups if it.group_id in GROUPS}
     ids = nodes.ask("transaction", "list")
     found["ids"] = {it["transactional_id"]: [it["state"], it["producer_id"]] for it in ids}
-    if with_queues:
-        names = (*GROUPS, *QUEUES, "not-yet")
+    if queues:
+        names = (*GROUPS, *queues, "not-yet")
         found["group settings"] = {name: settings_of(admin, ResourceType.GROUP, name, ConfigSource.GROUP_CONFIG) for name in names}
-        found["queues"] = {group: queue(nodes, group) for group in QUEUES}
+        found["queues"] = {group: queue(nodes, group) for group in queues}
     return found

@@ -12,7 +12,7 @@ from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from confluent_kafka.admin import AclOperation, NewTopic, ResourceType, ScramMechanism
 from filler import DAYS_23, FOREVER, LITERAL, YEARS_50, Filler, done, main, pack
 from nodes import HUTONG, Nodes, now, wait
-from stored import client, everything, queue, records, tool_as
+from stored import QUEUES, client, everything, queue, records, tool_as
 
 VERDICTS = {b"accepted": AcknowledgeType.ACCEPT, b"rejected": AcknowledgeType.REJECT}
 
@@ -46,7 +46,7 @@ class WithQueues(Filler):
 
     def __init__(self, nodes: Nodes) -> None:
         super().__init__(nodes)
-        self.source = Nodes(nodes.work / "source", nodes.first_port + 40, "lone", "--segment-bytes", "32MiB")
+        self.source = Nodes(nodes.work / "original", nodes.first_port + 40, "lone", "--segment-bytes", "32MiB")
         # What the queues still owe: dead letters, and each job with its next delivery and when that is due.
         self.later: dict[str, Any] = {"jobs": {}, "letters": []}
 
@@ -149,10 +149,13 @@ class WithQueues(Filler):
         if self.nodes.is_lone:
             done(self.admin.create_topics([NewTopic("bulk", 2, config=FOREVER)]))
             self.settled += ("bulk",)
-            # The second segment of each journal has only large runs, among them some of the copy.
-            self.bulk(1, 340)
-            self.mirrored(2, 5000)
-            self.bulk(2, 300)
+            self.kept_segments()
+
+    def kept_segments(self) -> None:
+        """The second segment of each journal has only large runs, among them some of the copy."""
+        self.bulk(1, 340)
+        self.mirrored(2, 5000)
+        self.bulk(2, 300)
 
     def third_part(self) -> Producer:
         self.user("keeper", ScramMechanism.SCRAM_SHA_256, 4096)
@@ -166,7 +169,7 @@ class WithQueues(Filler):
         return super().third_part()
 
     def finish(self, into: Path) -> dict[str, Any]:
-        wanted = everything(self.nodes, with_queues=True) | {"later": self.later}
+        wanted = everything(self.nodes, QUEUES) | {"later": self.later}
         assert sum(len(it) for name, it in wanted["records"].items() if name.startswith("dlq.jobs/")) == 8
         if self.nodes.is_lone:
             work = self.nodes.work
@@ -182,4 +185,5 @@ class WithQueues(Filler):
         self.source.stop(signal.SIGKILL)
 
 
-main(WithQueues)
+if __name__ == "__main__":
+    main(WithQueues)
