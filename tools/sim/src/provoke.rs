@@ -80,7 +80,8 @@ impl Plan {
             Lie::KeepsCompacting => self.settling.topics = 3,
             Lie::NeedsAllVotes => (self.groups, self.topics) = (3, 4),
             Lie::SkipsRepair => {
-                (self.scrub_bytes_per_second, self.faults_for) = (8 << 20, 20 * SECOND)
+                (self.scrub_bytes_per_second, self.faults_for) = (8 << 20, 20 * SECOND);
+                self.consumers = 0;
             }
             _ => self.retained_percent = 0,
         }

@@ -14,6 +14,9 @@ use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{Policies, Policy, What, text};
 use crate::world::World;
 
+/// A week. It holds where only `retention.bytes` is set.
+const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
+
 /// The administrator.
 #[derive(Debug, Default)]
 pub struct Admin {
@@ -77,6 +80,7 @@ impl Admin {
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
         (topic.retained, topic.is_tiered) = (retained, is_tiered);
+        let retention_ms = retention_ms.or(retention_bytes.map(|_| DEFAULT_RETENTION_MS));
         topic.policies = Policies::new(Policy { retention_ms, retention_bytes, compacts: false });
     }
 

@@ -417,7 +417,7 @@ mod while_faults_last {
 
     #[test]
     fn deleting_by_an_old_retention() {
-        breaks(lasting(1, "links"), Lie::KeepsOldRetention, 1, "is deleted early");
+        breaks(lasting(1, "links"), Lie::KeepsOldRetention, 2, "is deleted early");
     }
 
     #[test]
