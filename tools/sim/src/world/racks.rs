@@ -59,10 +59,13 @@ impl World {
         group.and_then(|it| self.hosts[node].held(it)).is_some_and(|it| !it.log.is_serving())
     }
 
-    /// Whether a node has led a partition all the time since then.
+    /// Whether a node has led a partition all the time since then. One that was replaced may
+    /// still serve on one shard, while another one already names the new leader.
     pub fn has_led_since(&self, node: usize, partition: &PartitionId, since: u64) -> bool {
         let Some(group) = self.checks.consensus.group_of(partition) else { return false };
-        self.hosts[node].held(RaftGroupId(group)).is_some_and(|it| it.log.is_serving())
-            && self.checks.serves_since.get(&(node, group)).is_some_and(|at| *at < since)
+        self.hosts[node].held(RaftGroupId(group)).is_some_and(|replica| {
+            replica.log.is_serving()
+                && self.checks.consensus.is_newest(group, replica.log.replica.term().0)
+        }) && self.checks.serves_since.get(&(node, group)).is_some_and(|at| *at < since)
     }
 }
