@@ -191,7 +191,7 @@ impl Consensus {
     }
 
     /// A starting node has replaced a damaged entry by another node's copy, or has cleared entries
-    /// that were never committed. Returns whether it is an entry that the node didn't have.
+    /// that were never committed.
     ///
     /// # Errors
     /// If the data isn't a valid entry.
@@ -201,9 +201,9 @@ impl Consensus {
         group: RaftGroupId,
         position: Position,
         page: &MemoryPage,
-    ) -> Result<bool, String> {
+    ) -> Result<(), String> {
         if is_clear(page) {
-            return Ok(false);
+            return Ok(());
         }
         let head = EntryHead::read(page.bytes(), position);
         let known = head.and_then(|head| {
@@ -212,8 +212,8 @@ impl Consensus {
             entry.filter(|entry| *entry == Written::of(&head))
         });
         match known {
-            Some(_) => Ok(false),
-            None => self.wrote(node, group, position, page).map(|()| true),
+            Some(_) => Ok(()),
+            None => self.wrote(node, group, position, page),
         }
     }
 

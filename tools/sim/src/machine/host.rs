@@ -60,9 +60,6 @@ pub struct Host {
     pub ever_rotten: BTreeSet<(RaftGroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
     pub repaired_at: u64,
-    /// The groups to which a repair at a start has brought other entries, until they have caught
-    /// up and noted that. Their journals may be shorter than their vote files say.
-    pub overwritten: BTreeSet<RaftGroupId>,
     /// Damaged entries that are being written again.
     pub repairing: BTreeMap<(RaftGroupId, WriteId), Position>,
     /// The work on dense files that is under way.

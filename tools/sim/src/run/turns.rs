@@ -128,16 +128,10 @@ impl Run {
             Output::Log { line, .. } => {
                 world.trace.event(world.now, &[5], || format!("  {place:?} says: {line}"));
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
-                // A node that knew its repairer's term can't tell a repaired tail from a lost one.
-                let is_shorter = line.contains("was on disk up to")
-                    && world.hosts[node]
-                        .overwritten
-                        .iter()
-                        .any(|group| line.contains(&format!("group {group}")));
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
                     || world.names_removed_object(&line)
                     || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();
-                consensus::alarm(node, &line, has_lost || is_shorter)?;
+                consensus::alarm(node, &line, has_lost)?;
             }
             Output::Bucket(request) => world.ask_bucket(place, *request)?,
             Output::Admit { .. } | Output::Audit(_) => {}

@@ -122,9 +122,7 @@ impl World {
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let page = MemoryPage::from(bytes.clone());
-            if self.checks.consensus.repaired_at_start(node, group, *position, &page)? {
-                host.overwritten.insert(group);
-            }
+            self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }
         Ok(outcome)

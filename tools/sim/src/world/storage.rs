@@ -201,9 +201,6 @@ impl World {
 
     fn report_done(&mut self, place: Place, input: Input<MemoryPage>) {
         let (Place { node, shard }, percent) = (place, self.plan.vote_crash_percent);
-        if let Input::VoteWritten { group, result: Ok(()) } = input {
-            self.noted_end(node, group);
-        }
         match input {
             _ if self.hosts[node].node.is_none() => return,
             Input::JournalRead { .. } => self.read_ends(place),
@@ -220,17 +217,6 @@ impl World {
         let told = || format!("node {node}: {input:.90?}");
         self.trace.event(self.now, &[7, node as u64, u64::from(shard)], told);
         self.input(place, input);
-    }
-
-    /// A vote file was written. If the journal is as long as it says, no start may miss a tail.
-    fn noted_end(&mut self, node: usize, group: RaftGroupId) {
-        let host = &mut self.hosts[node];
-        if host.overwritten.contains(&group)
-            && let Ok(noted) = VoteFile::decode(&host.disk.group_files(group).vote)
-            && host.reach(group).is_some_and(|reach| reach.end >= noted.flushed)
-        {
-            host.overwritten.remove(&group);
-        }
     }
 
     /// A damaged entry was written again.
