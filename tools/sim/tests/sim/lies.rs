@@ -451,6 +451,11 @@ mod while_faults_last {
     }
 
     #[test]
+    fn losing_more_than_the_damaged_entry() {
+        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 1, "the intact offset");
+    }
+
+    #[test]
     fn settling_nothing_behind_damage() {
         breaks(lasting(1, "sectors"), Lie::StopsAtDamage, 1, "behind damage, the journal keeps");
     }

@@ -4,9 +4,11 @@ use std::fs;
 use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
-use crate::{bucket, nodes, queues, transactions};
+use crate::{bucket, lasting, nodes, queues, transactions};
 use hutong_sim::access::SECURED_FROM;
 use hutong_sim::{Options, Report, run};
+
+const ALL_LASTING: &str = "links,clocks,sectors,writes";
 
 fn passes(options: Options, seed: u64) -> Report {
     let options = Options { seed, ..options };
@@ -188,4 +190,18 @@ fn seeds_with_a_bucket_pass_and_make_free_and_read_packs() {
     pass_and_count(bucket(3), &[2, 3], 40, |it| {
         it.bucket.named().filter(|(_, name)| *name != "repacks")
     });
+}
+
+#[test]
+fn seeds_pass_with_each_kind_of_lasting_fault() {
+    for (kind, seed) in [("links", 1), ("clocks", 6), ("sectors", 2), ("writes", 14)] {
+        passes(lasting(3, kind), seed);
+    }
+    runs_the_same_twice(lasting(1, ALL_LASTING), 7);
+}
+
+#[test]
+#[ignore = "rare events take many seeds; tests/full runs it"]
+fn seeds_have_all_lasting_faults() {
+    pass_and_count(lasting(3, ALL_LASTING), &[1], 100, |report| report.lasting.named());
 }
