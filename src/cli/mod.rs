@@ -74,7 +74,7 @@ pub use hutong_client::command_line::{UsageError, bootstrap, sentence, signals};
 pub use hutong_client::{cluster, connection as client, login};
 
 use hutong_node::config::{ConfigError, ServeArgs};
-use hutong_node::os::program;
+use hutong_node::os::{logging, program};
 use hutong_protocol::model::text::printable;
 use output::{StdoutClosed, print};
 
@@ -165,7 +165,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return answer_parse_error(&error),
     };
-    match run(cli.command) {
+    let code = match run(cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // If whoever read our output has gone, as `head` does, there is nobody left to tell.
@@ -175,7 +175,9 @@ pub fn main() -> ExitCode {
             }
             exit_code(&error)
         }
-    }
+    };
+    logging::flush();
+    code
 }
 
 fn run(command: Command) -> anyhow::Result<()> {
@@ -234,8 +236,7 @@ fn complain(message: &str) {
     });
     let line: String = line.collect();
     progress::clear();
-    // If standard error is closed, too, nothing more can be done.
-    let _ = writeln!(std::io::stderr(), "hutong: {line}");
+    logging::say(&format!("hutong: {line}"));
 }
 
 /// Prints what clap returned as an error. That may be the text of `--help` or `--version`. A real

@@ -26,7 +26,10 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
             "--io-memory has no effect: disk buffers take what they need. Remove the option"
         );
     }
-    ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)))
+    let ended =
+        ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)));
+    logging::close();
+    ended
 }
 
 fn wait_for(file: &Path) -> anyhow::Result<()> {

@@ -5,6 +5,7 @@
 //! of its own, and leaves nothing behind. Several run at once, so a bound on time goes through
 //! `waiting::assert_quick`.
 
+mod blocked_log;
 mod broker;
 mod bystander;
 mod disk;

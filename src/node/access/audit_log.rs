@@ -18,6 +18,7 @@ use time::OffsetDateTime;
 use crate::config::security::AuditTarget;
 use crate::os::clock::Clock;
 use crate::os::logging::Complaints;
+use crate::os::retry::Patient;
 use hutong_protocol::limits::AUDIT_EVENTS_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Wallclock;
@@ -169,7 +170,7 @@ impl Writer {
         let line = format!("{}{}\n", if self.is_torn { "\n" } else { "" }, json(event, self.node));
         // The lock keeps the lines of the node's log out of this one.
         let _lock = (self.target == AuditTarget::Stderr).then(|| io::stderr().lock());
-        let written = self.file.write_all(line.as_bytes());
+        let written = Patient(&self.file).write_all(line.as_bytes());
         self.is_torn = written.is_err();
         written
     }

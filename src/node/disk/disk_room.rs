@@ -25,6 +25,7 @@ use crate::config::ByteSize;
 use crate::data_dir::{
     DirFacts, GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
 };
+use crate::os::retry::patiently;
 use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
@@ -206,7 +207,7 @@ pub(crate) fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
     require(free_bytes(path), missing)?;
     // The file has its length already, and NFS knows no FALLOC_FL_KEEP_SIZE.
-    Ok(fallocate(file, FallocateFlags::empty(), 0, bytes as i64)?)
+    patiently(|| Ok(fallocate(file, FallocateFlags::empty(), 0, bytes as i64)?))
 }
 
 /// Reserves disk space for all of a file that lacks some.

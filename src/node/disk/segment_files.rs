@@ -32,6 +32,7 @@ use crate::mail::{Mailbox, ShardMail};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use crate::os::channel;
 use crate::os::process::disk;
+use crate::os::retry::patiently;
 use hutong_core::journal::page::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::NodeAddress;
@@ -271,8 +272,8 @@ fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option
 
 /// Calls `make`. If the disk is full, the spares give way, and it is called once more.
 fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> io::Result<()> {
-    match make() {
-        Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => make(),
+    match patiently(&mut make) {
+        Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => patiently(make),
         made => made,
     }
 }
@@ -407,6 +408,13 @@ mod tests {
     fn remove(dir: &Path, number: u64) {
         let ring = Ring { segment_bytes: BYTES, journal_bytes: 0 };
         remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
+    }
+
+    #[test]
+    fn a_file_is_made_again_after_an_interruption_but_not_after_a_failure() {
+        let mut errors = [Errno::EINTR, Errno::EAGAIN, Errno::EIO].into_iter();
+        let made = before_spares(Path::new("/dev/null"), || Err(errors.next().unwrap().into()));
+        assert_eq!(made.unwrap_err().raw_os_error(), Some(Errno::EIO as i32));
     }
 
     #[test]

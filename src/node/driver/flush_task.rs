@@ -2,6 +2,7 @@
 //!
 //! A write that has begun is never cancelled, and its task is never dropped. Otherwise it would be
 //! unknown whether it has reached the disk. A failed write is reported and not tried again.
+//! EINTR, EAGAIN and a short write are no failures: `DirectFile` goes on after them.
 
 use std::cell::RefCell;
 use std::path::Path;

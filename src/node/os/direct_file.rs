@@ -1,4 +1,9 @@
 //! A file that tasks read and write through their executor, bypassing the page cache.
+//!
+//! A request goes on after EINTR, EAGAIN, or a part of its bytes. Any other error is final.
+
+#[cfg(test)]
+pub(super) mod faults;
 
 use std::ffi::CString;
 use std::fs::File;
@@ -12,7 +17,12 @@ use std::rc::Rc;
 use nix::libc;
 
 use super::disk_memory::DiskBuffer;
-use super::executor::{DiskRequest, begin};
+use super::executor::{DiskRequest, begin, sleep};
+use super::retry::{Pauses, asks_again};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+
+/// A write is given up when the disk has taken less than a block this many times in a row.
+pub(super) const STALLS_MAX: usize = 12;
 
 /// An open file.
 pub struct DirectFile(File);
@@ -34,17 +44,31 @@ impl DirectFile {
     }
 
     /// Writes a buffer. Its length and `at` must be multiples of the block size. Returns how many
-    /// bytes the disk took.
+    /// bytes the disk took. That is all of them, unless it keeps refusing the rest without an
+    /// error.
     ///
     /// # Errors
     /// The system's error. It is then unknown what was written.
     pub async fn write_at(self: &Rc<Self>, buffer: Rc<DiskBuffer>, at: u64) -> io::Result<usize> {
-        let (from, bytes) = (buffer.bytes().as_ptr(), buffer.bytes().len() as u32);
-        let request = DiskRequest::Write { fd: self.fd(), from, bytes, at };
-        // SAFETY: the buffer's memory stays where it is while the buffer is held, and so is the
-        // descriptor open.
-        let (written, _) = unsafe { begin(request, (buffer, self.clone())) }.await;
-        written.map(|written| written as usize)
+        let (mut done, mut stalls, mut pauses) = (0, 0, Pauses::default());
+        while stalls < STALLS_MAX {
+            let rest = &buffer.bytes()[done..];
+            let (from, bytes) = (rest.as_ptr(), rest.len() as u32);
+            let request = DiskRequest::Write { fd: self.fd(), from, bytes, at: at + done as u64 };
+            // SAFETY: the buffer's memory stays where it is while the buffer is held, and so is the
+            // descriptor open.
+            let (written, _) = unsafe { perform(request, (buffer.clone(), self.clone())) }.await;
+            match written? as usize {
+                written if written == rest.len() => return Ok(done + written),
+                ..ENTRY_ALIGN_BYTES => {
+                    stalls += 1;
+                    sleep(pauses.longer()).await;
+                }
+                // O_DIRECT can't go on within a block, so that block is written again.
+                written => (done, stalls) = (done + written - written % ENTRY_ALIGN_BYTES, 0),
+            }
+        }
+        Ok(done)
     }
 
     /// Reads this many bytes, or fewer at the end of the file.
@@ -61,14 +85,21 @@ impl DirectFile {
     pub(crate) async fn read_into(
         self: &Rc<Self>,
         mut buffer: DiskBuffer,
-        part: Range<usize>,
-        at: u64,
+        mut part: Range<usize>,
+        mut at: u64,
     ) -> io::Result<(DiskBuffer, usize)> {
-        let into = buffer.bytes_mut()[part.clone()].as_mut_ptr();
-        let request = DiskRequest::Read { fd: self.fd(), into, bytes: part.len() as u32, at };
-        // SAFETY: as in `write_at`; nobody else has this buffer.
-        let (read, (buffer, _)) = unsafe { begin(request, (buffer, self.clone())) }.await;
-        Ok((buffer, part.start + read? as usize))
+        loop {
+            let into = buffer.bytes_mut()[part.clone()].as_mut_ptr();
+            let request = DiskRequest::Read { fd: self.fd(), into, bytes: part.len() as u32, at };
+            // SAFETY: as in `write_at`; nobody else has this buffer.
+            let (read, held) = unsafe { perform(request, (buffer, self.clone())) }.await;
+            let read = read? as usize;
+            (buffer, part.start, at) = (held.0, part.start + read, at + read as u64);
+            // Only the end of the file makes a read stop within a block.
+            if part.is_empty() || read == 0 || !read.is_multiple_of(ENTRY_ALIGN_BYTES) {
+                return Ok((buffer, part.start));
+            }
+        }
     }
 
     /// Returns once everything that was written to the file is on disk.
@@ -78,7 +109,7 @@ impl DirectFile {
     pub async fn fdatasync(self: &Rc<Self>) -> io::Result<()> {
         let request = DiskRequest::Fdatasync { fd: self.fd() };
         // SAFETY: it points to nothing; the descriptor stays open.
-        let (synced, _) = unsafe { begin(request, self.clone()) }.await;
+        let (synced, _) = unsafe { perform(request, self.clone()) }.await;
         synced.map(|_| ())
     }
 
@@ -87,10 +118,34 @@ impl DirectFile {
     }
 }
 
+/// Carries out a request, as often as the kernel asks for it again.
+///
+/// # Safety
+/// As for [`begin`].
+async unsafe fn perform<T: Unpin + 'static>(
+    request: DiskRequest,
+    mut held: T,
+) -> (io::Result<u32>, T) {
+    let mut pauses = Pauses::default();
+    loop {
+        #[cfg(test)]
+        let (request, planned) = faults::apply(request);
+        // SAFETY: as the caller promises.
+        let (result, returned) = unsafe { begin(request, held) }.await;
+        #[cfg(test)]
+        let result = planned.unwrap_or(result);
+        if !result.as_ref().is_err_and(asks_again) {
+            return (result, returned);
+        }
+        held = returned;
+        sleep(pauses.longer()).await;
+    }
+}
+
 async fn open(name: CString, flags: i32) -> io::Result<File> {
     let request = DiskRequest::Open { path: name.as_ptr(), flags };
     // SAFETY: the name's memory stays where it is while it is held.
-    let (opened, _) = unsafe { begin(request, name) }.await;
+    let (opened, _) = unsafe { perform(request, name) }.await;
     // SAFETY: the kernel has just given us this descriptor.
     opened.map(|fd| unsafe { File::from_raw_fd(fd as i32) })
 }

@@ -6,7 +6,8 @@
 //! - `aligned`: aligned memory and files for ordinary threads
 //! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
 //! - `clock`: the only code that reads clocks
-//! - `logging`: the log on standard error
+//! - `logging`, `log_queue`: the log on standard error, for whose reader nobody waits
+//! - `retry`: repeats system calls after EINTR and EAGAIN
 //! - `host`, `process`: check the machine at the start, and tell what this process uses
 //! - `file_system`: finds the file system of a directory, and says which promises it can't keep
 //! - `program`: the name of this program's release
@@ -20,9 +21,11 @@ pub mod disk_memory;
 pub mod executor;
 pub mod file_system;
 pub mod host;
+mod log_queue;
 pub mod logging;
 pub mod process;
 pub mod program;
+pub(crate) mod retry;
 pub mod socket;
 pub mod static_libc;
 pub mod systemd;

@@ -39,7 +39,7 @@ use crate::net::shared_port::SharedPort;
 use crate::os::clock::Clock;
 use crate::os::executor::{choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
-use crate::os::{channel, host, program};
+use crate::os::{channel, host, logging, program};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;
@@ -102,8 +102,9 @@ pub struct Started {
 pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // This must happen before any thread starts, since threads inherit it.
     let signals = block_signals()?;
-    end_process_on_panic();
+    logging::end_process_on_panic();
     host::keep_freed_memory(asked.limits.allocator_kept_bytes(), asked.bucket.is_some());
+    logging::start_thread().context("can't start the thread for the log")?;
     host::raise_open_files();
     choose_io(asked.io)?;
     // If the file can't be read, `DataDir::open` says why.
@@ -471,7 +472,7 @@ fn wait(
             News::Shard(_, Milestone::Ready) => {
                 ready += 1;
                 if ready == mailboxes.len() {
-                    eprintln!("{}", ready_line(config, first));
+                    logging::say(&ready_line(config, first));
                     tell_started();
                 }
             }
@@ -538,13 +539,4 @@ fn start_signals(signals: SigSet, news: flume::Sender<News>, security: NodeSecur
         })
         .context("can't start the signal thread")?;
     Ok(())
-}
-
-/// Ends the process after a panic. It means that an invariant is broken, so no thread may continue.
-fn end_process_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        print(info);
-        std::process::exit(1);
-    }));
 }

@@ -180,25 +180,19 @@ impl Outbox {
 impl Job {
     /// Makes the system call, and returns its result as a ring would.
     fn perform(&self) -> i32 {
-        loop {
-            // SAFETY: the memory and the descriptor are valid, as `DiskThreads::begin` demands.
-            let result = unsafe {
-                match self.request {
-                    DiskRequest::Open { path, flags } => libc::open(path, flags, 0),
-                    DiskRequest::Read { fd, into, bytes, at } => {
-                        libc::pread(fd, into.cast(), bytes as usize, at as i64) as i32
-                    }
-                    DiskRequest::Write { fd, from, bytes, at } => {
-                        libc::pwrite(fd, from.cast(), bytes as usize, at as i64) as i32
-                    }
-                    DiskRequest::Fdatasync { fd } => libc::fdatasync(fd),
+        // SAFETY: the memory and the descriptor are valid, as `DiskThreads::begin` demands.
+        let result = unsafe {
+            match self.request {
+                DiskRequest::Open { path, flags } => libc::open(path, flags, 0),
+                DiskRequest::Read { fd, into, bytes, at } => {
+                    libc::pread(fd, into.cast(), bytes as usize, at as i64) as i32
                 }
-            };
-            match Errno::result(result) {
-                Ok(result) => return result,
-                Err(Errno::EINTR) => {}
-                Err(_) => return -Errno::last_raw(),
+                DiskRequest::Write { fd, from, bytes, at } => {
+                    libc::pwrite(fd, from.cast(), bytes as usize, at as i64) as i32
+                }
+                DiskRequest::Fdatasync { fd } => libc::fdatasync(fd),
             }
-        }
+        };
+        if result < 0 { -Errno::last_raw() } else { result }
     }
 }

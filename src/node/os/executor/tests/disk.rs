@@ -8,7 +8,8 @@ use nix::libc;
 use nix::sys::stat::Mode;
 
 use super::*;
-use crate::os::direct_file::DirectFile;
+use crate::os::direct_file::faults::{Fault, plan};
+use crate::os::direct_file::{DirectFile, STALLS_MAX};
 use crate::os::disk_memory::DiskBuffer;
 use hutong_protocol::limits::DISK_WRITERS_MAX;
 
@@ -82,6 +83,45 @@ fn a_failed_write_or_sync_returns_the_error() {
         let written = full.write_at(Rc::new(DiskBuffer::take(4096)), 0).await;
         assert_eq!(written.unwrap_err().raw_os_error(), Some(libc::ENOSPC));
         assert_eq!(full.fdatasync().await.unwrap_err().raw_os_error(), Some(libc::EINVAL));
+    });
+}
+
+#[test]
+fn requests_go_on_after_interruptions_and_parts() {
+    const BYTES: usize = 5 * 4096;
+    for io in backends() {
+        let scratch = Scratch::new("executor-again", 4096 + BYTES);
+        let path = scratch.0.clone();
+        run_on(io, move || async move {
+            let [interrupted, busy] = [libc::EINTR, libc::EAGAIN].map(Fault::Error);
+            plan(&[interrupted, busy]);
+            let file = DirectFile::open(&path, 0).await.unwrap();
+            let content: Vec<u8> = (1..=251).cycle().take(BYTES).collect();
+            let mut buffer = DiskBuffer::take(BYTES);
+            buffer.bytes_mut().copy_from_slice(&content);
+            plan(&[interrupted, Fault::Short(8192), busy, Fault::Short(0), Fault::Short(5000)]);
+            assert_eq!(file.write_at(Rc::new(buffer), 4096).await.unwrap(), BYTES);
+            plan(&[interrupted, busy]);
+            file.fdatasync().await.unwrap();
+            plan(&[interrupted, Fault::Short(4096), busy]);
+            assert!(file.read_at(4096, BYTES).await.unwrap().bytes() == content);
+        });
+    }
+}
+
+#[test]
+fn a_real_failure_is_not_tried_again() {
+    let scratch = Scratch::new("executor-final", 8192);
+    let path = scratch.0.clone();
+    run(move || async move {
+        let file = DirectFile::open(&path, 0).await.unwrap();
+        let write = || file.write_at(Rc::new(DiskBuffer::take(8192)), 0);
+        plan(&[Fault::Short(4096), Fault::Error(libc::EIO)]);
+        assert_eq!(write().await.unwrap_err().raw_os_error(), Some(libc::EIO));
+        plan(&[Fault::Error(libc::EINTR), Fault::Error(libc::EIO)]);
+        assert_eq!(file.fdatasync().await.unwrap_err().raw_os_error(), Some(libc::EIO));
+        plan(&[Fault::Short(0); STALLS_MAX]);
+        assert_eq!(write().await.unwrap(), 0);
     });
 }
 
