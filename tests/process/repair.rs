@@ -149,7 +149,9 @@ fn the_scrub_of_a_node_that_comes_back_repairs_what_has_rotted() {
     assert_eq!(said.matches("BAD: ").count(), 1, "{said}");
     nodes.all[away].restart();
     wait_until("it is whole again", PATIENCE, || repaired(&nodes.all[away]) == 3.0);
-    assert_eq!(nodes.all[away].said().matches("the scrub has found it").count(), 3);
+    let told = || nodes.all[away].said().matches("the scrub has found it").count();
+    wait_until("the log tells of each", PATIENCE, || told() >= 3);
+    assert_eq!(told(), 3);
     compare(&nodes.all[away], &nodes.all[leads]).ok();
     nodes.all[away].stop_cleanly();
     let said = verify(&[&away_dir, "--against", &other]).ok();
@@ -324,6 +326,8 @@ fn a_node_that_waits_gives_what_it_has_to_one_that_runs() {
         repaired(&nodes.all[now]) == 1.0
     });
     let said = format!("is whole again: node {} had it", waits + 1);
-    assert!([leads, runs].iter().any(|node| nodes.all[*node].said().contains(&said)));
+    wait_until(&said, PATIENCE, || {
+        [leads, runs].iter().any(|node| nodes.all[*node].said().contains(&said))
+    });
     assert_eq!(ready(&nodes.all[waits]), before, "{}", nodes.all[waits].said());
 }

@@ -39,6 +39,7 @@ $(call step,packages-tools,$(both),tests/packages tools)
 $(foreach store,garage seaweedfs azurite,$(call script,bucket-$(store),tests/bucket/run $(store)))
 $(call script,browser,tests/browser/run)
 $(call script,released,tests/released/open)
+$(foreach shape,bucket copy,$(call script,released-$(shape),tests/released/open 1b980ab $(shape)))
 $(call step,upgrade-$(BEFORE),$(both) build-$(BEFORE),tests/upgrade $(BEFORE))
 $(call script,clients,tests/interop/run)
 clients := kcat confluent-kafka kafka-python aiokafka java franz-go platformatic kafkajs

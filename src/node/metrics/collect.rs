@@ -11,7 +11,7 @@ use super::{NodeFacts, security};
 use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
-use crate::os::process;
+use crate::os::{logging, process};
 use hutong_core::shard::report::numbers::{GroupNumbers, ShardNumbers, TransactionNumbers};
 
 /// One value of a metric.
@@ -177,6 +177,7 @@ fn consumer_groups(page: &mut Page, consumers: &ConsumerGroups) {
 fn node(page: &mut Page, facts: &NodeFacts) {
     let node = facts.node.to_string();
     page.number(families::BUILD_INFO, [env!("CARGO_PKG_VERSION"), &node], 1u64);
+    page.number(families::LOG_LOST, [], logging::lines_lost());
     let usage = process::usage();
     if let Some(started) = usage.started {
         page.number(families::START_TIME, [], started);

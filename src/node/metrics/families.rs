@@ -144,6 +144,8 @@ families! {
         "How often the identity provider's keys couldn't be read."
     AUDIT_LOST "hutong_audit_lines_lost_total" Counter []
         "Lines that the audit log has lost to a slow or failing file."
+    LOG_LOST "hutong_log_lines_lost_total" Counter []
+        "Lines that the node's log has lost to a slow or failing standard error."
 
     REQUESTS "hutong_requests_total" Counter ["shard", "api"]
         "Requests taken."
