@@ -45,7 +45,7 @@ use hutong_protocol::model::position::{LogIndex, Position, Term};
                   Changes nothing. Exits with 1 if anything is bad, and names the first bad place \
                   of each group.\n\n\
                   A torn tail, as a crash leaves it, is told and is not bad: the next start cuts \
-                  it, and nothing in it was acknowledged as flushed.\n\n\
+                  it. Damage in the last entries is bad.\n\n\
                   With --against, each entry's checksum is also compared with that of another \
                   node, which runs, as far as both have it and it is committed there. Two running \
                   nodes are compared with --node and --against. Exits with 1 if they differ, and \

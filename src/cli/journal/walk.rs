@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 
 use hutong_core::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
+use hutong_core::journal::salvage::Salvage;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::journal::tail::{DamagedTail, damaged_tail};
 use hutong_core::replica::vote::VoteFile;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -92,7 +94,14 @@ pub fn walk(
             let what = format!("damaged entry: the first whole one lies at position {position}");
             Err(BadPlace::at(group, first, from, &what))
         }
-        _ => Ok(recovered),
+        _ => match damaged_tail(&journal, &recovered, &mut Salvage::new(source, segment_bytes)) {
+            Ok(None) => Ok(recovered),
+            Ok(Some(DamagedTail { position, sign, .. })) => {
+                let segment = SegmentId(position.0 / segment_bytes);
+                Err(BadPlace::at(group, segment, position, &format!("damaged entry: {sign}")))
+            }
+            Err(error) => Err(BadPlace::of_recovery(group, &error)),
+        },
     }
 }
 

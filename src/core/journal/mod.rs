@@ -16,6 +16,8 @@
 //! - `writes`: which entries go to disk in one write, and when
 //! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
 //! - `recovery`: how much of a journal to believe after a crash
+//! - `tail`: tells damage in the last entries from an unfinished write
+//! - `salvage`: reads around the blocks that a disk can't read
 //! - `source`: how recovery and the offline tools read journal files
 
 use std::collections::VecDeque;
@@ -41,8 +43,10 @@ pub mod format;
 pub mod page;
 pub mod reader;
 pub mod recovery;
+pub mod salvage;
 pub mod segments;
 pub mod source;
+pub mod tail;
 mod writes;
 
 /// The journal of one group: its only writer, its cache, and the state of its files.

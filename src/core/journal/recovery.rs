@@ -5,8 +5,7 @@
 //! older. The first place where this fails is the *bad place*. What lies behind it decides:
 //!
 //! - If there are no intact entries, or only some that may have been written at the same time as
-//!   the lost one, it is a torn tail. It is cut off. Nobody was told that these entries were on
-//!   disk.
+//!   the lost one, the journal ends here. `tail` tells whether the rest is torn or damaged.
 //! - If an intact entry was made after the bad place was on disk, the journal is damaged in the
 //!   middle. Recovery stops and names the place.
 //!
@@ -85,6 +84,16 @@ pub struct Cut {
     pub entries: u64,
     /// The size from the cut to the end of the last of them.
     pub bytes: u64,
+    /// The first of them that is intact.
+    pub first_intact: Option<Later>,
+}
+
+/// An intact entry behind the bad place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Later {
+    pub position: Position,
+    pub index: LogIndex,
+    pub term: Term,
 }
 
 /// Why a journal can't be used.
@@ -103,6 +112,7 @@ pub enum RecoverError {
         position: Position,
         later: Position,
         later_index: LogIndex,
+        later_term: Term,
     },
     #[error("group {group}: segment {segment} is missing, though later segments are there")]
     Missing { group: RaftGroupId, segment: SegmentId },
@@ -250,9 +260,17 @@ impl Walk<'_> {
                     position: self.at,
                     later: next,
                     later_index: head.header.index,
+                    later_term: head.header.term,
                 });
             }
-            let cut = cut.get_or_insert(Cut { position: self.at, entries: 0, bytes: 0 });
+            let cut = cut.get_or_insert(Cut {
+                position: self.at,
+                entries: 0,
+                bytes: 0,
+                first_intact: None,
+            });
+            let later = Later { position: next, index: head.header.index, term: head.header.term };
+            cut.first_intact = cut.first_intact.or(whole.then_some(later));
             cut.entries += 1;
             cut.bytes = cut.bytes.max(head.end().0 - self.at.0);
         }
@@ -260,7 +278,7 @@ impl Walk<'_> {
     }
 }
 
-fn continues(chain: &Chain, entry: &EntryHead) -> bool {
+pub(super) fn continues(chain: &Chain, entry: &EntryHead) -> bool {
     entry.header.index.0 == chain.index.0 + 1
         && entry.header.term >= chain.term
         && entry.header.previous_crc == chain.crc

@@ -17,7 +17,7 @@ use hutong_protocol::model::position::{LogIndex, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// This member has told its leader that it has all entries up to `acknowledged`, but its log
-    /// ends with `last`.
+    /// ends with `last`, or has other entries behind that.
     Lost { leader: NodeId, acknowledged: LogIndex, last: LogIndex },
     /// The leader has a different entry at `index` than this member. Here that entry is committed,
     /// like all others up to `committed`.
@@ -73,15 +73,47 @@ impl Replica {
                 let store = self.raw.store();
                 let differs =
                     |(index, term): &(u64, u64)| store.contradicts(LogIndex(*index), Term(*term));
-                committed.find(differs).map(|(index, _)| Trouble::Older {
+                let older = committed.find(differs).map(|(index, _)| Trouble::Older {
                     leader,
                     term: Term(message.term),
                     index: LogIndex(index),
                     committed: LogIndex(log.committed),
-                })
+                });
+                older.or_else(|| self.stale_entry(message, message.index, message.log_term))
+            }
+            MessageType::MsgRequestPreVoteResponse if message.reject => {
+                self.stale_entry(message, message.commit, message.commit_term)
             }
             _ => None,
         }
+    }
+
+    /// Keeps a heartbeat from committing entries that may not be its sender's.
+    ///
+    /// A heartbeat names only an index that this member has acknowledged. After a lost write, a
+    /// start may have found an entry there that was cut off before. A log that ends in the leader's
+    /// term has no such entry. Any other log learns what is committed from messages that also name
+    /// a term. An idle leader sends none, so it is asked for a pre-vote in its own term. That
+    /// changes nothing there, and its refusal names the term of its last committed entry.
+    pub(super) fn doubt_commit(&mut self, heartbeat: &mut Message) {
+        let (log, term) = (&self.raw.raft.raft_log, heartbeat.term);
+        if heartbeat.commit <= log.committed || log.last_term() == term || term < self.term().0 {
+            return;
+        }
+        self.doubted = (term, std::mem::take(&mut heartbeat.commit));
+        let (msg_type, to) = (MessageType::MsgRequestPreVote, heartbeat.from);
+        self.outbox.push_back(Message { msg_type, to, term, ..Message::default() });
+    }
+
+    /// The trouble if this member has acknowledged the entry that a message names, and has another.
+    fn stale_entry(&self, message: &Message, index: u64, term: u64) -> Option<Trouble> {
+        let (doubted_in, acknowledged) = self.doubted;
+        let committed = self.committed_index();
+        let is_stale = message.term == doubted_in
+            && (committed.0 + 1..=acknowledged).contains(&index)
+            && self.raw.store().contradicts(LogIndex(index), Term(term));
+        let leader = node_of(message.from).filter(|_| is_stale)?;
+        Some(Trouble::Lost { leader, acknowledged: LogIndex(acknowledged), last: committed })
     }
 
     /// If another member has committed this entry while this log has a different one there, returns

@@ -133,6 +133,9 @@ impl Replica {
         if asks_for_vote && !self.may_vote_for(&message) {
             return Ok(());
         }
+        if message.msg_type == MessageType::MsgHeartbeat {
+            self.doubt_commit(&mut message);
+        }
         message.to = raft_id(self.node);
         // Neither of these is used here.
         (message.priority, message.request_snapshot) = (0, 0);

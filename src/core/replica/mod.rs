@@ -132,6 +132,8 @@ pub struct Replica {
     /// the silent ticks. Candidates with a shorter log get no vote until this replica may become a
     /// candidate itself.
     longest_asked: (u64, u64),
+    /// Term and commit index of the last heartbeat that wasn't believed. See `doubt_commit`.
+    doubted: (u64, u64),
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
     leaderships: Leaderships,
@@ -201,6 +203,7 @@ impl Replica {
             aside: if is_new { 0 } else { ASIDE_TICKS },
             listening: if is_new && start.may_be_lost && !alone { LISTENING_TICKS } else { 0 },
             longest_asked: (0, 0),
+            doubted: (0, 0),
             received: BTreeMap::new(),
             leaderships: Leaderships::default(),
         };

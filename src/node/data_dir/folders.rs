@@ -46,6 +46,9 @@ impl DataDir {
     pub(crate) fn prepare_groups(&self, missing: Missing) -> Result<()> {
         let (groups, copies) = (self.groups_here()?, VoteCopies::read(&self.path)?);
         let failed = || format!("can't write {}", self.path.join(vote_copies::NAME).display());
+        if let Err(error) = copies.heal(&self.path) {
+            tracing::warn!("{}: {error}", failed());
+        }
         let unnoted = self.unnoted_losses(&groups, &copies).into_iter();
         let lost: Vec<_> = unnoted.map(|group| (group, VoteFile::first())).collect();
         if !lost.is_empty() {

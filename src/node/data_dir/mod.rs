@@ -53,6 +53,7 @@ pub(crate) mod files;
 mod folders;
 pub mod group_dirs;
 pub mod known_nodes;
+mod salvage;
 pub(crate) mod unused;
 pub mod vote_copies;
 
@@ -216,11 +217,12 @@ pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     segments.sort_unstable();
     let vote_path = dir.join("vote");
     let mut vote =
-        fs::read(&vote_path).with_context(|| format!("can't read {}", vote_path.display()))?;
+        salvage::read(&vote_path).with_context(|| format!("can't read {}", vote_path.display()))?;
     if vote.iter().all(|byte| *byte == 0) {
         vote.clear();
     }
-    let checkpoint = read_if_there(&dir.join("checkpoint"))?;
+    let checkpoint = unless_gone(salvage::read(&dir.join("checkpoint")))
+        .with_context(|| format!("can't read {}/checkpoint", dir.display()))?;
     let last = segments.last().map(|last| segment_path(data_dir, group, *last));
     let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
     Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
@@ -263,7 +265,7 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
     }
     // A vote must not have to wait for disk space.
-    let vote = unless_gone(fs::read(dir.join("vote")));
+    let vote = unless_gone(salvage::read(&dir.join("vote")));
     let mut vote = vote.with_context(|| format!("can't read {shown}/vote"))?.unwrap_or_default();
     if vote.len() < VOTE_FILE_BYTES {
         vote.resize(VOTE_FILE_BYTES, 0);

@@ -12,7 +12,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::files::group_dir;
+use super::files::{group_dir, replace_file};
+use super::salvage::{self, is_bad_sector};
 use crate::os::aligned::sync_dir;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
 use hutong_protocol::limits::GROUPS_MAX;
@@ -32,11 +33,25 @@ impl VoteCopies {
     pub fn read(data_dir: &Path) -> Result<VoteCopies> {
         let (path, mut bytes) = (data_dir.join(NAME), Vec::new());
         let most = place(RaftGroupId(GROUPS_MAX));
-        match File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes)) {
+        let mut read =
+            File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes)).map(drop);
+        if read.as_ref().is_err_and(is_bad_sector) {
+            read = salvage::read(&path).map(|salvaged| bytes = salvaged);
+        }
+        match read {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(error).with_context(|| format!("can't read {}", path.display()))
             }
             _ => Ok(VoteCopies(bytes)),
+        }
+    }
+
+    /// Makes the file anew if the disk can't read all of it. A copy is smaller than a sector, so
+    /// writing it doesn't heal one.
+    pub fn heal(&self, data_dir: &Path) -> io::Result<()> {
+        match std::fs::read(data_dir.join(NAME)) {
+            Err(error) if is_bad_sector(&error) => replace_file(data_dir, NAME, &self.0),
+            _ => Ok(()),
         }
     }
 

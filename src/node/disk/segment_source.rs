@@ -76,6 +76,10 @@ impl DirSource {
             Some(direct) if whole_blocks && into.len() >= PIECE_BYTES => {
                 read_in_pieces(direct, at, into, &mut self.buffers).map_err(fail)
             }
+            // The page cache reads in larger units, so a bad sector can fail its neighbours there.
+            Some(direct) if whole_blocks => read_all(&open.file, at, into)
+                .or_else(|_| read_in_pieces(direct, at, into, &mut self.buffers))
+                .map_err(fail),
             _ => read_all(&open.file, at, into).map_err(fail),
         }
     }

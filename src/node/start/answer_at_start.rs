@@ -20,19 +20,21 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use crate::data_dir::{group_dir, names_in, segment_of_name};
 use crate::disk::segment_source::DirSource;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{Hello, VISITOR, put_hello_answer};
 use hutong_core::shard::peers::refusal::refusal_of_visitor;
 use hutong_core::shard::peers::repair_wire::{
-    JournalQuestion, NoSums, NotHeld, put_held, put_sums,
+    JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
 };
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::repair::at_start::held;
+use hutong_core::shard::repair::at_start::{BEHIND_ALL, held};
 use hutong_protocol::duplex::{self, Frames, Kind};
 use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, SMALL_FRAME_BYTES_MAX};
-use hutong_protocol::model::ids::ListenerId;
+use hutong_protocol::model::ids::{ListenerId, RaftGroupId};
+use hutong_protocol::model::position::Position;
 use hutong_tls::NodeTls;
 
 /// How long a connection may be silent.
@@ -157,6 +159,10 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> 
                 // Before the group is open, this node doesn't know what is committed, and leads
                 // nobody.
                 JournalQuestion::Entry(_) | JournalQuestion::Led(..) => {}
+                JournalQuestion::Sums(place) if place.at == BEHIND_ALL => {
+                    let sums = extent(shared, place.group)?;
+                    put_sums(sums.as_ref().ok_or(NoSums::NotHere), &mut payload);
+                }
                 JournalQuestion::Sums(_) => put_sums(Err(NoSums::Busy), &mut payload),
                 JournalQuestion::Held(place) => {
                     let found = held(&mut source, shared.segment_bytes, place);
@@ -176,6 +182,17 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> 
         duplex::put(&mut answer, Kind::Answer, frame.serial, &payload);
         stream.write_all(&answer)?;
     }
+}
+
+/// Tells where a group's journal begins, if there is one. No entry is known to be committed.
+fn extent(shared: &Shared, group: RaftGroupId) -> Result<Option<Sums>> {
+    let dir = group_dir(&shared.dir, group);
+    let names = if dir.try_exists()? { names_in(&dir)? } else { Vec::new() };
+    let first = names.iter().filter_map(|name| segment_of_name(name, "segment-")).min();
+    Ok(first.map(|first| {
+        let start = Position(first.0 * shared.segment_bytes);
+        Sums { start, end: start, next: BEHIND_ALL, is_damaged: false, entries: Vec::new() }
+    }))
 }
 
 /// Reads the next frame, including its length.

@@ -13,18 +13,21 @@ use std::time::Duration;
 use flume::RecvTimeoutError;
 
 use super::answer_at_start::Answers;
-use crate::data_dir::segment_path;
+use crate::data_dir::{group_dir, segment_path};
 use crate::disk::segment_source::DirSource;
 use crate::net::journal_client::JournalClient;
-use hutong_core::journal::source::GroupFiles;
+use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::replica::vote::VOTE_FILE_BYTES;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    DamageAtStart, OtherNode, Repaired, RunningNode, give_held,
+    BEHIND_ALL, DamageAtStart, OtherNode, Repaired, RunningNode, Target, Write, give_held,
+    rewrite_headers,
 };
 use hutong_core::shard::start::open::damage_at_start;
 use hutong_core::shard::{NodeAddress, ShardConfig};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::position::Term;
+use hutong_protocol::model::position::{Position, Term};
 use hutong_tls::NodeTls;
 
 /// The pause between two rounds through the other nodes.
@@ -58,10 +61,13 @@ pub fn repair_at_start(
         .chain(&config.elsewhere)
         .filter(|address| address.node != config.node)
         .collect();
+    let mut source = DirSource::new(dir);
+    if groups.iter().any(|files| repair_headers(config, files, dir, &mut source)) {
+        return AtStart::Repaired;
+    }
     if others.is_empty() {
         return AtStart::AsItWas;
     }
-    let mut source = DirSource::new(dir);
     let mut outcome = AtStart::AsItWas;
     let ids: Vec<RaftGroupId> = groups.iter().map(|files| files.group).collect();
     // Answers other nodes until this function returns.
@@ -81,16 +87,25 @@ pub fn repair_at_start(
                 );
             }
             answers.get_or_insert_with(|| Answers::begin(config, tls, dir, sockets));
-            match repair(config, tls, &others, dir, &mut damage, &mut source, is_first) {
-                Repaired::Entries(_) if repaired.replace(position) != Some(position) => {
-                    outcome = AtStart::Repaired;
+            let write = &mut |target, at, bytes: &[u8]| {
+                write_to(dir, group, target, at, bytes)?;
+                if target == Target::Vote {
+                    files.vote.resize(VOTE_FILE_BYTES, 0);
+                    files.vote[at as usize..][..bytes.len()].copy_from_slice(bytes);
                 }
+                // The node that gives entries may fail after the last one that was needed.
+                outcome = AtStart::Repaired;
+                Ok(())
+            };
+            match repair(config, tls, &others, write, &mut damage, &mut source, is_first) {
+                Repaired::Entries(_) | Repaired::CutOff
+                    if repaired.replace(position) != Some(position) => {}
                 Repaired::Trimmed => {
                     files.wants_snapshot = true;
                     outcome = AtStart::Repaired;
                 }
                 // The last repair of this place didn't help, so wait before the next attempt.
-                Repaired::Entries(_) | Repaired::Nothing => {
+                Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => {
                     give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
                         return AtStart::Stopping;
@@ -102,12 +117,51 @@ pub fn repair_at_start(
     outcome
 }
 
+/// Writes a group's unreadable segment headers again. Returns whether that has healed any.
+fn repair_headers(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    dir: &Path,
+    source: &mut DirSource,
+) -> bool {
+    let group = files.group;
+    let write = &mut |target, at, bytes: &[u8]| write_to(dir, group, target, at, bytes);
+    let rewritten = rewrite_headers(config, files, source, write);
+    let mut healed = rewritten.inspect_err(|why| tracing::error!("{why}")).unwrap_or_default();
+    healed.retain(|segment| source.read(group, *segment, 0, &mut [0; ENTRY_ALIGN_BYTES]).is_ok());
+    for segment in &healed {
+        tracing::warn!(
+            "group {group}: the disk couldn't read the header of segment {segment}, so it was \
+             written again. Check the disk"
+        );
+    }
+    !healed.is_empty()
+}
+
+fn write_to(
+    dir: &Path,
+    group: RaftGroupId,
+    target: Target,
+    at: u64,
+    bytes: &[u8],
+) -> Result<(), String> {
+    let path = match target {
+        Target::Segment(segment) => segment_path(dir, group, segment),
+        Target::Vote => group_dir(dir, group).join("vote"),
+    };
+    let written = File::options().write(true).open(&path).and_then(|file| {
+        file.write_all_at(bytes, at)?;
+        file.sync_data()
+    });
+    written.map_err(|error| format!("can't write {}: {error}", path.display()))
+}
+
 /// Asks the nodes in turn until one has the damaged entry.
 fn repair(
     config: &ShardConfig,
     tls: &NodeTls,
     others: &[&NodeAddress],
-    dir: &Path,
+    write: &mut Write<'_>,
     damage: &mut DamageAtStart,
     source: &mut DirSource,
     tells: bool,
@@ -117,17 +171,9 @@ fn repair(
     for address in others {
         let node = address.node;
         let client = connect(config, tls, address);
-        let repaired = client.map_err(|error| format!("{error:#}")).and_then(|mut client| {
-            damage.repair(source, &mut client, &mut |segment, at, bytes| {
-                let path = segment_path(dir, group, segment);
-                let file = File::options().write(true).open(&path);
-                let written = file.and_then(|file| {
-                    file.write_all_at(bytes, at)?;
-                    file.sync_data()
-                });
-                written.map_err(|error| format!("can't write {}: {error}", path.display()))
-            })
-        });
+        let repaired = client
+            .map_err(|error| format!("{error:#}"))
+            .and_then(|client| damage.repair(source, &mut Asked { client, node }, write));
         match repaired {
             Ok(Repaired::Nothing) if tells => {
                 tracing::warn!("group {group}: node {node} doesn't have it yet");
@@ -146,9 +192,25 @@ fn repair(
                 );
                 return Repaired::Entries(entries);
             }
+            Ok(Repaired::CutOff) => {
+                tracing::warn!(
+                    "group {group}: cut off a damaged entry at position {position}, and all behind \
+                     it: no voter has an intact copy. Their records may have been acknowledged. \
+                     Check the disk"
+                );
+                return Repaired::CutOff;
+            }
             Err(why) if tells => tracing::warn!("group {group}: from node {node}: {why}"),
             Err(_) => {}
         }
+    }
+    if let Some(doubt) = damage.doubt.as_ref().filter(|_| tells && outcome == Repaired::Nothing) {
+        let nodes: Vec<String> = doubt.unheard.iter().map(NodeId::to_string).collect();
+        tracing::warn!(
+            "group {group}: the entry is no torn tail: {}. Start the nodes that may have it: {}",
+            doubt.tail.sign,
+            nodes.join(", ")
+        );
     }
     outcome
 }
@@ -178,13 +240,28 @@ fn connect(config: &ShardConfig, tls: &NodeTls, to: &NodeAddress) -> anyhow::Res
     JournalClient::connect_by(&tls.dialer(), &to.host, to.port, &config.cluster_id)
 }
 
-impl OtherNode for JournalClient {
+/// A node that is asked for entries.
+struct Asked {
+    client: JournalClient,
+    node: NodeId,
+}
+
+impl OtherNode for Asked {
+    fn node(&self) -> NodeId {
+        self.node
+    }
+
+    fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String> {
+        let sums = self.client.sums(JournalPlace { group, at: BEHIND_ALL, previous_crc: None });
+        Ok(sums.map_err(|error| format!("{error:#}"))?.map_or(Position(0), |sums| sums.start))
+    }
+
     fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String> {
-        JournalClient::led(self, place, term).map_err(|error| format!("{error:#}"))
+        self.client.led(place, term).map_err(|error| format!("{error:#}"))
     }
 
     fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String> {
-        JournalClient::held(self, place).map_err(|error| format!("{error:#}"))
+        self.client.held(place).map_err(|error| format!("{error:#}"))
     }
 }
 

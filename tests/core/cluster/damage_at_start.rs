@@ -3,9 +3,11 @@
 
 use crate::cluster::damage::{RECORDS, SCRUB, SCRUB_PAUSE_MS, filled, repairs};
 use crate::cluster::{Roles, with_roles};
+use hutong_core::replica::Vote;
+use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::position::Position;
+use hutong_protocol::model::position::{Position, Term};
 use hutong_testkit::{Cluster, Outcome};
 
 #[test]
@@ -84,7 +86,7 @@ fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
 
 /// Starts three nodes that have one record. Then cuts off the leader, and produces this many more
 /// records there. They are only on its own disk.
-fn cut_off_with(records: i64, scrub_bytes_per_second: u64) -> Roles {
+pub fn cut_off_with(records: i64, scrub_bytes_per_second: u64) -> Roles {
     let (mut cluster, old, others) = with_roles(Cluster::with_topic_and(3, |_, config| {
         config.scrub_bytes_per_second = scrub_bytes_per_second;
     }));
@@ -140,6 +142,11 @@ fn made_shorter_at_the_start() -> (Cluster, usize, usize) {
     cluster.rot(old, position, 60);
     let new = cluster.first_that(others, Cluster::leads);
     cluster.fill(new, -1, 1..2);
+    // The node has heard of the new term, so the terms of the new entries don't tell of the repair.
+    let file = &mut cluster.disk(old).vote;
+    let mut state = VoteFile::decode(file).unwrap();
+    let (at, slot) = state.next(Vote { term: Term(state.vote.term.0 + 1), voted_for: None });
+    file[at as usize..][..slot.len()].copy_from_slice(&slot);
     assert!(matches!(cluster.repair_at_start(old, new), Some(Ok(Repaired::Entries(2..10)))));
     (cluster, old, new)
 }

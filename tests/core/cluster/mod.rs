@@ -10,6 +10,7 @@ mod clocks;
 mod compaction_lag;
 mod damage;
 mod damage_at_start;
+mod damaged_tails;
 mod erasing;
 mod evidence;
 mod failed_links;

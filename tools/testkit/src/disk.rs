@@ -231,7 +231,7 @@ impl Disk {
         }
     }
 
-    fn is_lost(&self, segment: SegmentId, at: u64, bytes: usize) -> bool {
+    pub(crate) fn is_lost(&self, segment: SegmentId, at: u64, bytes: usize) -> bool {
         let block = |at: u64| (segment.0, at / BLOCK as u64);
         self.lost.range(block(at)..block(at + bytes as u64)).next().is_some()
     }

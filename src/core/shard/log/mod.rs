@@ -214,7 +214,7 @@ impl<P: Page> Log<P> {
     pub(crate) fn note_flushed(&mut self) {
         let is_news = self.journal.flush_position() != self.vote_file.flushed;
         let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
-        // Raft writes no term that it began with. `loss_of` needs it to believe the position.
+        // Raft writes no term that it began with. A repair at the start goes by that term.
         let lacks_term = vote.term < last.term;
         if lacks_term {
             vote = Vote { term: last.term, voted_for: None };

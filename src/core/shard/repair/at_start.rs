@@ -17,7 +17,9 @@
 //! taken from a leader whose term isn't older than the last term this node knows, since a running
 //! follower would give up its own entries for that leader as well. So the leader needs no majority
 //! for the entry, which it may not have until this node is open. The new entries overwrite the old
-//! ones. Recovery discards the rest, which is of an earlier term.
+//! ones. The vote file notes that cut first, so that a shorter journal doesn't look like a loss.
+//!
+//! Damage in the very last entries may have no intact entry behind it, and no copy (`doubt`).
 //!
 //! The other nodes may also have trimmed the entry. Then the group is opened without its journal
 //! and waits for a snapshot (`snapshot_transfer`). But this happens only once one of the others
@@ -27,15 +29,21 @@
 //! While a node waits, it answers others that ask for entries (`held`). Running nodes can't ask it,
 //! so it asks them what they lack and gives them that (`give_held`).
 
-use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
+use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::journal::reader::{Behind, scan};
-use crate::journal::recovery::Truncation;
+use crate::journal::recovery::{Later, Truncation};
 use crate::journal::segments::Segments;
-use crate::journal::source::SegmentSource;
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::replica::vote::VoteFile;
+use crate::shard::boundary::config::ShardConfig;
 use crate::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
-use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
+
+mod doubt;
+
+pub use doubt::Doubt;
 
 /// The parts of an intact entry that are needed to check the one behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,17 +63,26 @@ pub struct DamageAtStart {
     pub segment_bytes: u64,
     /// The intact entries before the damage. The first is the last one that the checkpoint covers.
     pub believed: Vec<Believed>,
-    /// The position of an intact entry behind the damage. It proves that an entry was lost.
-    pub proof: Position,
-    /// The term in this node's vote file, the newest that it knows. It has acknowledged nothing of
-    /// a later one.
+    /// An intact entry behind the damage, until it turns out to be one that is cut off.
+    pub later: Option<Later>,
+    /// Set if nothing proves that the damaged entry was ever on disk.
+    pub doubt: Option<Doubt>,
+    /// The newest term that this node knows. It has acknowledged nothing of a later one.
     pub term: Term,
-    /// The last time that a leader had entries cut off here, if ever.
-    pub truncation: Option<Truncation>,
+    pub vote_file: VoteFile,
 }
 
 /// Another node that is asked for what is damaged here.
 pub trait OtherNode {
+    /// Which node it is.
+    fn node(&self) -> NodeId;
+
+    /// Where its journal of a group begins, or position 0 if it has none.
+    ///
+    /// # Errors
+    /// A sentence, if the node can't be asked, or is too busy to look for entries.
+    fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String>;
+
     /// Returns the entry that follows a place if it is known to be committed there. A node that
     /// leads the group in this term or a later one returns any entry that follows.
     ///
@@ -104,10 +121,22 @@ pub enum Repaired {
     Nothing,
     /// The node has trimmed the entry and leads the group, so it can give a snapshot.
     Trimmed,
+    /// It was the last voter to report that it has no copy of a damaged tail, which is cut off now.
+    CutOff,
 }
 
-/// Writes to a segment's file, and returns once the bytes are on disk.
-pub type Write<'a> = dyn FnMut(SegmentId, u64, &[u8]) -> Result<(), String> + 'a;
+/// A file of the group that is repaired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    Segment(SegmentId),
+    Vote,
+}
+
+/// Writes to a file from this byte on, and returns once the bytes are on disk.
+pub type Write<'a> = dyn FnMut(Target, u64, &[u8]) -> Result<(), String> + 'a;
+
+/// A question for the checksums at this position only learns where a journal begins and ends.
+pub const BEHIND_ALL: Position = Position(1 << 62);
 
 /// Consecutive entries with their positions.
 type Run = Vec<(Position, Vec<u8>)>;
@@ -131,7 +160,16 @@ impl DamageAtStart {
         let run = match self.what_lay_here(source, other)? {
             Ok(run) => run,
             Err(NotHeld::Trimmed) => return Ok(Repaired::Trimmed),
-            Err(NotHeld::Nothing) => return self.take_led(source, other, write),
+            Err(NotHeld::Nothing) => {
+                let Some(mut doubt) = self.doubt.take() else {
+                    return self.take_led(source, other, write);
+                };
+                let before = *self.last();
+                let settled = self.settle(&mut doubt, source, other, write);
+                // A node may fail after it has given some entries. The doubt was about the first.
+                self.doubt = Some(doubt).filter(|_| *self.last() == before);
+                return settled;
+            }
         };
         let mut before = self.last().end;
         for (position, bytes) in &run {
@@ -139,6 +177,33 @@ impl DamageAtStart {
             before = Position(position.0 + bytes.len() as u64);
         }
         Ok(Repaired::Entries(run.len() as u64))
+    }
+
+    /// Writes an entry behind the last believed one, and believes it.
+    fn append(
+        &mut self,
+        position: Position,
+        bytes: &[u8],
+        write: &mut Write<'_>,
+    ) -> Result<(), String> {
+        let (entry, before) = (Entry::of_page(bytes, position), self.last().end);
+        let (index, term) = (entry.header.index, entry.header.term);
+        let rules_out = |later: &Later| {
+            entry.end() > later.position || index >= later.index || term > later.term
+        };
+        if let Some(later) = self.later.filter(rules_out) {
+            // The leader that has replaced an entry has a later term than that entry.
+            let term = term.max(self.term).max(Term(later.term.0.saturating_add(1)));
+            let mut file = self.vote_file;
+            file.truncation = Some(Truncation { position: before, term });
+            file.flushed = file.flushed.min(before);
+            let (at, slot) = file.next(file.vote);
+            write(Target::Vote, at, &slot)?;
+            (self.vote_file, self.later) = (file, None);
+        }
+        self.put(before, position, bytes, write)?;
+        self.believed.push(believed(&entry));
+        Ok(())
     }
 
     /// Writes an entry behind one that ends at `before`. If it lies in the next segment, the unused
@@ -153,10 +218,10 @@ impl DamageAtStart {
     ) -> Result<(), String> {
         let layout = layout(self.segment_bytes);
         let (segment, byte) = layout.locate(position);
-        write(segment, byte, bytes)?;
+        write(Target::Segment(segment), byte, bytes)?;
         if let Some(unused) = layout.unused_before(before, position) {
             let (segment, byte) = layout.locate(unused);
-            write(segment, byte, &[0; ENTRY_ALIGN_BYTES])?;
+            write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
         }
         Ok(())
     }
@@ -177,7 +242,9 @@ impl DamageAtStart {
             };
             let position = self.position_of(&last, &bytes)?;
             last = believed(&Entry::of_page(&bytes, position));
-            if last.end > self.proof || !self.has_segment(position) {
+            if self.later.is_none_or(|later| last.end > later.position)
+                || !self.has_segment(position)
+            {
                 // The other journal goes past the intact entry here without leading to it.
                 return Ok(Err(NotHeld::Nothing));
             }
@@ -200,11 +267,9 @@ impl DamageAtStart {
         let mut at = position;
         let mut written = 0;
         while self.has_segment(at) {
-            self.put(self.last().end, at, &bytes, write)?;
+            self.append(at, &bytes, write)?;
             written += 1;
-            let last = believed(&Entry::of_page(&bytes, at));
-            self.believed.push(last);
-            if self.goes_on(&last, source) {
+            if self.goes_on(self.last(), source) {
                 break;
             }
             match self.ask_behind(self.believed.len() - 1, other)? {
@@ -292,7 +357,8 @@ impl DamageAtStart {
         let place = JournalPlace { group: self.group, at, previous_crc };
         let found = held(source, self.segment_bytes, place);
         let head = found.and_then(|(position, bytes)| EntryHead::read(&bytes, position));
-        head.is_some_and(|head| !self.truncation.is_some_and(|cut| cut.may_have_cut(&head)))
+        let truncation = self.vote_file.truncation;
+        head.is_some_and(|head| !truncation.is_some_and(|cut| cut.may_have_cut(&head)))
     }
 
     fn has_segment(&self, position: Position) -> bool {
@@ -302,6 +368,31 @@ impl DamageAtStart {
     fn last(&self) -> &Believed {
         self.believed.last().expect("the checkpoint's is there")
     }
+}
+
+/// Writes the headers of segments again that the disk can't read. This needs no other node, since
+/// a header only repeats the file's name. Returns these segments.
+///
+/// # Errors
+/// A sentence, if the disk can't be written.
+pub fn rewrite_headers(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+    write: &mut Write<'_>,
+) -> Result<Vec<SegmentId>, String> {
+    let (group, node, segment_bytes) = (files.group, config.node, config.segment_bytes);
+    let mut rewritten = Vec::new();
+    for &segment in &files.segments {
+        let mut can_read =
+            |at| source.read(group, segment, at, &mut [0; ENTRY_ALIGN_BYTES]).is_ok();
+        if !can_read(0) && can_read(segment_bytes - ENTRY_ALIGN_BYTES as u64) {
+            let header = SegmentHeader { group, segment, segment_bytes, node };
+            write(Target::Segment(segment), 0, &header.encode())?;
+            rewritten.push(segment);
+        }
+    }
+    Ok(rewritten)
 }
 
 /// Reads the entry behind a place from the files of a group. A node can give it to others even

@@ -73,16 +73,10 @@ pub fn loss_of(files: &GroupFiles, found: &Replayed) -> Option<Loss> {
     if files.segments.is_empty() && found.applied.index.0 > 0 && ends_within {
         return Some(Loss::Journal);
     }
-    // Entries of a later term are newer than the vote file. A repair at the start has put them in
-    // place of entries that were never committed, and `flushed` is about those. A checkpoint of a
-    // later term shows no such thing: a snapshot brings its term without a vote.
-    let is_outdated = |term: Term| (found.applied.term..last_term).contains(&term);
     match vote_of(files) {
         Err(known) if lacks(known.flushed) || last_term < known.vote.term => Some(Loss::Folder),
         Err(_) => Some(Loss::Vote),
-        Ok(VoteFile { flushed, vote, .. }) if lacks(flushed) && !is_outdated(vote.term) => {
-            Some(Loss::Tail { end, flushed })
-        }
+        Ok(VoteFile { flushed, .. }) if lacks(flushed) => Some(Loss::Tail { end, flushed }),
         Ok(own) => (!found.has_checkpoint() && was_left_alone(found, own.vote.term))
             .then_some(Loss::Checkpoint),
     }

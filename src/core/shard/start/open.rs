@@ -1,13 +1,15 @@
 //! Opens a shard: recovers its groups from their files.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::dense::Manifest;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::page::Page;
-use crate::journal::recovery::{self, Cut, JournalFiles, RecoverError, Recovered};
+use crate::journal::recovery::{self, JournalFiles, Later, RecoverError, Recovered};
+use crate::journal::salvage::Salvage;
 use crate::journal::segments::Segments;
 use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::journal::tail::{DamagedTail, damaged_tail};
 use crate::journal::{Journal, JournalTail};
 use crate::metadata::{Catalog, placement};
 use crate::replica::vote::VoteFile;
@@ -22,7 +24,7 @@ use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
 use crate::shard::log::settled::Settled;
 use crate::shard::log::states::Stores;
-use crate::shard::repair::at_start::{self, Believed, DamageAtStart};
+use crate::shard::repair::at_start::{self, Believed, DamageAtStart, Doubt};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
@@ -81,10 +83,23 @@ fn open_journal<P: Page>(
         Err(_) if vote_of(files).is_err() && !config.is_alone() => {
             return Ok(open_filling(config, files, LogLevel::Error, &Loss::Vote.to_string()));
         }
+        Err(_)
+            if files.checkpoint.is_some()
+                && checkpoint_of(files).is_err()
+                && !config.is_alone() =>
+        {
+            return Ok(open_filling(config, files, LogLevel::Error, &Loss::Checkpoint.to_string()));
+        }
         Err(why) => return Err(refusal(config, group, &why)),
     };
+    if let Some(Doubt { tail: DamagedTail { position, sign, .. }, .. }) =
+        doubt(config, files, &found)
+    {
+        let why = format!("group {group}: damaged entry at position {position}: {sign}");
+        return Err(refusal(config, group, &why));
+    }
     let members = members_at_start(config, group, &found);
-    let mut notes = notes(group, found.raft.len(), found.recovered.cut);
+    let mut notes = notes(group, &found);
     let lacks_members = lacks_members(config, group, &found, &members);
     match loss_of(files, &found).or(lacks_members.then_some(Loss::Checkpoint)) {
         None => {}
@@ -96,7 +111,17 @@ fn open_journal<P: Page>(
         }
         Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
     }
-    let vote_file = vote_of(files).unwrap_or_else(|known| known);
+    Ok(open_replayed(config, files, found, members, notes))
+}
+
+fn open_replayed<P: Page>(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    found: Replayed,
+    members: Members,
+    notes: Vec<(LogLevel, String)>,
+) -> Opened<P> {
+    let (group, vote_file) = (files.group, vote_of(files).unwrap_or_else(|known| known));
     let Replayed { applied, recovered, .. } = found;
     let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
     let mut journal = Journal::new(
@@ -123,7 +148,7 @@ fn open_journal<P: Page>(
         checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
         entries: found.entries,
     });
-    Ok(Opened { group, catalog: found.catalog, notes })
+    Opened { group, catalog: found.catalog, notes }
 }
 
 /// Adds the folder and the cure to the reason why a group can't be opened.
@@ -162,13 +187,33 @@ fn lacks_members(
         }
 }
 
+/// The damaged tail of a group, if other voters must be asked for it before the group is opened.
+/// A replica with a known loss needs no such care, since it elects nobody who lacks entries.
+fn doubt(config: &ShardConfig, files: &GroupFiles, found: &Replayed) -> Option<Doubt> {
+    let tail = found.damaged_tail?;
+    let members = members_at_start(config, files.group, found);
+    let has_lost =
+        loss_of(files, found).is_some() || lacks_members(config, files.group, found, &members);
+    if config.is_alone() || has_lost {
+        return None;
+    }
+    // The last change of members may have been committed.
+    let newest = member_changes(found).pop().unwrap_or_default();
+    let voters = members.voters.into_iter().chain(newest.voters);
+    Doubt::new(tail, voters.filter(|voter| *voter != config.node).collect())
+}
+
 fn members_at_start(config: &ShardConfig, group: RaftGroupId, found: &Replayed) -> Members {
+    known_members(config, group, found.members.clone()).at_start(member_changes(found))
+}
+
+fn member_changes(found: &Replayed) -> Vec<Members> {
     let control = found.entries.iter().flat_map(|entry| &entry.control);
     let changes = control.filter_map(|item| match item {
         ControlItem::Members(members) => Some(members.clone()),
         _ => None,
     });
-    known_members(config, group, found.members.clone()).at_start(changes.collect())
+    changes.collect()
 }
 
 /// A group's members in its checkpoint. If it has none, they are the ones that it was formed with.
@@ -265,6 +310,10 @@ pub struct Replayed {
     raft: Vec<(Term, Descriptor)>,
     /// Where the journal ends.
     pub recovered: Recovered,
+    /// The entry behind that end, if it is damaged and not just unfinished.
+    pub damaged_tail: Option<DamagedTail>,
+    /// The blocks that the disk couldn't read.
+    unreadable: BTreeSet<Position>,
 }
 
 impl Replayed {
@@ -292,9 +341,22 @@ pub fn replay_group(
         raft.push((entry.header.term, Descriptor { position, bytes, crc: entry.crc }));
         entries.push_back(replay_from_disk(entry, &mut partitions));
     };
-    let recovered = recover(node, segment_bytes, files, applied, source, visit);
-    let recovered = recovered.map_err(|error| error.to_string())?;
-    Ok(Replayed { applied, catalog, partitions, stores, members, entries, raft, recovered })
+    let mut source = Salvage::new(source, segment_bytes);
+    let recovered = recover(node, segment_bytes, files, applied, &mut source, visit);
+    let (recovered, damaged_tail) = recovered.map_err(|error| error.to_string())?;
+    let unreadable = source.unreadable;
+    Ok(Replayed {
+        applied,
+        catalog,
+        partitions,
+        stores,
+        members,
+        entries,
+        raft,
+        recovered,
+        damaged_tail,
+        unreadable,
+    })
 }
 
 /// Passes each valid entry after a checkpoint to `visit`.
@@ -303,9 +365,9 @@ fn recover(
     segment_bytes: u64,
     files: &GroupFiles,
     from: Chain,
-    source: &mut dyn SegmentSource,
+    source: &mut Salvage<'_>,
     visit: impl FnMut(&Entry<'_>),
-) -> Result<Recovered, RecoverError> {
+) -> Result<(Recovered, Option<DamagedTail>), RecoverError> {
     let vote_file = VoteFile::decode(&files.vote).unwrap_or_default();
     let journal_files = JournalFiles {
         group: files.group,
@@ -317,11 +379,13 @@ fn recover(
     };
     let Chain { index, term, crc, end } = from;
     let chain = recovery::Chain { index, term, crc };
-    recovery::recover(&journal_files, end, Some(chain), source, visit)
+    let recovered = recovery::recover(&journal_files, end, Some(chain), source, visit)?;
+    let tail = damaged_tail(&journal_files, &recovered, source)?;
+    Ok((recovered, tail))
 }
 
 /// Looks for damage that keeps a group from being opened but that other nodes may be able to
-/// repair. That is damage between valid entries after the checkpoint. It doesn't change any file.
+/// repair. That is damage in the entries after the checkpoint. It doesn't change any file.
 pub fn damage_at_start(
     config: &ShardConfig,
     files: &GroupFiles,
@@ -331,12 +395,21 @@ pub fn damage_at_start(
     let mut believed = vec![Believed { end: applied.end, term: applied.term, crc: applied.crc }];
     let segment_bytes = config.segment_bytes;
     let visit = |entry: &Entry<'_>| believed.push(at_start::believed(entry));
-    let recovered = recover(config.node, segment_bytes, files, applied, source, visit);
-    let Err(RecoverError::Damaged { later: proof, .. }) = recovered else { return None };
-    let (group, segments) = (files.group, files.segments.clone());
-    let VoteFile { vote, truncation, .. } = vote_of(files).ok()?;
-    let term = vote.term;
-    Some(DamageAtStart { group, segments, segment_bytes, believed, proof, term, truncation })
+    let salvage = &mut Salvage::new(source, segment_bytes);
+    let (later, doubt) = match recover(config.node, segment_bytes, files, applied, salvage, visit) {
+        Err(RecoverError::Damaged { later, later_index, later_term, .. }) => {
+            (Some(Later { position: later, index: later_index, term: later_term }), None)
+        }
+        Ok((recovered, Some(_))) => {
+            let found = replay_group(config.node, segment_bytes, files, source).ok()?;
+            (recovered.cut.and_then(|cut| cut.first_intact), Some(doubt(config, files, &found)?))
+        }
+        _ => return None,
+    };
+    let (group, segments, vote_file) = (files.group, files.segments.clone(), vote_of(files).ok()?);
+    // An entry may reach the disk before the vote of its term.
+    let term = vote_file.vote.term.max(later.map_or(Term(0), |later| later.term));
+    Some(DamageAtStart { group, segments, segment_bytes, believed, later, doubt, term, vote_file })
 }
 
 /// The state where replay begins: the checkpoint, or that of a new group.
@@ -359,19 +432,35 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
     Ok(Checkpoint::before_all(Members::default()))
 }
 
-fn notes(group: RaftGroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel, String)> {
+fn notes(group: RaftGroupId, found: &Replayed) -> Vec<(LogLevel, String)> {
     let mut notes = Vec::new();
+    let mut note = |level, line: String| notes.push((level, format!("group {group}: {line}")));
+    let (replayed, blocks) = (found.raft.len(), found.unreadable.len());
     if replayed > 0 {
-        notes.push(format!("group {group}: read {replayed} journal entries behind the checkpoint"));
+        note(LogLevel::Info, format!("read {replayed} journal entries behind the checkpoint"));
     }
-    if let Some(cut) = cut {
-        notes.push(format!(
-            "group {group}: cut a torn tail of {} entries, {} bytes, at position {}; none of them \
-             was acknowledged as flushed",
+    if let Some(first) = found.unreadable.first() {
+        let line = format!(
+            "the disk can't read {blocks} blocks of the journal, the first at position {first}. \
+             New entries will be written over them. Check the disk"
+        );
+        note(LogLevel::Warn, line);
+    }
+    if let Some(DamagedTail { position, sign, .. }) = found.damaged_tail {
+        let line = format!(
+            "cut off a damaged entry at position {position}, and all behind it: {sign}. Their \
+             records may have been acknowledged. Check the disk"
+        );
+        note(LogLevel::Warn, line);
+    } else if let Some(cut) = found.recovered.cut {
+        let line = format!(
+            "cut a torn tail of {} entries, {} bytes, at position {}: it looks like writes that a \
+             crash left unfinished",
             cut.entries, cut.bytes, cut.position
-        ));
+        );
+        note(LogLevel::Info, line);
     }
-    notes.into_iter().map(|line| (LogLevel::Info, line)).collect()
+    notes
 }
 
 /// Adds an entry of the journal to the partitions it belongs to.

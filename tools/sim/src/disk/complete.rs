@@ -149,7 +149,7 @@ impl Disk {
         before
     }
 
-    pub(super) fn apply_vote(&mut self, group: RaftGroupId, at: u64, bytes: &[u8]) {
+    pub(crate) fn apply_vote(&mut self, group: RaftGroupId, at: u64, bytes: &[u8]) {
         let vote = &mut self.files(group).vote;
         vote.resize(VOTE_FILE_BYTES, 0);
         vote[at as usize..at as usize + bytes.len()].copy_from_slice(bytes);

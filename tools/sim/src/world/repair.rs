@@ -13,7 +13,7 @@ use hutong_core::journal::format::Entry;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    DamageAtStart, OtherNode, Repaired, RunningNode, give_held, held,
+    DamageAtStart, OtherNode, Repaired, RunningNode, Target, give_held, held,
 };
 use hutong_core::shard::repair::questions::{gives_snapshot, leads_since};
 use hutong_core::shard::start::open::damage_at_start;
@@ -46,8 +46,9 @@ impl World {
                 let Some(mut damage) = damage_at_start(&config, &files, disk) else { break };
                 let position = damage.position();
                 match self.repair_some(node, others, &mut damage)? {
-                    Repaired::Entries(_) if repaired.replace(position) != Some(position) => {}
-                    Repaired::Entries(_) | Repaired::Nothing => return Ok(None),
+                    Repaired::Entries(_) | Repaired::CutOff
+                        if repaired.replace(position) != Some(position) => {}
+                    Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => return Ok(None),
                     Repaired::Trimmed => {
                         self.report.counts.given_up += 1;
                         given_up.insert(group);
@@ -94,21 +95,26 @@ impl World {
     ) -> Result<Repaired, String> {
         let (group, segment_bytes) = (damage.group, self.plan.segment_bytes);
         let (mut written, mut outcome) = (Vec::new(), Repaired::Nothing);
+        let mut votes = Vec::new();
         for &other in others {
             let [own, host] = self.hosts.get_disjoint_mut([node, other]).expect("two nodes");
-            let (disk, mut other_node) = (&mut own.disk, Giver { host, segment_bytes });
-            let repaired =
-                damage.repair(disk, &mut other_node, &mut |SegmentId(segment), at, bytes| {
-                    written.push((Position(segment * segment_bytes + at), bytes.to_vec()));
-                    Ok(())
-                });
+            let mut giver = Giver { node: NodeId(other as u32), host, segment_bytes };
+            let repaired = damage.repair(&mut own.disk, &mut giver, &mut |target, at, bytes| {
+                match target {
+                    Target::Segment(SegmentId(segment)) => {
+                        written.push((Position(segment * segment_bytes + at), bytes.to_vec()));
+                    }
+                    Target::Vote => votes.push((at, bytes.to_vec())),
+                }
+                Ok(())
+            });
             let repaired = repaired.map_err(|why| {
                 format!("consensus: node {node} asks node {other} for what is damaged: {why}")
             })?;
             if repaired != Repaired::Nothing {
                 outcome = repaired;
             }
-            if matches!(repaired, Repaired::Entries(_)) {
+            if matches!(repaired, Repaired::Entries(_) | Repaired::CutOff) {
                 break;
             }
         }
@@ -116,6 +122,9 @@ impl World {
             let (entries, at) = (written.len(), damage.position());
             format!("node {node}: {entries} entries of group {group} mended at start, up to {at}")
         });
+        for (at, slot) in votes {
+            self.hosts[node].disk.apply_vote(group, at, &slot);
+        }
         for (position, bytes) in &written {
             let host = &mut self.hosts[node];
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
@@ -131,11 +140,25 @@ impl World {
 
 /// A node that is asked for entries. It runs, or it waits to be repaired itself.
 struct Giver<'a> {
+    node: NodeId,
     host: &'a mut Host,
     segment_bytes: u64,
 }
 
 impl OtherNode for Giver<'_> {
+    fn node(&self) -> NodeId {
+        self.node
+    }
+
+    fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String> {
+        if let Some(group) = self.host.held(group) {
+            return Ok(group.log.journal.start());
+        }
+        let files = self.host.disk.has_group(group).then(|| self.host.disk.group_files(group));
+        let first = files.and_then(|files| files.segments.first().copied());
+        Ok(Position(first.map_or(0, |first| first.0 * self.segment_bytes)))
+    }
+
     fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String> {
         Ok(entry_led(self.host, place, term))
     }

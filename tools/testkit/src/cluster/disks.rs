@@ -85,6 +85,9 @@ impl SegmentSource for Disks<'_> {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), String> {
+        if self.0.disk_of(group).is_lost(segment, at, into.len()) {
+            return Err("input/output error".into());
+        }
         self.0.disk_of(group).read(group, segment, at, into)
     }
 

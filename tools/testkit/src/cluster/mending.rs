@@ -10,7 +10,9 @@ use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion, NotHeld};
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::repair::at_start::{OtherNode, Repaired, RunningNode, give_held, held};
+use hutong_core::shard::repair::at_start::{
+    BEHIND_ALL, OtherNode, Repaired, RunningNode, Target, give_held, held, rewrite_headers,
+};
 use hutong_core::shard::start::last_node::{Alone, GroupAlone, LastNode};
 use hutong_core::shard::start::open::damage_at_start;
 use hutong_protocol::duplex::Serial;
@@ -38,6 +40,21 @@ impl Asked<'_> {
 }
 
 impl OtherNode for Asked<'_> {
+    fn node(&self) -> NodeId {
+        self.cluster.nodes[self.node].config.node
+    }
+
+    fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String> {
+        if !self.cluster.runs(self.node) {
+            let this = &self.cluster.nodes[self.node];
+            let first = this.disk.segments.first().map_or(0, |first| first.0);
+            return Ok(Position(first * this.config.segment_bytes));
+        }
+        let place = JournalPlace { group, at: BEHIND_ALL, previous_crc: None };
+        let sums = repair_wire::sums(&self.ask(JournalQuestion::Sums(place))).expect("an answer");
+        Ok(sums.map_err(|why| format!("{why:?}"))?.start)
+    }
+
     fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String> {
         if !self.cluster.runs(self.node) {
             return Ok(None);
@@ -86,21 +103,35 @@ impl Cluster {
         node: usize,
         from: usize,
     ) -> Option<Result<Repaired, String>> {
+        self.repair_from_any(node, &[from])
+    }
+
+    /// The same with several nodes, which are asked in turn until one of them helps.
+    pub fn repair_from_any(
+        &mut self,
+        node: usize,
+        others: &[usize],
+    ) -> Option<Result<Repaired, String>> {
         let this = &mut self.nodes[node];
-        let (files, mut source) = (this.disk.files(), this.disk.clone());
-        let mut damage = damage_at_start(&this.config, &files, &mut source)?;
-        let mut written = Vec::new();
-        let mut write = |segment, at, bytes: &[u8]| {
-            written.push((segment, at, bytes.to_vec()));
+        let (config, files, mut disk) = (this.config.clone(), this.disk.files(), this.disk.clone());
+        let mut source = disk.clone();
+        let mut write = |target, at, bytes: &[u8]| {
+            match target {
+                Target::Segment(segment) => disk.write(segment, at, bytes),
+                Target::Vote => disk.vote[at as usize..][..bytes.len()].copy_from_slice(bytes),
+            }
             Ok(())
         };
-        let own = this.config.node;
-        let mut asked = Asked { cluster: self, node: from, from: own };
-        let repaired = damage.repair(&mut source, &mut asked, &mut write);
-        for (segment, at, bytes) in written {
-            self.nodes[node].disk.write(segment, at, &bytes);
-        }
-        Some(repaired)
+        rewrite_headers(&config, &files, &mut Disks(this), &mut write).expect("it writes");
+        let repaired = damage_at_start(&config, &files, &mut Disks(this)).map(|mut damage| {
+            let mut answers = others.iter().map(|other| {
+                let mut asked = Asked { cluster: self, node: *other, from: config.node };
+                damage.repair(&mut source, &mut asked, &mut write)
+            });
+            answers.find(|told| *told != Ok(Repaired::Nothing)).unwrap_or(Ok(Repaired::Nothing))
+        });
+        self.nodes[node].disk = disk;
+        repaired
     }
 
     /// A node that doesn't run gives another one the entries that are damaged there.
@@ -117,7 +148,7 @@ impl Cluster {
         let now = self.clocks();
         let this = &mut self.nodes[node];
         let files = vec![this.disk.files()];
-        Shard::<MemoryPage>::open(this.config.clone(), files, &mut this.disk, now).is_ok()
+        Shard::<MemoryPage>::open(this.config.clone(), files, &mut Disks(this), now).is_ok()
     }
 
     /// The block at a position on a node's disk.

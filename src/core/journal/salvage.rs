@@ -1,0 +1,66 @@
+//! Reads around the blocks that a disk can't read, so that a start treats them like other damage.
+
+use std::collections::BTreeSet;
+
+use crate::journal::source::SegmentSource;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
+use hutong_protocol::model::position::Position;
+
+/// With more unreadable blocks than this in one journal, the disk has failed as a whole.
+const UNREADABLE_BLOCKS_MAX: usize = 1024;
+
+/// A source for one journal, in which unreadable blocks have zeros. Reads must be whole blocks.
+pub struct Salvage<'a> {
+    source: &'a mut dyn SegmentSource,
+    segment_bytes: u64,
+    /// The blocks that couldn't be read. None is tried again, since a disk may take seconds for it.
+    pub unreadable: BTreeSet<Position>,
+}
+
+impl Salvage<'_> {
+    /// Reads from `source`.
+    pub fn new(source: &mut dyn SegmentSource, segment_bytes: u64) -> Salvage<'_> {
+        Salvage { source, segment_bytes, unreadable: BTreeSet::new() }
+    }
+
+    /// Whether a read of any of these bytes has failed.
+    pub(crate) fn has_failed(&self, from: Position, bytes: usize) -> bool {
+        self.unreadable.range(from..Position(from.0 + bytes as u64)).next().is_some()
+    }
+}
+
+impl SegmentSource for Salvage<'_> {
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        let base = segment.0 * self.segment_bytes;
+        if !self.has_failed(Position(base + at), into.len())
+            && self.source.read(group, segment, at, into).is_ok()
+        {
+            return Ok(());
+        }
+        let places = (at..).step_by(ENTRY_ALIGN_BYTES);
+        for (at, block) in places.zip(into.chunks_mut(ENTRY_ALIGN_BYTES)) {
+            let position = Position(base + at);
+            if !self.unreadable.contains(&position) {
+                let Err(problem) = self.source.read(group, segment, at, block) else { continue };
+                // The header is read first. So a file that can't be opened isn't taken for zeros.
+                if at == 0 || self.unreadable.len() == UNREADABLE_BLOCKS_MAX {
+                    return Err(problem);
+                }
+                self.unreadable.insert(position);
+            }
+            block.fill(0);
+        }
+        Ok(())
+    }
+
+    fn window_bytes(&self) -> u64 {
+        self.source.window_bytes()
+    }
+}

@@ -1,0 +1,210 @@
+//! Tells damage from an unfinished write where no later entry proves either.
+//!
+//! A disk writes each sector whole or not at all. So an unfinished entry has a sector with earlier
+//! bytes, and neither it nor any later entry was acknowledged. A bad entry without such a sector is
+//! damaged, and may have been acknowledged. Only the first bad entry matters.
+//!
+//! The earlier bytes are unknown in a reused segment, and behind a cut. A cluster must get over a
+//! loss of power there, too. So an entry counts as unfinished unless it has a [`Sign`] of damage.
+
+use std::fmt;
+
+use crate::journal::format::{
+    ENTRY_HEADER_BYTES, Entry, EntryHead, RUN_BYTES, SEGMENT_HEADER_BYTES, checksum, u32_at,
+};
+use crate::journal::recovery::{JournalFiles, RecoverError, Recovered, continues};
+use crate::journal::salvage::Salvage;
+use crate::journal::source::SegmentSource;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
+use hutong_protocol::model::position::Position;
+
+/// The smallest unit that any disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+
+/// So many zeros behind the last entry show that the segment had no entries before.
+const FRESH_BYTES: u64 = 4 << 20;
+
+/// Up to this size, any change of one byte is a sign. In larger entries only a single bit is, since
+/// some byte would explain the checksum of over one in a thousand unfinished writes by chance.
+const BYTE_SEARCH_BYTES_MAX: usize = 16 << 10;
+
+/// The polynomial of CRC-32C, with its bits reversed.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// Why a bad entry is no unfinished write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    Unreadable,
+    /// Its first sector was written, and isn't what it must have been.
+    Header,
+    /// Its checksum is right again after a change of one bit or byte.
+    Flipped,
+    /// It has only one sector, or it was written over zeros and has no sector of zeros.
+    AllWritten,
+}
+
+impl fmt::Display for Sign {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Sign::Unreadable => "the disk can't read it",
+            Sign::Header => "its header has changed",
+            Sign::Flipped => "one of its bytes has changed",
+            Sign::AllWritten => "its checksum is wrong, though all of it was written",
+        })
+    }
+}
+
+/// A damaged entry right behind the last one that is believed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DamagedTail {
+    pub position: Position,
+    pub sign: Sign,
+    /// The checksum in its header, if it has a header. It may be damaged, too.
+    pub crc: Option<u32>,
+}
+
+/// Looks for damage at the end of a journal that was recovered.
+///
+/// # Errors
+/// If a segment can't be read at all.
+pub fn damaged_tail(
+    files: &JournalFiles<'_>,
+    recovered: &Recovered,
+    source: &mut Salvage<'_>,
+) -> Result<Option<DamagedTail>, RecoverError> {
+    let (segments, mut tail) = (&recovered.segments, Tail { files, recovered, source });
+    let mut position = segments.entry_start(recovered.tail.append);
+    let mut block = tail.read(position, ENTRY_ALIGN_BYTES)?;
+    // An entry in the next segment only counts as flushed once these zeros are on disk.
+    let may_be_closed = is_zeros(&block) && !tail.source.has_failed(position, block.len());
+    if may_be_closed && segments.locate(position).1 > SEGMENT_HEADER_BYTES {
+        position = segments.next_segment_start(position);
+        block = tail.read(position, ENTRY_ALIGN_BYTES)?;
+    }
+    let crc = EntryHead::read(&block, position).map(|head| head.crc);
+    Ok(tail.sign(position, &block)?.map(|sign| DamagedTail { position, sign, crc }))
+}
+
+struct Tail<'a, 'b> {
+    files: &'a JournalFiles<'a>,
+    recovered: &'a Recovered,
+    source: &'a mut Salvage<'b>,
+}
+
+impl Tail<'_, '_> {
+    /// Examines the place of the next entry, which begins with `block`.
+    fn sign(&mut self, position: Position, block: &[u8]) -> Result<Option<Sign>, RecoverError> {
+        if self.source.has_failed(position, block.len()) {
+            return Ok(Some(Sign::Unreadable));
+        }
+        if is_zeros(&block[..SECTOR_BYTES]) {
+            return Ok(None);
+        }
+        let Some(head) = EntryHead::read(block, position) else {
+            if self.names_its_place(position, block) {
+                return Ok(Some(Sign::Header));
+            }
+            return Ok(self.was_zeros(position)?.then_some(Sign::AllWritten));
+        };
+        let bytes = self.read(position, head.entry_bytes())?;
+        if Entry::read(&bytes, position).is_some() {
+            return Ok(None);
+        }
+        let used = ENTRY_HEADER_BYTES + head.header.body_bytes as usize;
+        if is_flipped(&bytes, used) {
+            return Ok(Some(Sign::Flipped));
+        }
+        if used <= SECTOR_BYTES {
+            return Ok(Some(Sign::AllWritten));
+        }
+        if !continues(&self.recovered.last, &head) {
+            // The leftover of another entry would name another predecessor.
+            let is_next = head.header.previous_crc == self.recovered.last.crc;
+            return Ok(is_next.then_some(Sign::Header));
+        }
+        if self.source.has_failed(position, bytes.len()) {
+            return Ok(Some(Sign::Unreadable));
+        }
+        if self.has_wrong_length(&head)? {
+            return Ok(Some(Sign::Header));
+        }
+        let has_hole = bytes.chunks(SECTOR_BYTES).take(used.div_ceil(SECTOR_BYTES)).any(is_zeros);
+        Ok((!has_hole && self.was_zeros(position)?).then_some(Sign::AllWritten))
+    }
+
+    /// Whether a block has two of the three header fields that are known of the next entry.
+    fn names_its_place(&self, position: Position, block: &[u8]) -> bool {
+        let last = &self.recovered.last;
+        let fields = [
+            block[16..24] == position.0.to_le_bytes(),
+            block[24..32] == (last.index.0 + 1).to_le_bytes(),
+            block[56..60] == last.crc.to_le_bytes(),
+        ];
+        fields.into_iter().filter(|is_right| *is_right).count() >= 2
+    }
+
+    /// Whether an entry is intact with the length that its directory adds up to.
+    fn has_wrong_length(&mut self, head: &EntryHead) -> Result<bool, RecoverError> {
+        let position = head.header.position;
+        let data_at = ENTRY_HEADER_BYTES + head.header.run_count as usize * RUN_BYTES;
+        let front = self.read(position, data_at)?;
+        let lines = front[ENTRY_HEADER_BYTES..data_at].chunks_exact(RUN_BYTES);
+        let used = data_at + lines.map(|line| u32_at(line, 8) as usize).sum::<usize>();
+        if used > ENTRY_BYTES_MAX {
+            return Ok(false);
+        }
+        let mut bytes = self.read(position, used)?;
+        bytes[8..12].copy_from_slice(&((used - ENTRY_HEADER_BYTES) as u32).to_le_bytes());
+        Ok(Entry::read(&bytes, position).is_some())
+    }
+
+    /// Whether the entries from `position` on were written over zeros. Those behind them tell.
+    fn was_zeros(&mut self, position: Position) -> Result<bool, RecoverError> {
+        // Bytes without any header may well be the middle of an entry that was cut off long ago.
+        let Some(cut) = self.recovered.cut else { return Ok(false) };
+        let size = self.files.segment_bytes;
+        let (end, bytes) = (cut.position.0 + cut.bytes, FRESH_BYTES.min(size / 4));
+        let truncation = self.files.truncation;
+        let has_leftovers = truncation.is_some_and(|cut| cut.position.0 + size > position.0);
+        let is_within = end > position.0 && end + bytes <= position.0.next_multiple_of(size);
+        Ok(!has_leftovers && is_within && is_zeros(&self.read(Position(end), bytes as usize)?))
+    }
+
+    /// At least so many bytes. Those that the position's segment doesn't have are zeros.
+    fn read(&mut self, position: Position, bytes: usize) -> Result<Vec<u8>, RecoverError> {
+        let (group, (segment, at)) = (self.files.group, self.recovered.segments.locate(position));
+        let mut found = vec![0; bytes.next_multiple_of(ENTRY_ALIGN_BYTES)];
+        if self.files.segments.contains(&segment) {
+            let within = found.len().min((self.files.segment_bytes - at) as usize);
+            let read = self.source.read(group, segment, at, &mut found[..within]);
+            read.map_err(|problem| RecoverError::Segment { group, segment, problem })?;
+        }
+        Ok(found)
+    }
+}
+
+/// Whether one wrong byte, in a sector that was written, explains the wrong checksum of an entry.
+///
+/// A CRC is linear: the difference of two checksums is the checksum of the difference. Undoing its
+/// steps byte by byte leaves only the flipped bits when their byte is reached.
+fn is_flipped(entry: &[u8], used: usize) -> bool {
+    let mut difference = checksum(&entry[8..used]) ^ u32_at(entry, 4);
+    let is_in_checksum = difference.to_le_bytes().iter().filter(|byte| **byte != 0).count() == 1;
+    is_in_checksum
+        || (8..used).rev().any(|at| {
+            for _ in 0..8 {
+                let carry = difference >> 31;
+                difference = ((difference ^ (carry * POLYNOMIAL)) << 1) | carry;
+            }
+            let start = at - at % SECTOR_BYTES;
+            let end = start + SECTOR_BYTES;
+            difference <= 0xff
+                && (difference.is_power_of_two() || used <= BYTE_SEARCH_BYTES_MAX)
+                && !is_zeros(&entry[start..end])
+                && is_zeros(&entry[used.min(end)..end])
+        })
+}
+
+fn is_zeros(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
+}

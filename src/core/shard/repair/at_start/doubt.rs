@@ -1,0 +1,106 @@
+//! Settles damage in the last entries, of which nothing proves that they were ever on disk.
+//!
+//! They may have been acknowledged, so the group stays closed like for any other damage. But no
+//! other node need have them. So they are cut off once all other voters have said that they have no
+//! intact copy. Nothing is written before the doubt is settled, so it outlives a restart.
+
+use std::collections::BTreeSet;
+
+use super::{DamageAtStart, OtherNode, Repaired, Target, Write, believed, layout};
+use crate::journal::format::Entry;
+use crate::journal::source::SegmentSource;
+use crate::journal::tail::DamagedTail;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, JOURNAL_ENTRIES_IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{Position, Term};
+
+/// Such damage, and what the voters have said about it.
+#[derive(Debug)]
+pub struct Doubt {
+    pub tail: DamagedTail,
+    /// The other voters that may still have a copy.
+    pub unheard: BTreeSet<NodeId>,
+    /// Whether the other voters can elect a leader without this node.
+    others_are_majority: bool,
+    /// Among the entries that may or may not be the damaged one, that of the latest term.
+    offered: Option<(Term, Position, Vec<u8>)>,
+}
+
+impl Doubt {
+    /// The doubt before any of the other voters was asked. The only voter has nobody to wait for.
+    pub(crate) fn new(tail: DamagedTail, unheard: BTreeSet<NodeId>) -> Option<Doubt> {
+        let others_are_majority = unheard.len() > 1;
+        (!unheard.is_empty()).then_some(Doubt { tail, unheard, others_are_majority, offered: None })
+    }
+}
+
+impl DamageAtStart {
+    /// Asks a node that has nothing which leads to an intact entry here.
+    pub(super) fn settle(
+        &mut self,
+        doubt: &mut Doubt,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+        write: &mut Write<'_>,
+    ) -> Result<Repaired, String> {
+        // A busy node answers as if it had no entry. This question fails or waits instead.
+        let start = other.journal_start(self.group);
+        let written = self.take_known(doubt, source, other, write)?;
+        if written > 0 {
+            return Ok(Repaired::Entries(written));
+        }
+        let led = self.take_led(source, other, write)?;
+        if led != Repaired::Nothing {
+            return Ok(led);
+        }
+        // A node that has trimmed the place by now has its records elsewhere. Once the others have
+        // a leader, that one gives a snapshot.
+        let has_trimmed = start?.max(other.journal_start(self.group)?) > self.position();
+        if !has_trimmed || !doubt.others_are_majority {
+            doubt.unheard.remove(&other.node());
+        }
+        if !doubt.unheard.is_empty() {
+            return Ok(Repaired::Nothing);
+        }
+        if let Some((_, position, bytes)) = &doubt.offered {
+            self.put(self.last().end, *position, bytes, write)?;
+            return Ok(Repaired::Entries(1));
+        }
+        // With these zeros, the entry is one that was never written.
+        let (segment, byte) = layout(self.segment_bytes).locate(doubt.tail.position);
+        write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
+        Ok(Repaired::CutOff)
+    }
+
+    /// Writes the entry that the damaged one names by its checksum, and entries of a term that
+    /// isn't older than this node's. A running follower would take those from their leader, too.
+    /// Returns how many were written.
+    fn take_known(
+        &mut self,
+        doubt: &mut Doubt,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+        write: &mut Write<'_>,
+    ) -> Result<u64, String> {
+        let mut written = 0;
+        while written < JOURNAL_ENTRIES_IN_FLIGHT_MAX as u64
+            && let Ok(bytes) = other.held(self.place_behind(self.last()))?
+        {
+            let position = self.position_of(self.last(), &bytes)?;
+            let next = believed(&Entry::of_page(&bytes, position));
+            if !self.has_segment(position) {
+                break;
+            }
+            if next.term < self.term && Some(next.crc) != doubt.tail.crc {
+                doubt.offered = doubt.offered.take().max(Some((next.term, position, bytes)));
+                break;
+            }
+            self.append(position, &bytes, write)?;
+            written += 1;
+            if self.goes_on(&next, source) {
+                break;
+            }
+        }
+        Ok(written)
+    }
+}
