@@ -78,6 +78,22 @@ fn damage_is_cut_off_once_all_voters_have_no_copy() {
 }
 
 #[test]
+fn a_last_entry_that_the_vote_files_know_needs_no_leader_for_its_repair_or_its_cut() {
+    for (damaged, outcome, records) in [(2, Repaired::Entries(1), 10), (3, Repaired::CutOff, 9)] {
+        let (mut cluster, ..) = three();
+        cluster.run_ms(4000);
+        let position = cluster.position_of(0, 9);
+        (0..3).for_each(|node| cluster.kill(node));
+        (0..damaged).for_each(|node| FLIP(&mut cluster, node, position));
+        for node in 0..2 {
+            assert_eq!(cluster.repair_from_any(node, &[1 - node, 2]), Some(Ok(outcome)));
+        }
+        cluster.restart(0);
+        assert_serves(&mut cluster, 1, records);
+    }
+}
+
+#[test]
 fn a_torn_tail_waits_for_nobody_whatever_lies_behind_it() {
     let (mut cluster, [_, torn, _]) = crashed();
     let [unwritten, flipped] = [11, 13].map(|offset| cluster.position_of(torn, offset));

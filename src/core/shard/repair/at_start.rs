@@ -65,7 +65,7 @@ pub struct DamageAtStart {
     pub believed: Vec<Believed>,
     /// An intact entry behind the damage, until it turns out to be one that is cut off.
     pub later: Option<Later>,
-    /// Set if nothing proves that the damaged entry was ever on disk.
+    /// Set if no later entry proves that the damaged one was on disk.
     pub doubt: Option<Doubt>,
     /// The newest term that this node knows. It has acknowledged nothing of a later one.
     pub term: Term,
@@ -194,15 +194,26 @@ impl DamageAtStart {
         if let Some(later) = self.later.filter(rules_out) {
             // The leader that has replaced an entry has a later term than that entry.
             let term = term.max(self.term).max(Term(later.term.0.saturating_add(1)));
-            let mut file = self.vote_file;
-            file.truncation = Some(Truncation { position: before, term });
-            file.flushed = file.flushed.min(before);
-            let (at, slot) = file.next(file.vote);
-            write(Target::Vote, at, &slot)?;
-            (self.vote_file, self.later) = (file, None);
+            self.note_cut(Some(Truncation { position: before, term }), write)?;
+            self.later = None;
         }
         self.put(before, position, bytes, write)?;
         self.believed.push(believed(&entry));
+        Ok(())
+    }
+
+    /// Notes in the vote file that nothing behind the last believed entry counts as flushed.
+    fn note_cut(
+        &mut self,
+        truncation: Option<Truncation>,
+        write: &mut Write<'_>,
+    ) -> Result<(), String> {
+        let mut file = self.vote_file;
+        file.truncation = truncation.or(file.truncation);
+        file.flushed = file.flushed.min(self.last().end);
+        let (at, slot) = file.next(file.vote);
+        write(Target::Vote, at, &slot)?;
+        self.vote_file = file;
         Ok(())
     }
 

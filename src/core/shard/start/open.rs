@@ -188,12 +188,12 @@ fn lacks_members(
 }
 
 /// The damaged tail of a group, if other voters must be asked for it before the group is opened.
-/// A replica with a known loss needs no such care, since it elects nobody who lacks entries.
+/// A replica that has lost other files waits for a snapshot instead.
 fn doubt(config: &ShardConfig, files: &GroupFiles, found: &Replayed) -> Option<Doubt> {
     let tail = found.damaged_tail?;
     let members = members_at_start(config, files.group, found);
-    let has_lost =
-        loss_of(files, found).is_some() || lacks_members(config, files.group, found, &members);
+    let has_lost = loss_of(files, found).is_some_and(|loss| !matches!(loss, Loss::Tail { .. }))
+        || lacks_members(config, files.group, found, &members);
     if config.is_alone() || has_lost {
         return None;
     }

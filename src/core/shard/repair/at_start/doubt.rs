@@ -1,4 +1,4 @@
-//! Settles damage in the last entries, of which nothing proves that they were ever on disk.
+//! Settles damage in the last entries, of which no later entry proves that they were on disk.
 //!
 //! They may have been acknowledged, so the group stays closed like for any other damage. But no
 //! other node need have them. So they are cut off once all other voters have said that they have no
@@ -66,6 +66,7 @@ impl DamageAtStart {
             self.put(self.last().end, *position, bytes, write)?;
             return Ok(Repaired::Entries(1));
         }
+        self.note_cut(None, write)?;
         // With these zeros, the entry is one that was never written.
         let (segment, byte) = layout(self.segment_bytes).locate(doubt.tail.position);
         write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;

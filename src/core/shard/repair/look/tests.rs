@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::journal::Appended;
-use crate::journal::tests::rig::{GROUP, Rig};
+use crate::journal::recovery::Later;
+use crate::journal::tests::rig::{GROUP, NODE, Rig};
 use crate::shard::peers::repair_wire::NotHeld;
-use crate::shard::repair::at_start::{Believed, DamageAtStart, OtherNode, Repaired, held};
-use hutong_protocol::model::ids::{SegmentId, WriteFor};
-use hutong_protocol::model::position::Term;
+use crate::shard::repair::at_start::{Believed, DamageAtStart, OtherNode, Repaired, Target, held};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor};
+use hutong_protocol::model::position::{LogIndex, Term};
 
 /// Three entries of one block fit into a segment, and one of two blocks beside one of one.
 const SEGMENT_BYTES: u64 = 16 << 10;
@@ -150,6 +151,14 @@ fn a_segment_stays_while_an_entry_in_it_is_written_again() {
 
 /// A node that doesn't know whether any entry is committed, and leads no group.
 impl OtherNode for Rig {
+    fn node(&self) -> NodeId {
+        NODE
+    }
+
+    fn journal_start(&mut self, _: RaftGroupId) -> Result<Position, String> {
+        Ok(self.journal.start())
+    }
+
     fn led(&mut self, _: JournalPlace, _: Term) -> Result<Option<Vec<u8>>, String> {
         Ok(None)
     }
@@ -169,18 +178,21 @@ fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
         let begin = Believed { end: Position(BLOCK), term: Term(1), crc: 0 };
         let before = rig.entries[..entry].iter();
         let before = before.map(|it| Believed { end: it.end, term: Term(1), crc: it.crc });
+        let (position, index) = (rig.entries[entry + 1].position, LogIndex(entry as u64 + 2));
         let mut damage = DamageAtStart {
             group: GROUP,
             segments: rig.disk.segments(),
             segment_bytes: SEGMENT_BYTES,
             believed: [begin].into_iter().chain(before).collect(),
-            proof: rig.entries[entry + 1].position,
+            later: Some(Later { position, index, term: Term(1) }),
+            doubt: None,
             term: Term(1),
-            truncation: None,
+            vote_file: Default::default(),
         };
         let mut written = Vec::new();
-        let mut write = |segment: SegmentId, at, bytes: &[u8]| {
-            written.push((Position(segment.0 * SEGMENT_BYTES + at), bytes.len() as u64));
+        let mut write = |target, at, bytes: &[u8]| {
+            let Target::Segment(SegmentId(segment)) = target else { panic!("nothing is cut off") };
+            written.push((Position(segment * SEGMENT_BYTES + at), bytes.len() as u64));
             Ok(())
         };
         let repaired = damage.repair(&mut rig.disk, &mut other, &mut write);
