@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::dense::Block;
 use crate::dense::format::ReadAt;
-use crate::journal::format::checksum;
+use crate::journal::format::{checksum, u32_at};
 use crate::journal::page::{Page, align_up};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
@@ -163,6 +163,11 @@ impl<M: Memory> Gather<M> {
         }
     }
 
+    /// The batches of the last block as they were read.
+    pub fn into_unchecked(mut self) -> Option<M> {
+        self.blocks.pop().map(|block| block.batches)
+    }
+
     /// The blocks in the order in which they were added, each with its batches if they are intact.
     pub fn finish(self) -> impl Iterator<Item = (PartitionKey, Block, Option<M>)> {
         self.blocks
@@ -172,34 +177,51 @@ impl<M: Memory> Gather<M> {
 }
 
 impl<M: Memory> Gathered<M> {
-    /// The offsets of a block rise, and the batches of a run have one leader epoch.
     fn is_intact(&mut self) -> bool {
         if self.filled != self.block.bytes {
             return false;
         }
         let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
-        for &(bytes, expected) in &self.runs {
-            let (run, mut epoch, mut end) = (&rest[..bytes as usize], None, 0);
-            let mut found = mark(run);
-            for (range, batch) in record_batch::batches(run) {
-                if end > 0 && next != Some(batch.base_offset) {
-                    found = with_gap(found, batch.base_offset);
-                }
-                let follows = next.is_none_or(|next| next <= batch.base_offset)
-                    && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
-                end = range.end;
-                if !follows || !batch.has_crc_of(&run[range]) {
-                    return false;
-                }
-                next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));
-            }
-            if end != run.len() || found != expected {
-                return false;
-            }
-            rest = &rest[end..];
-        }
-        rest.is_empty()
+        let is_intact = |&(bytes, mark): &(u32, u32)| {
+            rest.split_off(..bytes as usize).is_some_and(|run| is_intact_run(run, mark, &mut next))
+        };
+        self.runs.iter().all(is_intact) && rest.is_empty()
     }
+}
+
+/// The offsets of a block rise from `next` on, and the batches of a run have one leader epoch.
+#[inline]
+fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
+    let (mut found, mut epoch, mut end) = (mark(run), None, 0);
+    for (range, batch) in record_batch::batches(run) {
+        if end > 0 && *next != Some(batch.base_offset) {
+            found = with_gap(found, batch.base_offset);
+        }
+        let follows = next.is_none_or(|next| next <= batch.base_offset)
+            && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
+        end = range.end;
+        if !follows || !batch.has_crc_of(&run[range]) {
+            return false;
+        }
+        *next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));
+    }
+    end == run.len() && found == expected
+}
+
+/// Where the intact runs lie among the batches of a block, whose intact list is in `extent`.
+pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<Range<usize>> {
+    let (mut intact, mut end) = (Vec::new(), 0);
+    for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {
+        let place = end..end + u32_at(line, 4) as usize;
+        end = place.end;
+        if batches
+            .get(place.clone())
+            .is_some_and(|run| is_intact_run(run, u32_at(line, 8), &mut None))
+        {
+            intact.push(place);
+        }
+    }
+    intact
 }
 
 /// A block that a tool has read: the bytes in which [`Block::batches`] finds its batches, or what

@@ -36,6 +36,8 @@ struct Row {
     /// The files that still have blocks which compaction has replaced. A tombstone from this offset
     /// on may have deleted one of their values.
     outdated: BTreeMap<DenseId, Offset>,
+    /// The places of the blocks of which a newer file has replaced only a part.
+    split: BTreeSet<(DenseId, u64)>,
 }
 
 /// How much of a file still counts.
@@ -200,6 +202,15 @@ impl Manifest {
         }
     }
 
+    /// How far a partition would be compacted without its flawed blocks.
+    pub(crate) fn cleaned_without_flaws(&self, key: PartitionKey) -> Offset {
+        let intact =
+            self.blocks_from(key, Offset(0)).iter().filter(|block| self.flaw(block).is_none());
+        let dirty =
+            intact.map(|block| self.files[&block.file].compacted_until(key).max(block.first));
+        dirty.min().unwrap_or_default()
+    }
+
     /// The parts of blocks within these offsets that no compaction has gone through.
     pub(crate) fn never_compacted(
         &self,
@@ -262,7 +273,10 @@ impl Manifest {
         let dead: Vec<DenseId> = dead.map(|(id, _)| id).collect();
         if !dead.is_empty() {
             let is_there = |id: &DenseId, _: &mut Offset| self.files.contains_key(id);
-            self.rows.values_mut().for_each(|row| row.outdated.retain(is_there));
+            for row in self.rows.values_mut() {
+                row.outdated.retain(is_there);
+                row.split.retain(|(file, _)| self.files.contains_key(file));
+            }
         }
         dead
     }
@@ -291,6 +305,11 @@ impl Manifest {
     /// The size of a partition's blocks.
     pub fn bytes(&self, key: PartitionKey) -> u64 {
         self.rows.get(&key).map_or(0, |row| row.bytes)
+    }
+
+    /// The places of a partition's blocks that count for less than their size, if there are any.
+    pub(crate) fn split(&self, key: PartitionKey) -> Option<&BTreeSet<(DenseId, u64)>> {
+        self.rows.get(&key).map(|row| &row.split).filter(|split| !split.is_empty())
     }
 
     /// The state of a partition's compaction, if it has one.
@@ -380,6 +399,11 @@ impl Row {
         let old = &self.blocks[from..until];
         let before = old.first().map(|block| Block { next: offsets.start, ..*block });
         let after = old.last().map(|block| Block { first: offsets.end, ..*block });
+        // A trim needn't be noted: only the size of the blocks behind the first one matters.
+        let rests = before.iter().chain(&after).filter(|rest| rest.first < rest.next);
+        if offsets.start > Offset(i64::MIN) {
+            self.split.extend(rests.map(Block::place));
+        }
         let new = before.into_iter().chain(blocks).chain(after);
         let new: Vec<Block> = new.filter(|block| block.first < block.next).collect();
         for block in &new {

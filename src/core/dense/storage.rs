@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
@@ -75,4 +76,30 @@ pub trait Storage {
     /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory
     /// costs more than the copy into it.
     fn swap_memory(&mut self, _memory: &mut Vec<u8>) {}
+}
+
+/// Fills `into` from byte `at` of a file, with zeros for the disk blocks that can't be read. So a
+/// bad sector shows as a wrong checksum of just what lies in it. Returns the number of such blocks.
+///
+/// # Errors
+/// If neither these blocks nor the file's first one can be read. That says nothing about sectors.
+pub fn read_around_bad_sectors<E>(
+    at: u64,
+    into: &mut [u8],
+    mut read: impl FnMut(u64, &mut [u8]) -> Result<(), E>,
+) -> Result<usize, E> {
+    if read(at, into).is_ok() {
+        return Ok(0);
+    }
+    let mut bad = 0;
+    for (at, block) in (at..).step_by(ENTRY_ALIGN_BYTES).zip(into.chunks_mut(ENTRY_ALIGN_BYTES)) {
+        if read(at, block).is_err() {
+            block.fill(0);
+            bad += 1;
+        }
+    }
+    if bad * ENTRY_ALIGN_BYTES >= into.len() {
+        read(0, &mut [0; ENTRY_ALIGN_BYTES])?;
+    }
+    Ok(bad)
 }

@@ -187,6 +187,11 @@ impl Partition {
         self.epochs.iter().rfind(|epoch| epoch.offset <= offset).map(|epoch| epoch.term)
     }
 
+    /// The leader epochs that begin behind an offset.
+    pub(crate) fn epochs_behind(&self, offset: Offset) -> &[EpochStart] {
+        &self.epochs[self.epochs.partition_point(|epoch| epoch.offset <= offset)..]
+    }
+
     /// Where an epoch ended, as Kafka's OffsetForLeaderEpoch asks. That is the beginning of the
     /// next epoch with records, or the log end. Also returns the largest epoch up to `asked` that
     /// has records, or `asked` itself if none has.

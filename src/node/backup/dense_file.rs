@@ -12,6 +12,7 @@ use super::target::Room;
 use crate::data_dir::dense_path;
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::storage::read_around_bad_sectors;
 use hutong_core::dense::{Block, Directory};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
@@ -27,6 +28,27 @@ pub(crate) struct Original<'a> {
 impl Original<'_> {
     fn unreadable(&self) -> String {
         format!("can't read dense file {} of group {} of {}", self.id, self.group, self.from)
+    }
+
+    /// Reads with zeros in the place of bad sectors, so that they only spoil their own blocks.
+    fn read(
+        &self,
+        at: u64,
+        into: &mut [u8],
+        piece: &mut AlignedMemory,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        let mut cut_off = None;
+        let read = read_around_bad_sectors(at, into, |at, into| {
+            match cut_off.is_none().then(|| read_paced(self.file, at, into, piece, pace)) {
+                Some(Err(error)) if error.raw_os_error().is_some() => return Err(error),
+                // A lost connection or the end of the time says nothing about the file.
+                Some(Err(error)) => cut_off = Some(error),
+                _ => {}
+            }
+            Ok(())
+        });
+        cut_off.map_or(read.map(drop), Err).with_context(|| self.unreadable())
     }
 
     /// Its directory. A file without a readable one is left out: the check of the whole copy tells
@@ -59,9 +81,8 @@ pub(crate) fn copy_file(
     room: &Room,
     pace: &mut Pace<'_>,
 ) -> Result<Vec<(PartitionKey, Block)>> {
-    let Original { group, id, file, bytes, .. } = *original;
+    let Original { group, id, bytes, .. } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
-    let unreadable = || original.unreadable();
     let Some(directory) = original.directory(pace)? else { return Ok(Vec::new()) };
     let failed = |error: io::Error| room.failed(&error);
     room.check(bytes).map_err(failed)?;
@@ -77,7 +98,7 @@ pub(crate) fn copy_file(
     for at in (0..blocks_end).step_by(PIECE_BYTES) {
         let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
         window.resize((until - window_at) as usize, 0);
-        read_paced(file, at, &mut window[kept..], &mut piece, pace).with_context(unreadable)?;
+        original.read(at, &mut window[kept..], &mut piece, pace)?;
         // The node may not have erased them yet, and later backups share this copy.
         directory.remains.iter().for_each(|remains| remains.erase_in(at, &mut window[kept..]));
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;

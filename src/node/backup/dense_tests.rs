@@ -1,16 +1,19 @@
 //! Dense files that are copied while others come and go.
 
-use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use super::dense_copy::DenseCopy;
+use super::dense_file::{Original, copy_file};
 use super::live_source::Pace;
+use super::source::OpenFile;
 use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
 use hutong_core::dense::remains::Remains;
 use hutong_core::dense::{Block, Class, Directory};
 use hutong_core::journal::page::align_up;
+use hutong_core::shard::boundary::files::Identity;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey, SegmentId,
 };
@@ -151,4 +154,33 @@ fn a_copy_has_no_remains_and_is_not_made_again_when_the_node_erases_them() {
     assert!(catch_up(&mut copy) == 0 && dirs.copied() == [erased]);
     let other = kept(8, [0, 0, 2, 0, 2], 3);
     assert!(catch_up(&mut copy) > 0 && dirs.copied() == [other]);
+}
+
+/// A file in which this byte can't be read.
+struct WithBadSector(fs::File, u64);
+
+impl OpenFile for WithBadSector {
+    fn identity(&self) -> io::Result<Identity> {
+        self.0.identity()
+    }
+
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        match (at..at + into.len() as u64).contains(&self.1) {
+            true => Err(io::Error::from_raw_os_error(nix::libc::EIO)),
+            false => self.0.read_at(into, at),
+        }
+    }
+}
+
+#[test]
+fn a_bad_sector_spoils_just_its_block() {
+    let (dirs, _) = Dirs::new();
+    let (content, directory) = dirs.settle(1, &[20_000; 3]);
+    dirs.target.group(GROUP).unwrap();
+    let from = &*super::source::Directory::of(&dirs.top.join("data"), NodeId(0));
+    let file = &WithBadSector(fs::File::open(dirs.path(1)).unwrap(), 30_000);
+    let original =
+        Original { group: GROUP, id: DenseId(1), from, file, bytes: content.len() as u64 };
+    let rotten = copy_file(&original, &dirs.target.room(), &mut Pace::new(None, &mut |_| ()));
+    assert_eq!(rotten.unwrap(), [directory.blocks[1]]);
 }

@@ -246,8 +246,14 @@ mod tests {
 
     fn job(group: RaftGroupId, is_urgent: bool) -> Box<Job> {
         let at = Position(4096);
-        let stretch =
-            Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20, memory_bytes: 0 };
+        let stretch = Stretch {
+            from: at,
+            until: at,
+            limit: at,
+            term: Default::default(),
+            segment_bytes: 1 << 20,
+            memory_bytes: 0,
+        };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
         Box::new(Job::new(group, task, is_urgent, 0))
     }

@@ -89,6 +89,9 @@ impl Storage for ForJobs<'_> {
         into: &mut [u8],
     ) -> Result<(), IoFailure> {
         self.0.job_bytes.0 += into.len() as u64;
+        if self.0.is_lost(segment, at, into.len()) {
+            return Err(IoFailure::Failed("a bad sector".into()));
+        }
         self.0.read(group, segment, at, into).map_err(IoFailure::Failed)
     }
 

@@ -1,11 +1,13 @@
 //! Copies blocks between nodes: one node gives them, and the other stores them in its own file.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::NewFile;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use crate::dense::mend::Wreck;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -32,6 +34,18 @@ impl Parcel {
     /// Whether it says that.
     pub fn is_packed(&self) -> bool {
         *self == Parcel::packed(self.key, self.offsets.clone())
+    }
+
+    /// The batches of a damaged block that look intact (`mend`). The parcel claims that the giver
+    /// hasn't purged what lies before offset 0. So a release that knows no spares drops it.
+    fn of_spares(key: PartitionKey, batches: Bytes) -> Parcel {
+        let (offsets, purged, dropped) = (Offset(-1)..Offset(i64::MAX), Offset(-1), Offset(0));
+        Parcel { key, offsets, max_timestamp: i64::MIN, purged, dropped, batches }
+    }
+
+    /// Whether it has such batches.
+    pub fn has_spares(&self) -> bool {
+        self.offsets.start < Offset(0)
     }
 }
 
@@ -67,6 +81,9 @@ impl Give {
         if let Some(block) = block {
             let Ok(batches) = files.reader.read(storage, files.group, parcel.key, block) else {
                 self.given.rotten.push((parcel.key, block));
+                if let Some(wreck) = Wreck::read(storage, files.group, parcel.key, block) {
+                    self.given.parcels.push(Parcel::of_spares(parcel.key, wreck.spares().into()));
+                }
                 return Progress::Bytes(block.read_bytes());
             };
             parcel.batches = Bytes::copy_from_slice(batches);
@@ -82,6 +99,10 @@ pub struct Store {
     pub parcels: Vec<Parcel>,
     /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
+    /// The own damaged blocks from which parcels must be filled first, by the parcels' places. Such
+    /// a parcel shrinks to what can be saved with the other ones and the `spares`.
+    pub wrecks: BTreeMap<usize, Block>,
+    pub spares: Vec<Parcel>,
     output: NewFile,
     cleaned: Vec<(PartitionKey, Cleaned)>,
     stored: usize,
@@ -94,7 +115,21 @@ impl Store {
         parcels: Vec<Parcel>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Store {
-        Store { parcels, frees_space: false, output, cleaned, stored: 0 }
+        let (wrecks, spares) = Default::default();
+        Store { parcels, frees_space: false, wrecks, spares, output, cleaned, stored: 0 }
+    }
+
+    fn fill_from(&mut self, at: usize, wreck: Option<Wreck>) {
+        let empty @ Parcel { key, .. } = self.parcels.remove(at);
+        let others = self.parcels.iter().chain(&self.spares).filter(|parcel| parcel.key == key);
+        let others = others.map(|parcel| &parcel.batches[..]);
+        let saved = wreck.map(|wreck| wreck.save(empty.offsets.clone(), others));
+        for (offsets, batches) in saved.into_iter().flatten().rev() {
+            self.parcels.insert(at, Parcel { offsets, batches: batches.into(), ..empty });
+        }
+        if self.parcels.iter().all(|parcel| parcel.key != key) {
+            self.cleaned.retain(|(of, _)| *of != key);
+        }
     }
 
     pub(super) fn advance(
@@ -102,6 +137,13 @@ impl Store {
         files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
+        if let Some((at, block)) = self.wrecks.pop_last() {
+            self.fill_from(at, Wreck::read(storage, files.group, self.parcels[at].key, block));
+            return Ok(Progress::Bytes(block.read_bytes()));
+        }
+        if self.parcels.is_empty() {
+            return Ok(Progress::Done(Done::Stored));
+        }
         let Some(writer) = &mut files.writer else {
             let bytes = self.parcels.iter().map(|parcel| parcel.batches.len() as u64).sum();
             return files.create(storage, self.output, bytes, self.frees_space);

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use crate::dense::block::{SEAL_BYTES, bytes_of};
 use crate::dense::gather::Gather;
-use crate::dense::jobs::settle::{Pass, Segments, Settler, Stretch};
+use crate::dense::jobs::settle::{Pass, Stretch};
+use crate::dense::jobs::settler::Settler;
+use crate::dense::jobs::walk::{Met, Visited, Walk};
 use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::remains::{Erasure, Remains};
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::page::align_up;
-use crate::journal::reader::Window;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
-use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
@@ -29,8 +29,9 @@ pub struct Keep {
     pub runs: Vec<Run>,
     compacted: Compacted,
     file: DenseId,
-    /// While the runs are read from the disk: the next entry, and the checksum before it.
-    reading: Option<(Window, Position, Option<u32>)>,
+    /// Whether the runs must still be read from the disk, and how far that has come.
+    is_reading: bool,
+    walk: Option<Walk>,
     /// Once the runs are divided: the lists and the directory of those that stay.
     staying: Option<(Vec<u8>, Directory)>,
     /// The blocks of the others while they are read, and then until they are written.
@@ -55,25 +56,21 @@ impl Compacted {
 impl Keep {
     /// A task that reads the segment first, unless its `runs` are known.
     pub fn new(
-        group: RaftGroupId,
         file: DenseId,
         stretch: Stretch,
         settlers: Vec<Settler>,
         runs: Option<Vec<Run>>,
         compacted: Compacted,
     ) -> Keep {
-        let Stretch { until, limit, segment_bytes, .. } = stretch;
-        let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
-        let reading =
-            runs.is_none().then(|| (Window::new(group, segment_bytes, limit), first, None));
+        let (is_reading, walk) = (runs.is_none(), None);
         let (runs, (staying, sweep, leaving)) = (runs.unwrap_or_default(), Default::default());
-        Keep { stretch, settlers, runs, compacted, file, reading, staying, sweep, leaving }
+        Keep { stretch, settlers, runs, compacted, file, is_reading, walk, staying, sweep, leaving }
     }
 
     /// Whether it has next to nothing to read and to write.
     pub fn is_brief(&self) -> bool {
         let copies = |(from, _)| self.runs.iter().any(|run| self.compacted.erasure(run) >= from);
-        self.reading.is_none() && !self.compacted.copied.is_some_and(copies)
+        !self.is_reading && !self.compacted.copied.is_some_and(copies)
     }
 
     fn segment(&self) -> SegmentId {
@@ -85,8 +82,8 @@ impl Keep {
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        if self.reading.is_some() {
-            return self.read_entry(storage);
+        if self.is_reading {
+            return self.read_entry(job_files.group, storage);
         }
         if let Some(sweep) = self.sweep.take() {
             return self.gather(sweep, job_files, storage);
@@ -111,7 +108,7 @@ impl Keep {
         }
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);
-        Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage: None })))
+        Ok(Progress::Done(Done::Settled(Pass { reached, settlers, ..Pass::default() })))
     }
 
     /// Decides which runs stay, and which are copied out.
@@ -159,8 +156,9 @@ impl Keep {
     ) -> Result<Progress, Stop> {
         if let Some(read) = sweep.next_read() {
             let mut bytes = vec![0; read.bytes];
-            storage.read_journal(job_files.group, self.segment(), read.at, &mut bytes)?;
-            sweep.fill(&read, &bytes);
+            if storage.read_journal(job_files.group, self.segment(), read.at, &mut bytes).is_ok() {
+                sweep.fill(&read, &bytes);
+            }
             self.sweep = Some(sweep);
             return Ok(Progress::Bytes(read.bytes));
         }
@@ -176,22 +174,27 @@ impl Keep {
         job_files.create(storage, NewFile { file, class: Class::Compacted }, bytes, true)
     }
 
-    fn read_entry(&mut self, storage: &mut dyn Storage) -> Result<Progress, Stop> {
-        let (mut window, at, crc) = self.reading.take().expect("it is reading");
-        let found = window.entry_behind(&mut Segments(storage), at, |head| {
-            crc.map_or(head.header.position == at, |crc| head.header.previous_crc == crc)
-        });
-        let found = found.map_err(|failed| IoFailure::Failed(failed.problem))?;
+    fn read_entry(
+        &mut self,
+        group: RaftGroupId,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
+        let Stretch { until, limit, term, segment_bytes, memory_bytes, .. } = self.stretch;
+        let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
+        let begin = || Walk::new(group, segment_bytes, first..limit, term, &self.settlers);
+        let walk = self.walk.get_or_insert_with(begin);
         // A copy reports damage, and needs no more memory for a larger segment.
-        let fits = size_of_val(&self.runs[..]) < self.stretch.memory_bytes;
-        let Some(entry) = found.filter(|_| fits) else {
+        let fits = size_of_val(&self.runs[..]) < memory_bytes;
+        let (Met::Entry(Visited { entry, is_proven, .. }), true) =
+            (walk.step(storage, &self.settlers)?, fits)
+        else {
             return Ok(Progress::Done(Done::Unkept(None)));
         };
-        let (position, end, crc) = (entry.header.position, entry.end(), entry.crc);
-        if position < self.stretch.until {
-            let runs = Run::all_of(&entry, position.0 % self.stretch.segment_bytes);
-            self.runs.extend(runs.map(|(run, _)| run));
-            self.reading = Some((window, end, Some(crc)));
+        let (position, end) = (entry.header.position, entry.end());
+        if position < until {
+            self.runs.extend(Run::all_of(&entry, position.0 % segment_bytes).map(|(run, _)| run));
+        } else if is_proven {
+            (self.is_reading, self.walk) = (false, None);
         }
         Ok(Progress::Bytes((end.0 - position.0) as usize))
     }

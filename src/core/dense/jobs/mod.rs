@@ -9,6 +9,8 @@ pub mod outcomes;
 pub mod pack;
 pub mod rewrite;
 pub mod settle;
+pub mod settler;
+mod walk;
 
 use std::collections::BTreeSet;
 

@@ -25,7 +25,7 @@ pub struct Source {
     pub period_ms: i64,
     pub joined_bytes_max: u64,
     pub cleaned: Option<Cleaned>,
-    /// Set for compaction. Then the blocks begin at the log start, and have no gaps between them.
+    /// Set for compaction. Then the blocks begin at the log start, and only lack what is lost.
     pub round: Option<Round>,
     /// Only a round needs them.
     pub outcomes: Outcomes,

@@ -2,71 +2,47 @@
 
 use std::ops::Range;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::FxHashSet;
 
 use super::NewFile;
+use crate::dense::jobs::settler::Settler;
+use crate::dense::jobs::walk::{Met, Visited, Walk};
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
-use crate::journal::format::Entry;
-use crate::journal::reader::Window;
-use crate::journal::source::SegmentSource;
-use hutong_protocol::limits::READ_CHUNK_BYTES;
-use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
-use hutong_protocol::model::position::{Offset, Position};
-
-/// A partition that is settled. The job moves `next`, `bytes_before` and `max_timestamp` on.
-#[derive(Clone, Copy, Debug)]
-pub struct Settler {
-    pub key: PartitionKey,
-    pub class: Class,
-    /// The entry from which its runs are counted.
-    pub from: Position,
-    /// The offset of its next record, and how many bytes it has before that.
-    pub next: Offset,
-    pub bytes_before: u64,
-    pub max_timestamp: i64,
-    /// Blocks already cover the records before this offset.
-    pub copy_from: Offset,
-}
-
-impl Settler {
-    /// Moves past a run at this position. Returns whether the run needs a block.
-    pub(super) fn passes(&mut self, position: Position, run: &Run) -> bool {
-        if position < self.from {
-            return false;
-        }
-        self.next = self.next.max(run.offsets.end);
-        self.bytes_before += u64::from(run.bytes);
-        self.max_timestamp = self.max_timestamp.max(run.timestamp);
-        run.offsets.end > self.copy_from
-    }
-}
+use hutong_protocol::limits::{DAMAGED_PLACES_MAX, ENTRY_ALIGN_BYTES};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::{Offset, Position, Term};
 
 /// The part of a journal that is settled.
 #[derive(Clone, Copy, Debug)]
 pub struct Stretch {
     /// The position of its first entry.
     pub from: Position,
-    /// It ends before the first entry at or behind this position.
+    /// It ends before the first proven entry at or behind this position.
     pub until: Position,
     /// The end of the last entry that is committed and on disk. That entry isn't settled, so that
     /// readers of the journal can begin at an entry that exists.
     pub limit: Position,
+    /// The term of the last committed entry.
+    pub term: Term,
     pub segment_bytes: u64,
     /// It also ends once its records take this much memory.
     pub memory_bytes: usize,
 }
 
 /// How far a job has come.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Pass {
     /// The position of an intact entry. The settlers have no unsettled record before it.
     pub reached: Position,
     pub settlers: Vec<Settler>,
     /// The place of the damaged entry that has ended the pass, and the checksum before it.
     pub damage: Option<(Position, Option<u32>)>,
+    /// The parts of the journal without an intact entry, if the job has looked behind damage.
+    pub holes: Vec<Range<Position>>,
+    /// Whether the disk has failed to read something.
+    pub met_bad_sector: bool,
 }
 
 /// The task.
@@ -74,20 +50,28 @@ pub struct Pass {
 pub struct Settle {
     pub stretch: Stretch,
     pub settlers: Vec<Settler>,
+    /// If no other node has the journal: the holes in it whose records are given up.
+    pub lasting_holes: Option<Vec<Range<Position>>>,
     /// The file for each class.
     files: [DenseId; 3],
-    by_key: FxHashMap<PartitionKey, usize>,
-    window: Option<Window>,
-    /// The next entry to settle, and the checksum before it.
-    at: (Position, Option<u32>),
-    /// The last entry that was settled.
-    last: Position,
-    damage: Option<(Position, Option<u32>)>,
-    /// Set once the journal has been read.
-    reached: Option<Position>,
+    walk: Option<Walk>,
+    stage: Stage,
+    /// Where the hole begins through which the walk is going, and the checksum before it.
+    hole: Option<(Position, Option<u32>)>,
+    pass: Pass,
     /// Once they are sorted, the last one is written first.
     runs: Vec<Gathered>,
     data: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Gathering,
+    /// A hole has ended the pass. It lists the other ones, so that all are given up together.
+    Scouting,
+    /// It has gone around a hole. Only the next runs of these settlers tell what they had in it.
+    Counting(FxHashSet<usize>),
+    Writing,
 }
 
 #[derive(Debug)]
@@ -106,12 +90,11 @@ impl Settle {
             stretch,
             settlers,
             files,
-            by_key: FxHashMap::default(),
-            window: None,
-            at: (stretch.from, None),
-            last: stretch.from,
-            damage: None,
-            reached: None,
+            lasting_holes: None,
+            walk: None,
+            stage: Stage::Gathering,
+            hole: None,
+            pass: Pass { reached: stretch.from, ..Pass::default() },
             runs: Vec::new(),
             data: Vec::new(),
         }
@@ -122,12 +105,14 @@ impl Settle {
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        let Some(reached) = self.reached else { return self.read_entry(job_files.group, storage) };
+        if !matches!(self.stage, Stage::Writing) {
+            return self.read_entry(job_files.group, storage);
+        }
         let Some(run) = self.runs.last() else {
             self.data.clear();
             storage.swap_memory(&mut self.data);
-            let (settlers, damage) = (std::mem::take(&mut self.settlers), self.damage);
-            return Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage })));
+            self.pass.settlers = std::mem::take(&mut self.settlers);
+            return Ok(Progress::Done(Done::Settled(std::mem::take(&mut self.pass))));
         };
         let class = run.class;
         let Some(writer) = &mut job_files.writer else {
@@ -150,33 +135,91 @@ impl Settle {
         group: RaftGroupId,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        let mut window = self.window.take().unwrap_or_else(|| {
+        let Stretch { from, limit, term, segment_bytes, .. } = self.stretch;
+        let mut walk = self.walk.take().unwrap_or_else(|| {
             storage.swap_memory(&mut self.data);
-            self.by_key.extend(self.settlers.iter().enumerate().map(|(at, it)| (it.key, at)));
-            Window::new(group, self.stretch.segment_bytes, self.stretch.limit)
+            Walk::new(group, segment_bytes, from..limit, term, &self.settlers)
         });
-        let (at, crc) = self.at;
-        let found = window.entry_behind(&mut Segments(storage), at, |head| {
-            crc.map_or(head.header.position == at, |crc| head.header.previous_crc == crc)
-        });
-        let Some(entry) = found.map_err(|failed| IoFailure::Failed(failed.problem))? else {
-            self.damage = Some(self.at);
-            return Ok(self.sort(self.last));
+        let (goes_on, bytes) = match walk.step(storage, &self.settlers)? {
+            Met::Entry(visited) => (self.visit(&visited), visited.entry.used_bytes()),
+            Met::Stale => (true, 0),
+            Met::Nothing => {
+                self.hole.get_or_insert(walk.at);
+                walk.skip();
+                (self.lasting_holes.is_some() && self.pass.holes.len() < DAMAGED_PLACES_MAX, 0)
+            }
         };
-        let (position, end) = (entry.header.position, entry.end());
-        let is_full = self.data.len() + size_of_val(&self.runs[..]) >= self.stretch.memory_bytes;
-        if position >= self.stretch.until || end >= self.stretch.limit || is_full {
-            return Ok(self.sort(position));
+        if goes_on && walk.at.0 < limit {
+            self.walk = Some(walk);
+            return Ok(Progress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
         }
-        self.gather(&entry);
-        (self.last, self.at) = (position, (end, Some(entry.crc)));
-        self.window = Some(window);
-        Ok(Progress::Bytes((end.0 - position.0) as usize))
+        match std::mem::replace(&mut self.stage, Stage::Writing) {
+            Stage::Gathering => self.pass.damage = self.hole,
+            Stage::Counting(unseen) if goes_on && self.hole.is_none() => {
+                unseen.into_iter().for_each(|at| self.settlers[at].has_none_before(limit));
+            }
+            _ => {}
+        }
+        self.pass.met_bad_sector = walk.met_bad_sector;
+        self.runs
+            .sort_unstable_by_key(|run| std::cmp::Reverse((run.class, run.key, run.data.start)));
+        Ok(Progress::Bytes(size_of_val(&self.runs[..])))
     }
 
-    fn gather(&mut self, entry: &Entry<'_>) {
+    /// Takes the next entry. Returns whether the walk goes on behind it.
+    fn visit(&mut self, visited: &Visited<'_>) -> bool {
+        let (position, end) = (visited.entry.header.position, visited.entry.end());
+        if let Some(damage @ (start, _)) = self.hole.take() {
+            let is_lasting =
+                self.lasting_holes.iter().flatten().any(|hole| *hole == (start..position));
+            match self.stage {
+                _ if is_lasting => {}
+                Stage::Gathering => {
+                    (self.stage, self.pass.damage) = (Stage::Scouting, Some(damage))
+                }
+                Stage::Counting(_) => return false,
+                _ => {}
+            }
+            self.pass.holes.push(start..position);
+        }
+        let Stretch { until, limit, memory_bytes, .. } = self.stretch;
+        let is_full = self.data.len() + size_of_val(&self.runs[..]) >= memory_bytes;
+        let is_last = visited.is_proven && (position >= until || end >= limit || is_full);
+        match &mut self.stage {
+            Stage::Gathering if is_last => {
+                self.pass.reached = position;
+                if self.pass.holes.is_empty() {
+                    return false;
+                }
+                let unseen = (0..self.settlers.len()).filter(|at| self.settlers[*at].has_more());
+                self.stage = Stage::Counting(unseen.collect());
+                self.visit(visited)
+            }
+            Stage::Gathering => {
+                if visited.has_records {
+                    self.pass.reached = position;
+                }
+                self.gather(visited);
+                true
+            }
+            Stage::Counting(unseen) => {
+                for (run, _) in Run::all_of(&visited.entry, 0) {
+                    if let Some(&at) = visited.by_key.get(&run.key)
+                        && run.offsets.end > self.settlers[at].next
+                        && unseen.remove(&at)
+                    {
+                        self.settlers[at].goes_on_at(run.offsets.start);
+                    }
+                }
+                !unseen.is_empty()
+            }
+            Stage::Scouting | Stage::Writing => !is_last,
+        }
+    }
+
+    fn gather(&mut self, Visited { entry, by_key, .. }: &Visited<'_>) {
         for (run, batches) in Run::all_of(entry, 0) {
-            let Some(settler) = self.by_key.get(&run.key) else { continue };
+            let Some(settler) = by_key.get(&run.key) else { continue };
             let settler = &mut self.settlers[*settler];
             if settler.passes(entry.header.position, &run) {
                 let start = self.data.len() as u32;
@@ -186,30 +229,5 @@ impl Settle {
                 self.runs.push(Gathered { class, key, offsets, data, timestamp });
             }
         }
-    }
-
-    fn sort(&mut self, reached: Position) -> Progress {
-        self.reached = Some(reached);
-        self.runs.sort_unstable_by_key(|it| std::cmp::Reverse((it.class, it.key, it.data.start)));
-        Progress::Bytes(size_of_val(&self.runs[..]))
-    }
-}
-
-/// The journal files of a [`Storage`].
-pub(super) struct Segments<'a>(pub &'a mut dyn Storage);
-
-impl SegmentSource for Segments<'_> {
-    fn read(
-        &mut self,
-        group: RaftGroupId,
-        segment: SegmentId,
-        at: u64,
-        into: &mut [u8],
-    ) -> Result<(), String> {
-        self.0.read_journal(group, segment, at, into).map_err(|failure| failure.to_string())
-    }
-
-    fn window_bytes(&self) -> u64 {
-        READ_CHUNK_BYTES as u64
     }
 }

@@ -289,18 +289,24 @@ impl Settled {
         if end == Offset(0) {
             return None;
         }
-        let settled =
-            if packed_end == Offset(0) { self.manifest.bytes(key) } else { bytes_of(blocks) };
+        // The batches that were saved from a damaged block must not count twice.
+        let split = self.manifest.split(key);
+        let is_whole = |block: &&Block| split.is_none_or(|split| !split.contains(&block.place()));
+        let settled = match packed_end == Offset(0) && split.is_none() {
+            true => self.manifest.bytes(key),
+            false => bytes_of(blocks.iter().filter(is_whole)),
+        };
         // The journal may also have records from before the end, which must not count twice.
         let mut behind = settled + partition.index.bytes_at_least(end);
         // A block across the packed end must not count twice.
-        let across = bytes_of(blocks.first().filter(|block| block.first < packed_end));
+        let across =
+            bytes_of(blocks.first().filter(is_whole).filter(|block| block.first < packed_end));
         let mut next = self.packed.retained_from(partition, retention, behind - across);
         if next < packed_end {
             return Some(next);
         }
         for block in blocks.iter().take_while(|block| block.next <= partition.high_watermark()) {
-            behind -= u64::from(block.bytes);
+            behind -= bytes_of(Some(block).filter(is_whole));
             // An empty block says nothing about the age of missing records before it.
             let is_unknown = block.bytes == 0 && block.first > next;
             if block.next <= next || is_unknown {

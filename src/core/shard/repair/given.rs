@@ -66,7 +66,8 @@ impl<P: Page> Repair<'_, P> {
             // The node gives it again in a second.
             return;
         }
-        if let Ok(position) = check(own, at, damage.previous_crc, &entry) {
+        if let Ok(head) = check(own, at, damage.previous_crc, &entry) {
+            let position = head.header.position;
             let came = Came { position, bytes: entry, node: from, unproven: Some(until) };
             self.compare(group, at, came);
         }
@@ -89,7 +90,7 @@ impl<P: Page> Repair<'_, P> {
     pub(super) fn on_behind_read(&mut self, mut look: Look, at: Position, page: Option<P>) {
         let Some(index) = self.groups.index(look.place.group) else { return };
         let own = self.groups.at_mut(index);
-        let looked = look.on_read(&own.log.journal, limit(own), page);
+        let looked = look.on_judged_read(own, limit(own), page);
         self.on_looked_behind(index, at, look, looked);
     }
 

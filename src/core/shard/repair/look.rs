@@ -9,6 +9,7 @@ use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
@@ -64,6 +65,25 @@ impl Look {
     /// The end of what may be read in the segment of the current read.
     fn until<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Position {
         journal.readable_until(self.reading).min(limit)
+    }
+
+    /// Like `on_read`, and takes a stale entry for a damaged one.
+    pub(crate) fn on_judged_read<P: Page>(
+        &mut self,
+        own: &RaftGroup<P>,
+        limit: Position,
+        page: Option<P>,
+    ) -> Looked<P> {
+        let (journal, start) = (&own.log.journal, self.reading);
+        let looked = self.on_read(journal, limit, page);
+        let Looked::Entries { page, mut heads, .. } = looked else { return looked };
+        let stale = heads.iter().position(|head| own.judge().is_stale(head, page.bytes(), start));
+        let first = heads[0];
+        heads.truncate(stale.unwrap_or(heads.len()));
+        match heads.last().map(EntryHead::end) {
+            Some(end) => Looked::Entries { page, heads, end },
+            None => self.not_here(journal, limit, Some(first)),
+        }
     }
 
     /// Continues with the page that was read, or with `None` if the disk failed to read it.

@@ -6,6 +6,7 @@
 //!
 //! - `scrub`: reads all journals slowly, to find damaged entries
 //! - `unreadable`: finds out which entry is lost when a read has failed
+//! - `trace`: proves old entries by those behind them, and finds the stale ones among them
 //! - `replace`: asks other nodes for a damaged entry, and writes it again
 //! - `given`: accepts an entry from a node that is still starting
 //! - `questions`: answers questions of other nodes and tools about the journals of this shard
@@ -17,18 +18,21 @@
 //! checksum of the entry before it, so a node whose journal differs can't change this one.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::disk_user::DiskUser;
+use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::repair::look::Look;
 use crate::shard::repair::questions::Wanted;
 use crate::shard::repair::scrub::Scrub;
+use crate::shard::repair::trace::{Trace, TraceId};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, ReadFor, ReadId, WriteId};
@@ -41,6 +45,7 @@ mod look;
 pub mod questions;
 mod replace;
 pub mod scrub;
+mod trace;
 mod unreadable;
 
 /// How long a node may take to answer before the next one is asked.
@@ -66,6 +71,9 @@ pub struct Repairs {
     /// Chunks of journals that the disk fails to read, and whether the search for the lost entry
     /// has begun.
     unreadable: BTreeMap<(RaftGroupId, Position), bool>,
+    traces: BTreeMap<TraceId, Trace>,
+    /// The reads for backups that are under way. One that fails shows where to look for damage.
+    pub(crate) backup_reads: Vec<(ReplyTo, RaftGroupId, FileQuestion)>,
     /// Repairs that have ended since the fetches were last told, and whether each one succeeded.
     outcomes: Vec<Outcome>,
     /// When the next repair needs attention.
@@ -110,6 +118,8 @@ struct Damage {
     asked: Vec<NodeId>,
     /// How many rounds ended without an answer from any node.
     rounds: u32,
+    /// Whether the disk has the head of another entry there.
+    is_stale: bool,
 }
 
 #[derive(Debug)]
@@ -166,6 +176,10 @@ enum Reading {
         wanted: Wanted,
     },
     Scrub(Look),
+    Trace {
+        look: Look,
+        id: TraceId,
+    },
     /// Looks for the lost entry in a chunk that begins at `from`.
     Unreadable {
         look: Look,
@@ -197,8 +211,10 @@ pub enum FoundBy {
     Settling,
     /// Another node or a tool that compares journals.
     Comparison,
-    /// A consumer whose chunk the disk could not read.
+    /// A consumer or a backup, for which the disk could not read it.
     Disk,
+    /// A trace, which has found another node to have a different entry there.
+    Trace,
 }
 
 impl Repairs {
@@ -211,6 +227,8 @@ impl Repairs {
             reads: BTreeMap::new(),
             next_read: 0,
             unreadable: BTreeMap::new(),
+            traces: BTreeMap::new(),
+            backup_reads: Vec::new(),
             outcomes: Vec::new(),
             due: None,
             scrub: Scrub::new(scrub_bytes_per_second, seed, now),
@@ -230,6 +248,11 @@ impl Repairs {
                 self.due = Some(Time(0));
             }
         }
+    }
+
+    /// Whether an entry at these positions is known to be damaged.
+    pub(crate) fn knows_damage(&self, group: RaftGroupId, positions: Range<Position>) -> bool {
+        self.places.range((group, positions.start)..(group, positions.end)).next().is_some()
     }
 
     /// When to take a turn even if nothing happens.

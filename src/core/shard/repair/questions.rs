@@ -102,7 +102,11 @@ impl<P: Page> Repair<'_, P> {
         let Some(own) = self.groups.get(look.place.group) else {
             return self.refuse_question(reply, wanted, NoSums::NotHere);
         };
-        let looked = look.on_read(&own.log.journal, wanted.limit(own), page);
+        let looked = match wanted {
+            // The asker proves such an entry by its own journal. This group may have no Raft now.
+            Wanted::Held => look.on_read(&own.log.journal, wanted.limit(own), page),
+            _ => look.on_judged_read(own, wanted.limit(own), page),
+        };
         self.answer_question(look, looked, reply, wanted);
     }
 

@@ -8,7 +8,7 @@ use super::{
     Came, Damage, FoundBy, Outcome, PATIENCE, PAUSE_MAX, PAUSE_MIN, Reading, Repair, Repairs,
     State, WHOLE_PAUSE, limit,
 };
-use crate::journal::format::Entry;
+use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::repair_wire::JournalPlace;
@@ -81,6 +81,9 @@ impl Repairs {
     pub fn forget(&mut self, group: RaftGroupId) {
         let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
         self.unreadable.retain(|(of, _), _| *of != group);
+        for ((group, at), _) in self.traces.extract_if(.., |(of, _), _| *of == group) {
+            self.scrub.on_outcome(group, at, true);
+        }
         for (group, at) in gone {
             self.places.remove(&(group, at));
             self.end(group, at, true);
@@ -90,6 +93,18 @@ impl Repairs {
     pub(super) fn end(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
         self.outcomes.push(Outcome { group, at, repaired });
         self.due = Some(Time(0));
+    }
+
+    /// A stale entry was replaced. The places behind it that no node could fill may only have been
+    /// blamed because they didn't follow it. If not, they will be reported again.
+    fn acquit_behind(&mut self, group: RaftGroupId, at: Position) {
+        let behind = (group, at)..=(group, Position(u64::MAX));
+        let is_given_up = |damage: &Damage| matches!(damage.state, State::Hopeless { .. });
+        let acquitted = self.places.extract_if(behind, |_, damage| is_given_up(damage));
+        for ((group, at), _) in Vec::from_iter(acquitted) {
+            self.metrics.repaired += 1;
+            self.end(group, at, true);
+        }
     }
 
     /// No node has the entry now.
@@ -136,13 +151,13 @@ impl Repairs {
             }
             State::Comparing { .. } | State::Proving { .. } | State::Writing { .. } => None,
         });
-        times.min()
+        times.chain(self.traces.values().filter_map(|trace| trace.due())).min()
     }
 }
 
 impl Damage {
     fn new(previous_crc: Option<u32>, state: State) -> Damage {
-        Damage { previous_crc, state, asked: Vec::new(), rounds: 0 }
+        Damage { previous_crc, state, asked: Vec::new(), rounds: 0, is_stale: false }
     }
 }
 
@@ -162,6 +177,7 @@ fn told<P: Page>(
         FoundBy::Scrub => "the scrub has found it".to_string(),
         FoundBy::Settling => "the journal is not settled beyond it".to_string(),
         FoundBy::Comparison => "a comparison with another node has found it".to_string(),
+        FoundBy::Trace => "the disk has an old entry in its place".to_string(),
         FoundBy::Disk => "the disk can't read it".to_string(),
     };
     let place = format!("group {id}: damaged entry in segment {segment} at position {at}");
@@ -175,13 +191,13 @@ fn told<P: Page>(
     }
 }
 
-/// Checks an entry that another node sent, and returns its position if it belongs behind `at`.
+/// Checks an entry that another node sent, and returns its head if it belongs behind `at`.
 pub(super) fn check<P: Page>(
     group: &RaftGroup<P>,
     at: Position,
     previous_crc: Option<u32>,
     bytes: &[u8],
-) -> Result<Position, String> {
+) -> Result<EntryHead, String> {
     let journal = &group.log.journal;
     let places = [at, journal.next_segment_start(at)];
     let places = &places[..1 + usize::from(previous_crc.is_some())];
@@ -192,8 +208,12 @@ pub(super) fn check<P: Page>(
     if end.0 - position.0 != bytes.len() as u64 || end > limit(group) || leaves_segment {
         return Err("what it sent doesn't fit there".to_string());
     }
+    let head = EntryHead { header: entry.header, crc: entry.crc };
+    if group.judge().is_stale(&head, bytes, position) {
+        return Err("its disk has an old entry there, which was never committed".to_string());
+    }
     match previous_crc.filter(|crc| *crc != entry.header.previous_crc) {
-        None => Ok(position),
+        None => Ok(head),
         Some(crc) => Err(format!(
             "its entry there follows one with checksum {:08x}, and here that has {crc:08x}: the \
              journals differ before that position; compare them with 'hutong journal verify \
@@ -207,6 +227,7 @@ impl<P: Page> Repair<'_, P> {
     /// Continues the repairs.
     pub fn go_on(&mut self, now: Time) {
         self.look_into_unreadable();
+        self.trace_on(now);
         let keys: Vec<_> = self.repairs.places.keys().copied().collect();
         let mut under_way = self.repairs.under_way();
         for (group, at) in keys {
@@ -228,8 +249,14 @@ impl<P: Page> Repair<'_, P> {
         }
     }
 
-    /// A repair has ended. The scrub and followers that waited for it go on.
-    pub(crate) fn on_outcome(&mut self, outcome: &Outcome) {
+    /// A repair has ended. Those who waited for it go on.
+    pub(crate) fn on_outcome(&mut self, outcome: &Outcome, now: Time) {
+        self.trace_after(outcome, now);
+        self.wake_readers(outcome);
+    }
+
+    /// Lets the scrub and the followers go on after a repair or a trace.
+    pub(super) fn wake_readers(&mut self, outcome: &Outcome) {
         let Outcome { group, at, repaired } = *outcome;
         self.repairs.scrub.on_outcome(group, at, repaired);
         if let Some(own) = self.groups.get_mut(group).filter(|_| repaired) {
@@ -260,6 +287,10 @@ impl<P: Page> Repair<'_, P> {
             }
         }
         let is_first = damage.rounds == 0;
+        if !damage.asked.is_empty() && damage.previous_crc.is_some() && own.minds_others() {
+            // No node has an entry that follows a stale one.
+            self.repairs.trace_up_to(own, at, FoundBy::Comparison);
+        }
         self.repairs.give_up(group, at, now);
         if is_first {
             let line = format!(
@@ -280,6 +311,7 @@ impl<P: Page> Repair<'_, P> {
         at: Position,
         bytes: Option<Bytes>,
     ) {
+        self.on_suspect(from, group, at, bytes.as_ref());
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         if !matches!(damage.state, State::Asked { node, .. } if node == from) {
@@ -289,7 +321,8 @@ impl<P: Page> Repair<'_, P> {
         self.repairs.due = Some(Time(0));
         let Some(bytes) = bytes else { return };
         match check(own, at, damage.previous_crc, &bytes) {
-            Ok(position) => {
+            Ok(head) => {
+                let position = head.header.position;
                 let came = Came { position, bytes, node: from, unproven: None };
                 self.compare(group, at, came);
             }
@@ -331,6 +364,9 @@ impl<P: Page> Repair<'_, P> {
             return self.repairs.end(group, at, true);
         }
         let came = came.clone();
+        let head = there.as_ref().and_then(|page| EntryHead::read(page.bytes(), came.position));
+        let crc = Entry::of_page(&came.bytes, came.position).crc;
+        damage.is_stale = head.is_some_and(|head| head.crc != crc);
         match came.is_proven_by(there.as_ref().map(Page::bytes)) {
             true => self.put_back(index, at, came),
             false => self.look_behind(index, at, came),
@@ -364,7 +400,9 @@ impl<P: Page> Repair<'_, P> {
         });
         let Some((at, position, node)) = found else { return };
         let segment = own.log.journal.locate(position).0;
-        self.repairs.places.remove(&(group, at));
+        if self.repairs.places.remove(&(group, at)).is_some_and(|damage| damage.is_stale) {
+            self.repairs.acquit_behind(group, at);
+        }
         self.repairs.metrics.repaired += 1;
         self.repairs.end(group, at, true);
         let line = format!(
@@ -379,6 +417,7 @@ impl<P: Page> Repair<'_, P> {
         match self.repairs.reads.remove(&read) {
             Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
             Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),
+            Some(Reading::Trace { look, id }) => self.on_trace_read(id, look, page, now.time),
             Some(Reading::Scrub(look)) => self.on_scrub_read(look, page, now),
             Some(Reading::Unreadable { look, from }) => self.on_unreadable_read(look, page, from),
             Some(Reading::Question { look, reply, wanted }) => {

@@ -35,6 +35,8 @@ pub struct Scrub {
     group: RaftGroupId,
     /// Where to go on in that group. `None` is its beginning.
     place: Option<JournalPlace>,
+    /// From where on the entries before `place` aren't proven to be genuine.
+    unproven: Option<JournalPlace>,
     /// The group's end when its turn came. A journal may grow faster than it is read.
     until: Option<Position>,
     /// A random number, until it has chosen where the first round begins.
@@ -62,6 +64,7 @@ impl Scrub {
             next: if bytes_per_second > 0 { now } else { Time::NEVER },
             group: RaftGroupId(0),
             place: None,
+            unproven: None,
             until: None,
             seed: Some(seed),
             is_partial: false,
@@ -98,7 +101,7 @@ impl Scrub {
 
     fn next_group(&mut self, done: RaftGroupId) {
         self.group = RaftGroupId(done.0 + 1);
-        (self.place, self.until, self.repaired) = (None, None, None);
+        (self.place, self.unproven, self.until, self.repaired) = Default::default();
     }
 
     /// Lets a long round begin at a random segment.
@@ -165,6 +168,7 @@ impl<P: Page> Repair<'_, P> {
         let is_here = |place: &JournalPlace| place.group == own.log.id && place.at >= start;
         let place = scrub.place.filter(is_here).unwrap_or(begin);
         scrub.place = Some(place);
+        scrub.unproven = scrub.unproven.filter(is_here);
         scrub.reached.insert(own.log.id, place.at);
         if place.at >= *scrub.until.get_or_insert(limit(own)) {
             return scrub.next_group(own.log.id);
@@ -179,7 +183,7 @@ impl<P: Page> Repair<'_, P> {
         let read = page.as_ref().map_or(0, |page| page.bytes().len());
         self.repairs.scrub.spend(read, now.time);
         let Some(own) = self.groups.get(look.place.group) else { return };
-        let looked = look.on_read(&own.log.journal, limit(own), page);
+        let looked = look.on_judged_read(own, limit(own), page);
         self.scrubbed(look, looked, now);
     }
 
@@ -193,7 +197,11 @@ impl<P: Page> Repair<'_, P> {
                 let read = self.repairs.read(own, position, bytes, Reading::Scrub(look));
                 self.outputs.push_back(read);
             }
-            Looked::Entries { heads, end, .. } => {
+            Looked::Entries { page, heads, end } => {
+                let proven = own.judge().proven(&heads, page.bytes());
+                let earlier = self.repairs.scrub.unproven.filter(|_| proven == 0);
+                self.repairs.scrub.unproven =
+                    (proven < heads.len()).then(|| earlier.unwrap_or(place));
                 let previous_crc = heads.last().map(|head| head.crc);
                 let at = journal.entry_start(end);
                 self.repairs.scrub.reached.insert(own.log.id, at);
@@ -224,6 +232,15 @@ impl<P: Page> Repair<'_, P> {
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };
         let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
+        // The entries before the place may be the wrong ones.
+        if let Some(from) = repairs.scrub.unproven.take()
+            && repairs.scrub.repaired != Some(from.at)
+            && own.minds_others()
+            && repairs.trace(from, place.at, FoundBy::Scrub)
+        {
+            (repairs.scrub.waits, repairs.scrub.next) = (Some((from, otherwise)), Time::NEVER);
+            return;
+        }
         let is_new_damage = repairs.scrub.repaired != Some(place.at)
             && repairs.damaged(own, place.at, place.previous_crc, FoundBy::Scrub, outputs);
         let scrub = &mut repairs.scrub;

@@ -43,7 +43,7 @@ impl<P: Page> Repair<'_, P> {
     /// A read within such a chunk is done.
     pub(super) fn on_unreadable_read(&mut self, mut look: Look, page: Option<P>, from: Position) {
         let Some(own) = self.groups.get(look.place.group) else { return };
-        let looked = look.on_read(&own.log.journal, limit(own), page);
+        let looked = look.on_judged_read(own, limit(own), page);
         self.looked_into_unreadable(look, looked, from);
     }
 

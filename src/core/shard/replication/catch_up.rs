@@ -14,10 +14,12 @@ use crate::journal::page::Page;
 use crate::replica::{Descriptor, Outgoing};
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
+use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use crate::shard::replication::lineage::Judge;
 use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Time;
@@ -65,7 +67,7 @@ enum State {
     Fed(Feed),
     /// It lacks entries that were trimmed here, so only a snapshot can help it.
     Trimmed,
-    /// The next entry is damaged here, and is being fetched from another node.
+    /// The next entry is being repaired, or proven to be genuine.
     Damaged,
     /// What it needs could not be read. It is asked again after a while.
     Resting,
@@ -109,6 +111,10 @@ pub enum CatchUpWork<P> {
         at: Position,
         previous_crc: Option<u32>,
     },
+    /// The entries from this place on may be stale.
+    Unproven(JournalPlace),
+    /// The entry at this position doesn't follow the member's last one, and may be the wrong one.
+    Doubted(Position),
     Note(LogLevel, String),
 }
 
@@ -415,11 +421,14 @@ impl<P: Page> RaftGroup<P> {
         let found = members
             .find(|(_, up)| matches!(up.state, State::Fed(feed) if feed.reading() == Some(read)));
         let Some((&node, _)) = found else { return Vec::new() };
-        let Some(page) = page else {
-            self.try_later(node, now);
-            return Vec::new();
-        };
         let mut work: Vec<_> = self.send_read(node, page, now).into_iter().collect();
+        if let [CatchUpWork::Doubted(at)] = work[..] {
+            let line = format!(
+                "the journal of node {node} differs from this one before position {at}, in what \
+                 it has applied: compare them with 'hutong journal verify'"
+            );
+            work.push(CatchUpWork::Note(LogLevel::Error, line));
+        }
         work.extend(self.catch_up(now));
         work
     }
@@ -432,32 +441,37 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Sends the intact entries of a page, or decides what to do instead.
-    fn send_read(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
+    fn send_read(&mut self, node: NodeId, page: Option<P>, now: Time) -> Option<CatchUpWork<P>> {
         let (up, journal) = (self.catch_ups.members.get_mut(&node)?, &self.log.journal);
         let State::Fed(feed) = &mut up.state else { return None };
-        match feed.on_read(journal, &page, Some(up.sent), journal.flush_position()) {
+        let judge = Judge { log: &self.log, traced: &self.lineage };
+        match feed.on_read(&judge, page.as_ref(), Some(up.sent), journal.flush_position()) {
             Fed::Entries { heads, last, bytes } => {
                 let entries: Vec<_> = heads.iter().map(described).collect();
                 let sent = std::mem::replace(&mut up.sent, last);
                 let message = self.log.replica.append_message(node, sent, &entries)?;
                 up.in_flight.push_back(last.index);
                 self.catch_ups.bytes += bytes as u64;
-                let entries = Some(ResponseSlice::Page { page, start: 0, end: bytes });
+                let entries = Some(ResponseSlice::Page { page: page?, start: 0, end: bytes });
                 Some(CatchUpWork::Send { message: Box::new(message), entries })
             }
             Fed::Again => None,
+            Fed::Unproven(place) => {
+                up.state = State::Damaged;
+                Some(CatchUpWork::Unproven(place))
+            }
+            Fed::Missing { at, .. } if at < journal.start() => {
+                // Its segment was removed during the read.
+                self.try_later(node, now);
+                None
+            }
             Fed::Missing { at, left_over } => self.missing(node, at, left_over, now),
             Fed::Differs if up.applied.is_some() => {
                 self.begin_in_common(node);
                 None
             }
             Fed::Differs => {
-                let at = self.catch_ups.members.remove(&node)?.sent.end;
-                let line = format!(
-                    "the journal of node {node} differs from this one before position {at}, in \
-                     what it has applied: compare them with 'hutong journal verify'"
-                );
-                Some(CatchUpWork::Note(LogLevel::Error, line))
+                Some(CatchUpWork::Doubted(self.catch_ups.members.remove(&node)?.sent.end))
             }
         }
     }

@@ -1,10 +1,13 @@
 //! Reads the leader's journal for one member, entry after entry. `catch_up` sends the entries as
-//! Raft's messages, and `snapshot_transfer` as parts of a snapshot.
+//! Raft's messages, and `snapshot_transfer` as parts of a snapshot. The member will apply them, so
+//! only entries that are proven to be genuine are passed on (`lineage`).
 
 use crate::journal::Journal;
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
+use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::replication::lineage::Judge;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::{ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position};
@@ -17,7 +20,7 @@ pub const IN_FLIGHT_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Feed {
     at: Position,
-    /// Without this size, one chunk is read.
+    /// The size of the next entry. Without it, one chunk is read.
     bytes: Option<usize>,
     /// The read that is under way.
     read: Option<ReadId>,
@@ -25,6 +28,8 @@ pub(crate) struct Feed {
     passed: Option<Position>,
     /// Whether a different entry lies there, which was once cut off.
     left_over: bool,
+    /// A read up to here has failed, so each entry before it is read alone.
+    careful_until: Position,
 }
 
 /// What a read has brought.
@@ -37,12 +42,14 @@ pub(crate) enum Fed {
     Missing { at: Position, left_over: bool },
     /// The entry there follows another one than the member's.
     Differs,
+    /// Entries follow at this place, but may be stale.
+    Unproven(JournalPlace),
 }
 
 impl Feed {
     /// Begins at this position.
     pub fn new(at: Position) -> Feed {
-        Feed { at, bytes: None, read: None, passed: None, left_over: false }
+        Feed { at, bytes: None, read: None, passed: None, left_over: false, careful_until: at }
     }
 
     /// The read that is under way.
@@ -54,35 +61,64 @@ impl Feed {
     pub fn read<P: Page>(&mut self, journal: &Journal<P>, read: ReadId) -> (SegmentId, u64, usize) {
         self.read = Some(read);
         let (segment, byte) = journal.locate(self.at);
-        // A read ends where an entry is known to begin. Otherwise the last one would be read twice.
-        let whole = journal.chunk_end(self.at).map(|end| (end.0 - self.at.0) as usize);
-        let bytes = self.bytes.or(whole).unwrap_or(READ_CHUNK_BYTES);
-        (segment, byte, bytes.min((journal.segment_bytes() - byte) as usize))
+        (segment, byte, self.read_bytes(journal).min((journal.segment_bytes() - byte) as usize))
     }
 
-    /// Looks in the page for the entries that follow `sent`, up to `until`.
+    fn is_careful(&self) -> bool {
+        self.at < self.careful_until
+    }
+
+    fn read_bytes<P: Page>(&self, journal: &Journal<P>) -> usize {
+        if self.is_careful() {
+            return self.bytes.unwrap_or(ENTRY_ALIGN_BYTES);
+        }
+        // A read ends where an entry is known to begin. Otherwise the last one would be read twice.
+        let whole = journal.chunk_end(self.at).map(|end| (end.0 - self.at.0) as usize);
+        self.bytes.map(with_next_head).or(whole).unwrap_or(READ_CHUNK_BYTES)
+    }
+
+    /// Looks in the page for the entries that follow `sent`, up to `until`. There is no page if the
+    /// disk has failed.
     pub(crate) fn on_read<P: Page>(
         &mut self,
-        journal: &Journal<P>,
-        page: &P,
+        judge: &Judge<'_, P>,
+        page: Option<&P>,
         sent: Option<Chain>,
         until: Position,
     ) -> Fed {
-        let Feed { at, passed, left_over, .. } = *self;
+        let Feed { at, passed, left_over, careful_until, .. } = *self;
+        let journal = &judge.log.journal;
+        if page.is_none() && !self.is_careful() {
+            self.careful_until = Position(at.0 + self.read_bytes(journal) as u64);
+            (self.read, self.bytes) = (None, None);
+            return Fed::Again;
+        }
+        let bytes = page.map_or(&[][..], Page::bytes);
         let readable = journal.readable_until(at).min(until);
-        let (heads, behind) = following(page.bytes(), at, sent, readable);
-        if let Some(last) = heads.last().map(EntryHead::chain) {
-            *self = Feed::new(journal.entry_start(last.end));
+        let (mut heads, mut behind) = following(bytes, at, sent, readable);
+        let proven = judge.proven(&heads, bytes);
+        if let Some(last) = heads[..proven].last().map(EntryHead::chain) {
+            *self = Feed { careful_until, ..Feed::new(journal.entry_start(last.end)) };
             // A large entry is read by itself. In whole chunks, most of it would be read twice.
             if let Behind::More(bytes) = behind {
-                self.bytes = (bytes > READ_CHUNK_BYTES / 2).then_some(with_next_head(bytes));
+                self.bytes =
+                    (bytes > READ_CHUNK_BYTES / 2 && proven == heads.len()).then_some(bytes);
             }
+            heads.truncate(proven);
             return Fed::Entries { heads, last, bytes: (last.end.0 - at.0) as usize };
+        }
+        let refused = if let Behind::Refused(head) = behind { Some(head) } else { None };
+        let first = heads.first().copied().or(refused);
+        if page.is_none() || first.is_some_and(|head| judge.is_stale(&head, bytes, at)) {
+            behind = Behind::Nothing;
+        } else if !heads.is_empty() {
+            let (at, previous_crc) = (passed.unwrap_or(at), sent.map(|sent| sent.crc));
+            return Fed::Unproven(JournalPlace { group: judge.log.id, at, previous_crc });
         }
         let (next, is_first) = (journal.next_segment_start(at), journal.is_segment_start(at));
         let differs = matches!(behind, Behind::Refused(_));
         if let Behind::More(bytes) = behind {
-            (self.read, self.bytes) = (None, Some(with_next_head(bytes)));
+            (self.read, self.bytes) = (None, Some(bytes));
         } else if differs && is_first && (passed.is_none() || left_over) {
             return Fed::Differs;
         } else if is_first || next >= until {

@@ -6,6 +6,7 @@
 //!
 //! - `groups`: the groups of a shard
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
+//! - `lineage`: tells the entries of the log from stale ones that the disk returns
 //! - `feed`: reads the journal for a member that is behind
 //! - `catch_up`: the leader sends entries to a follower that needs older ones than the journal
 //!   cache has
@@ -28,6 +29,7 @@ use crate::shard::replication::catch_up::CatchUps;
 use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
+use crate::shard::replication::lineage::{Judge, Lineage};
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
 use hutong_protocol::model::ids::{NodeId, SegmentId, WriteId};
@@ -41,6 +43,7 @@ pub mod fitness;
 pub mod follow;
 pub mod groups;
 mod in_sync;
+pub(crate) mod lineage;
 mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;
@@ -62,6 +65,8 @@ pub struct RaftGroup<P> {
     pub log: Log<P>,
     pub following: Following,
     pub catch_ups: CatchUps,
+    /// The old entries that traces have proven.
+    pub(crate) lineage: Lineage,
     pub snapshots: Snapshots,
     /// Which nodes have disks too slow to lead this group. This node may be one of them.
     pub fitness: Fitness,
@@ -83,6 +88,7 @@ impl<P: Page> RaftGroup<P> {
             log: Log::new(parts),
             following: Following::default(),
             catch_ups: CatchUps::default(),
+            lineage: Lineage::default(),
             snapshots: Snapshots::default(),
             fitness: Fitness::default(),
             lag: Lag::default(),
@@ -92,6 +98,11 @@ impl<P: Page> RaftGroup<P> {
             filling: None,
             lacked_segments: 0,
         }
+    }
+
+    /// The judge of the entries that are read from the disk.
+    pub(crate) fn judge(&self) -> Judge<'_, P> {
+        Judge { log: &self.log, traced: &self.lineage }
     }
 
     /// A write of the journal is on disk.

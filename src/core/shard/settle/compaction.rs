@@ -87,11 +87,14 @@ impl<P: Page> Settle<'_, P> {
         if !settled.may_lack && settled.manifest.is_clean(key) {
             return Err((partition.journal_from() < end).then_some(Waits::Settling));
         }
-        if !settled.missing(partition).is_empty() {
+        let intact = self.around_losses(partition);
+        if intact.is_none() && !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));
         }
         let cleaned = settled.manifest.cleaned(key).map_or(Offset(0), Cleaned::until);
         let blocks = settled.manifest.blocks_from(key, partition.log_start());
+        let (blocks, cleaned) =
+            intact.as_ref().map_or((blocks, cleaned), |(blocks, state)| (blocks, state.until()));
         let (clean, all_dirty) = blocks.split_at(blocks.partition_point(|it| it.next <= cleaned));
         let age = |block: &Block| self.now.wallclock.0.saturating_sub(block.max_timestamp);
         let old_until = evidence.ago(Some(rules.min_lag_ms));
@@ -117,6 +120,7 @@ impl<P: Page> Settle<'_, P> {
             false => self.plan.tombstones.urged(key).clamp(cleaned, cleanable),
         };
         let tombstones_before = self.tombstones_before(partition, rules);
+        let tombstones_before = tombstones_before.filter(|_| intact.is_none());
         let blocks = &blocks[..blocks.partition_point(|block| block.first < until)];
         if blocks.is_empty() || until > stable || (until == cleaned && tombstones_before.is_none())
         {
@@ -163,6 +167,10 @@ impl<P: Page> Settle<'_, P> {
         for source in &mut rounds {
             let found = self.group.log.partitions.by_key(source.key).zip(source.round);
             let (partition, round) = found.expect("its round was just planned");
+            if let Some((mut blocks, cleaned)) = self.around_losses(partition) {
+                blocks.retain(|block| block.first < round.until);
+                (source.blocks, source.cleaned) = (blocks, Some(cleaned));
+            }
             let aborted = partition.aborted_by_marker(partition.log_start(), round.until);
             source.outcomes = Outcomes::new(aborted.collect());
         }

@@ -55,6 +55,17 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
+    /// Some bytes of a file can't be read. It is written anew, which finds its damaged blocks, and
+    /// also gets rid of a bad sector between them. Returns whether that is news.
+    pub(crate) fn on_unreadable(&mut self, file: DenseId) -> bool {
+        let settled = &mut self.group.log.settled;
+        let file = settled.manifest.file_mut(file);
+        let is_news = file.is_some_and(|file| !std::mem::replace(&mut file.is_frail, true));
+        settled.metrics.damaged += u64::from(is_news);
+        settled.plan_now();
+        is_news
+    }
+
     /// Begins to check the next file, if it is time. Returns whether it has.
     pub(super) fn scrub(&mut self) -> bool {
         if self.look_again() {

@@ -9,7 +9,8 @@ use rustc_hash::FxHashMap;
 
 use crate::dense::jobs::Task;
 use crate::dense::jobs::keep::{Compacted, Keep};
-use crate::dense::jobs::settle::{Settler, Stretch};
+use crate::dense::jobs::settle::Stretch;
+use crate::dense::jobs::settler::Settler;
 use crate::dense::manifest::File;
 use crate::dense::outline::{Outline, Run};
 use crate::dense::remains::Erasure;
@@ -72,9 +73,12 @@ impl<P: Page> Settle<'_, P> {
         settlers: Vec<Settler>,
         is_urgent: bool,
     ) -> Option<Vec<Settler>> {
-        // On a full disk, a copy gives back the padding and all that was deleted.
+        // On a full disk, a copy gives back the padding and all that was deleted. In a kept
+        // segment, a damaged entry would spoil the whole blocks to which it belongs.
+        let start = Position(stretch.until.0 - stretch.segment_bytes);
         if self.catalog.level() < KEEPING_FROM
             || self.is_disk_full()
+            || self.repairs.knows_damage(self.group.log.id, start..stretch.until)
             || stretch.until == self.plan.keeping.refused
         {
             return Some(settlers);
@@ -163,9 +167,8 @@ impl<P: Page> Settle<'_, P> {
         let may_copy = self.catalog.level() >= ERASING_FROM && !partitions.is_empty();
         let copied = may_copy.then(|| (copied, settled.manifest.next_file()));
         settled.is_keeping = true;
-        let (group, file) = (self.group.log.id, settled.manifest.next_file());
-        let task =
-            Keep::new(group, file, stretch, settlers, runs, Compacted { partitions, copied });
+        let file = settled.manifest.next_file();
+        let task = Keep::new(file, stretch, settlers, runs, Compacted { partitions, copied });
         let is_urgent = is_urgent || task.is_brief();
         self.run(Task::Keep(task), is_urgent);
     }

@@ -13,6 +13,8 @@
 //! - `bucket/`: moves records to the bucket, and frees the disk of them
 //! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
 //! - `damage`: damaged blocks, and the scrub of dense files
+//! - `wrecks`: the damaged blocks of which batches are saved
+//! - `losses`: goes on without records that are damaged in a group's only replica
 //! - `room`: frees space for a snapshot that doesn't fit on the disk
 //! - `pull`, `give`: fetch missing records from another member, and answer such requests
 
@@ -45,6 +47,7 @@ mod damage;
 mod erasing;
 mod give;
 mod keeping;
+mod losses;
 mod merges;
 mod notes;
 mod passes;
@@ -53,6 +56,7 @@ mod reports;
 mod review;
 mod room;
 mod tombstones;
+mod wrecks;
 
 /// How long a lane rests after a job that has failed or achieved nothing.
 const PAUSE: Duration = Duration::from_secs(3);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dense::jobs::rewrite::Round;
-use crate::dense::jobs::settle::Settler;
+use crate::dense::jobs::settler::Settler;
 use crate::shard::log::settled::Waits;
 use crate::shard::peers::settled_wire::CleanedAsked;
 use hutong_protocol::model::ids::PartitionKey;

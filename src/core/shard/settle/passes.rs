@@ -9,7 +9,8 @@ use std::ops::Range;
 use rustc_hash::FxHashMap;
 
 use crate::dense::jobs::Task;
-use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
+use crate::dense::jobs::settle::{self, Pass, Stretch};
+use crate::dense::jobs::settler::Settler;
 use crate::dense::{Lane, Manifest};
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
@@ -20,6 +21,7 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::ages::{Ages, prune};
+use crate::shard::settle::losses::Holes;
 use crate::shard::settle::notes::Unsettled;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
@@ -39,6 +41,7 @@ pub(crate) struct Passes {
     pub doomed: Position,
     /// The end of the segments that may have values which compaction has removed.
     pub erased: Position,
+    pub(super) holes: Holes,
     /// Other members need these partitions settled up to these offsets.
     urged: BTreeMap<PartitionKey, Offset>,
     /// For compacted partitions, an offset that was committed at this time and wasn't settled.
@@ -189,8 +192,8 @@ impl<P: Page> Settle<'_, P> {
         let until = Position(last.map_or(until, |(position, _)| position.0.min(until))).min(limit);
         settlers.retain(|settler| settler.from < until);
         let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
-        let memory_bytes = self.config.memory.settle;
-        let stretch = Stretch { from, until, limit, segment_bytes, memory_bytes };
+        let (term, memory_bytes) = (self.group.log.applied().term, self.config.memory.settle);
+        let stretch = Stretch { from, until, limit, term, segment_bytes, memory_bytes };
         (self.group.log.settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
         self.plan.passes.began = None;
         let is_urgent = is_late || !self.plan.passes.urged.is_empty();
@@ -206,7 +209,9 @@ impl<P: Page> Settle<'_, P> {
         };
         let Some(settlers) = settlers else { return };
         let files = [(); 3].map(|()| self.group.log.settled.manifest.next_file());
-        self.run(Task::Settle(settle::Settle::new(stretch, settlers, files)), is_urgent);
+        let mut task = settle::Settle::new(stretch, settlers, files);
+        task.lasting_holes = self.lasting_holes();
+        self.run(Task::Settle(task), is_urgent);
         self.plan.passes.began = Some(self.now.time);
         let speed = self.plan.passes.speed.take();
         if let Some(speed) = speed.filter(|_| behind / JOURNAL_TIMES_MAX > self.journal_size()) {
@@ -259,15 +264,8 @@ impl<P: Page> Settle<'_, P> {
         let (from, next) = (self.position(partition)?, partition.journal_from());
         // After a crash, blocks may have records that the checkpoint looks for in the journal.
         let missing = self.group.log.settled.manifest.missing(key, next..Offset(i64::MAX));
-        Some(Settler {
-            key,
-            class: class_of(self.catalog, key),
-            from,
-            next,
-            bytes_before: partition.index.bytes_before(next),
-            max_timestamp: i64::MIN,
-            copy_from: missing.first()?.start,
-        })
+        let entries = from..self.group.log.applied().end;
+        Some(Settler::new(partition, class_of(self.catalog, key), entries, missing.first()?.start))
     }
 
     /// The partitions that must not wait until the journal is full. In Kafka, a compacted one would
@@ -333,7 +331,7 @@ impl<P: Page> Settle<'_, P> {
                 bytes_before: settler.bytes_before,
                 max_timestamp_before: settler.max_timestamp,
             };
-            self.plan.passes.has_moved |= self.release(settler.key, next);
+            self.plan.passes.has_moved |= self.release(settler.key, next, &settler.lost);
         }
         true
     }
@@ -365,21 +363,34 @@ impl<P: Page> Settle<'_, P> {
                 passes.last_entry = stood.map(|stretch| (stretch.from, stretch.limit));
             }
         }
+        self.note_holes(pass);
     }
 
     /// Drops a partition's claim on the journal before `next`, if blocks cover all its records
-    /// there. Returns whether it has needed that part.
-    pub(super) fn release(&mut self, key: PartitionKey, next: Landmark) -> bool {
+    /// there that aren't `lost`. Returns whether it has needed that part.
+    pub(super) fn release(
+        &mut self,
+        key: PartitionKey,
+        next: Landmark,
+        lost: &[Range<Offset>],
+    ) -> bool {
         let log = &mut self.group.log;
         let Some(partition) = log.partitions.by_key_mut(key) else { return false };
         let Some(old) = partition.oldest_position().filter(|old| *old < next.entry) else {
             return false;
         };
-        if !log.settled.unsettled(partition, next.offset).is_empty() {
+        // The first segments of a journal may be missing, and can be put back.
+        let lost = if old < log.journal.start() { &[] } else { lost };
+        let is_lost = |gap: &Range<Offset>| {
+            lost.iter().any(|lost| lost.start <= gap.start && gap.end <= lost.end)
+        };
+        let gaps = log.settled.unsettled(partition, next.offset);
+        if !gaps.iter().all(is_lost) {
             return false;
         }
         log.settled.released(key, old, partition.journal_from());
         partition.release(next);
+        gaps.iter().for_each(|gap| self.on_given_up(key, gap));
         true
     }
 }

@@ -3,14 +3,17 @@
 //! It is the same work whether a block has rotted, a file is lost, a snapshot has left a gap, or a
 //! damaged entry is in no other journal any more. A *visit* asks one member for everything that is
 //! missing, and ends with one new file.
+//!
+//! If the member's block is damaged too, it gives the batches that look intact. This node tries to
+//! mend its own block with them (`dense/mend`), and then has the records for the member.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::dense::jobs::copy::{Parcel, Store};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::Flaw;
-use crate::dense::{Cleaned, Lane};
+use crate::dense::{Block, Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion, Wanted};
@@ -44,6 +47,8 @@ pub(crate) struct Pull {
     lost_entry: Option<Position>,
     /// Partitions that are fetched again up to these offsets, because they may be stale.
     replacing: BTreeMap<PartitionKey, Offset>,
+    /// The damaged blocks of which a group's only member has saved what it could.
+    pub salvaged: BTreeSet<(DenseId, u64)>,
     /// Whether the log says that records are missing.
     is_told: bool,
 }
@@ -57,6 +62,9 @@ struct Visit {
     deadline: Time,
     parcels: Vec<Parcel>,
     bytes: usize,
+    /// Batches from the member's damaged blocks, and their size.
+    spares: Vec<Parcel>,
+    spare_bytes: usize,
     /// The file that the parcels should replace, if the visit is a refetch (`room`).
     refetches: Option<DenseId>,
 }
@@ -126,6 +134,8 @@ impl<P: Page> Settle<'_, P> {
         if has_others {
             wanted.extend(self.bypass_lost_entry());
             self.visit(wanted, None);
+        } else if let wrecks @ [_, ..] = &self.new_wrecks(&wanted)[..] {
+            self.store(Vec::new(), Vec::new(), wrecks, false);
         }
     }
 
@@ -143,6 +153,8 @@ impl<P: Page> Settle<'_, P> {
                 deadline: self.now.time,
                 parcels: Vec::new(),
                 bytes: 0,
+                spares: Vec::new(),
+                spare_bytes: 0,
                 refetches,
             });
             self.ask();
@@ -203,7 +215,7 @@ impl<P: Page> Settle<'_, P> {
             }
         }
         for (key, next) in places {
-            self.release(key, next);
+            self.release(key, next, &[]);
         }
         wanted
     }
@@ -246,6 +258,15 @@ impl<P: Page> Settle<'_, P> {
     fn take_parcel(&mut self, visit: &mut Visit, mut parcel: Parcel) -> bool {
         let forgotten = self.forgotten(parcel.key).end;
         let (key, settled) = (parcel.key, &mut self.group.log.settled);
+        if parcel.has_spares() {
+            // They have a limit of their own, so that useless ones keep no records from coming.
+            let has_room = visit.spare_bytes < self.config.memory.settled_gather / self.group_count;
+            if has_room && visit.refetches.is_none() {
+                visit.spare_bytes += parcel.batches.len() + size_of::<Parcel>();
+                visit.spares.push(parcel);
+            }
+            return true;
+        }
         if parcel.is_packed() {
             settled.packed.hear_of(key, parcel.offsets.end);
             return true;
@@ -281,28 +302,47 @@ impl<P: Page> Settle<'_, P> {
 
     fn end_visit(&mut self) {
         let Some(visit) = self.plan.pull.visit.take() else { return };
-        let Visit { parcels, wanted, refetches, .. } = visit;
+        let Visit { parcels, spares, wanted, refetches, .. } = visit;
         // A part of a file would take the disk's reserve, and free nothing.
         if refetches.is_some_and(|file| !wanted.is_empty() || !self.refetch_pays(file, &parcels)) {
             return self.group.log.settled.plan_now();
         }
+        let wrecks = self.wrecks_for(&spares);
+        self.store(parcels, spares, &wrecks, refetches.is_some());
+    }
+
+    /// Begins to write a file with these parcels, and with what can be saved of damaged blocks.
+    fn store(
+        &mut self,
+        mut parcels: Vec<Parcel>,
+        spares: Vec<Parcel>,
+        wrecks: &[(PartitionKey, Block)],
+        frees_space: bool,
+    ) {
+        let wrecks = self.add_wrecks(&mut parcels, wrecks);
         let Some(first) = parcels.first().filter(|_| !self.group.following.is_closed()) else {
-            let members = self.other_members().len();
-            let pull = &mut self.plan.pull;
-            pull.in_vain += 1;
-            let has_asked_all = pull.in_vain.is_multiple_of(members + 1);
-            pull.not_before = self.now.time + if has_asked_all { PAUSE } else { NEXT_TRY };
-            // Other rewrites can use the pause.
-            return self.group.log.settled.plan_now();
+            return self.on_vain_visit();
         };
         let class = class_of(self.catalog, first.key);
         let by_partition = parcels.chunk_by(|a, b| a.key == b.key);
         let cleaned = by_partition.filter_map(|parcels| self.cleaned_with(parcels)).collect();
         let output = NewFile { file: self.group.log.settled.manifest.next_file(), class };
         let mut store = Store::new(output, parcels, cleaned);
-        store.frees_space = refetches.is_some();
+        store.frees_space = frees_space;
+        (store.wrecks, store.spares) = (wrecks, spares);
         self.plan.pull.storing = Some(store.frees_space);
         self.run(Task::Store(store), true);
+    }
+
+    /// A visit has brought no records, so the next one goes to another member.
+    pub(super) fn on_vain_visit(&mut self) {
+        let members = self.other_members().len();
+        let pull = &mut self.plan.pull;
+        pull.in_vain += 1;
+        let has_asked_all = pull.in_vain.is_multiple_of(members + 1);
+        pull.not_before = self.now.time + if has_asked_all { PAUSE } else { NEXT_TRY };
+        // Other rewrites can use the pause.
+        self.group.log.settled.plan_now();
     }
 
     /// The disk may have room again, so a pull doesn't wait for its whole backoff.
@@ -321,7 +361,7 @@ impl<P: Page> Settle<'_, P> {
                 self.group.log.space.refused = Some(now);
                 pull.not_before = now + pull.backoff.lengthen();
             }
-            (false, Some(_)) => pull.not_before = now + PAUSE,
+            (false, Some(_)) => (pull.not_before, pull.salvaged) = (now + PAUSE, BTreeSet::new()),
         }
     }
 

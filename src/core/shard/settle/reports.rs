@@ -78,6 +78,10 @@ impl<P: Page> Settle<'_, P> {
                 settled.metrics.compacted_bytes += read_bytes;
                 self.plan.in_use = still_reads;
             }
+            Ok(Done::Stored) if written == 0 => {
+                self.on_stored(None);
+                self.on_vain_visit();
+            }
             Ok(Done::Stored) => {
                 settled.metrics.pulled_bytes += written;
                 self.note_early_blocks();

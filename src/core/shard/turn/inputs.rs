@@ -59,7 +59,10 @@ impl<P: Page> Shard<P> {
                 self.upgrade().on_directory_marked(level, result)
             }
             Input::DiskMeasured { space } => self.admin(now).disk_measured(space),
-            Input::FilesRead { reply, result } => self.on_files_read(reply, &result),
+            Input::FilesRead { reply, result } => {
+                self.on_backup_read(reply, result.as_ref().err(), now);
+                self.on_files_read(reply, &result);
+            }
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
             }

@@ -126,6 +126,12 @@ impl<P: Page> Shard<P> {
                     let outputs = &mut self.outputs;
                     self.repairs.damaged(own, at, previous_crc, FoundBy::CatchUp, outputs);
                 }
+                CatchUpWork::Unproven(place) => {
+                    self.repairs.trace(place, place.at, FoundBy::CatchUp);
+                }
+                CatchUpWork::Doubted(at) => {
+                    self.repairs.trace_up_to(self.groups.at(index), at, FoundBy::CatchUp);
+                }
                 CatchUpWork::Note(level, line) => {
                     let line = format!("group {group}: {line}");
                     self.outputs.push_back(Output::Log { level, line });

@@ -3,9 +3,14 @@
 use bytes::Bytes;
 
 use crate::journal::page::Page;
+use crate::shard::boundary::files::{FileQuestion, GroupFile};
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::repair::FoundBy;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
@@ -18,7 +23,7 @@ impl<P: Page> Shard<P> {
         }
         self.repair().go_on(now.time);
         for outcome in self.repairs.take_outcomes() {
-            self.repair().on_outcome(&outcome);
+            self.repair().on_outcome(&outcome, now.time);
             self.settle(outcome.group, now, |it| {
                 it.on_journal_repair(outcome.at, outcome.repaired)
             });
@@ -26,6 +31,34 @@ impl<P: Page> Shard<P> {
             fetches.on_repair(now.time, outcome.group, outcome.at, outcome.repaired, &mut context);
         }
         self.repairs.plan();
+    }
+
+    /// A read for a backup is done. If it has failed, the damage is looked for and repaired, while
+    /// the backup tries again.
+    pub(super) fn on_backup_read(&mut self, reply: ReplyTo, failure: Option<&String>, now: Now) {
+        let read = self.repairs.backup_reads.extract_if(.., |read| read.0 == reply).next();
+        let Some(((_, group, question), why)) = read.zip(failure) else { return };
+        let FileQuestion::Read { file, at, bytes } = question else { return };
+        let Some(own) = self.groups.get_mut(group) else { return };
+        let is_news = match file {
+            GroupFile::Segment(segment) => {
+                let size = own.log.journal.segment_bytes();
+                let end = at.saturating_add(bytes.into()).min(size - 1);
+                let end = Position(segment.0.saturating_mul(size).saturating_add(end));
+                self.repairs.trace_up_to(own, end.min(own.log.applied().end), FoundBy::Disk)
+            }
+            GroupFile::Dense(file) => {
+                self.settle(group, now, |settle| settle.on_unreadable(file)) == Some(true)
+            }
+            GroupFile::Checkpoint => {
+                own.log.checkpoint.hurry(own.log.applied().end);
+                true
+            }
+        };
+        if is_news {
+            let line = format!("group {group}: a read for a backup has failed: {why}");
+            self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        }
     }
 
     /// Where entries of a group are damaged that are committed, and that no other node that runs

@@ -58,6 +58,7 @@ impl<P: Page> Shard<P> {
             }
             Visit::Files { group, question } => {
                 self.backups.file_reads += 1;
+                self.repairs.backup_reads.push((reply, group, question));
                 self.outputs.push_back(Output::ReadFiles { reply, group, question });
                 None
             }

@@ -1,6 +1,7 @@
 //! Pieces of the journal that are read from disk for consumers that lag behind.
 //!
-//! A chunk begins at an entry and holds complete entries. Each is checked once. Readers that follow
+//! A chunk begins at an entry and holds complete entries. Each is checked once, and the chunk ends
+//! before a stale one. So a reader finds no record in it that was cut off. Readers that follow
 //! one another through the journal ask for chunks at the same positions, so one read serves them
 //! all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
 //! There are only a few, because chunks that are read too early would push out others that are
@@ -11,13 +12,14 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use crate::journal::Journal;
-use crate::journal::format::Entry;
+use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::JobId;
+use crate::shard::replication::lineage::Judge;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
 };
@@ -212,6 +214,7 @@ impl<P: Page> Chunks<P> {
         group: RaftGroupId,
         read: ReadId,
         result: Result<P, IoFailure>,
+        judge: Option<Judge<'_, P>>,
     ) -> (Vec<JobId>, Result<(), (Position, IoFailure)>) {
         let Some(reading) = self.reads.remove(&(group, read)) else {
             return (Vec::new(), Ok(()));
@@ -220,10 +223,10 @@ impl<P: Page> Chunks<P> {
             Ok(page) => page,
             Err(failure) => return (reading.readers, Err((reading.start, failure))),
         };
-        if reading.stale {
+        let Some(judge) = judge.filter(|_| !reading.stale) else {
             return (reading.readers, Ok(()));
-        }
-        let chunk = Chunk::check(group, reading.start, reading.until, reading.ahead, page);
+        };
+        let chunk = Chunk::check(&judge, reading.start, reading.until, reading.ahead, page);
         let follows = self.kept.iter().any(|kept| kept.group == group && kept.end == chunk.start);
         let more = matches!(chunk.then, Then::More { .. }) && follows;
         if more && chunk.ahead < READ_AHEAD_CHUNKS && !self.holds(group, chunk.end) {
@@ -258,13 +261,14 @@ impl<P: Page> Chunks<P> {
 impl<P: Page> Chunk<P> {
     /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
     fn check(
-        group: RaftGroupId,
+        judge: &Judge<'_, P>,
         start: Position,
         until: Position,
         ahead: u32,
         page: P,
     ) -> Chunk<P> {
-        let (end, behind) = scan(page.bytes(), start, until, |_| true);
+        let (group, bytes) = (judge.log.id, page.bytes());
+        let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
         let then = match behind {
             Behind::More(bytes) => Then::More { bytes },
             Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
@@ -282,8 +286,9 @@ impl<P: Page> Chunk<P> {
         let at = (position.0 - self.start.0) as usize;
         let bytes = &self.page.bytes()[at..];
         let entry = match sure {
-            // Its checksum was checked when the chunk was read.
-            true => Entry::of_page(bytes, position),
+            // Its checksum was checked when the chunk was read. But a stale entry without
+            // records may lie across the place that an index names.
+            true => EntryHead::read(bytes, position).map(|_| Entry::of_page(bytes, position))?,
             false => Entry::read(bytes, position)?,
         };
         Some((entry, at))

@@ -273,7 +273,8 @@ impl<P: Page> Fetches<P> {
         result: Result<P, IoFailure>,
         context: &mut FetchContext<'_, P>,
     ) {
-        let (readers, done) = self.source.chunks.on_read(group_id, read, result);
+        let judge = context.groups.get(group_id).map(|group| group.judge());
+        let (readers, done) = self.source.chunks.on_read(group_id, read, result, judge);
         // If the position was deleted meanwhile, nobody needs it any more. Its readers continue
         // after it.
         if let Err((position, failure)) = done

@@ -6,6 +6,7 @@
 //! watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
+use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::partition::index::Place;
@@ -185,6 +186,19 @@ impl<P: Page> PartitionReader<P> {
             || self.crc_before_damage == Some(previous_crc)
     }
 
+    /// An entry doesn't follow the one before it. Returns whether the reader takes it all the same,
+    /// because the other one is the stale one. The offsets will show whether that hides records.
+    #[cold]
+    fn crosses_break(&mut self, group: &RaftGroup<P>, entry: &Entry<'_>) -> bool {
+        if self.passed.is_some() {
+            return false;
+        }
+        let (header, previous_crc) = (entry.header, self.previous_crc);
+        self.passed = Some(Cursor { position: header.position, previous_crc });
+        let head = EntryHead { header, crc: entry.crc };
+        group.judge().proven(&[head], entry.data(0..entry.used_bytes())) == 1
+    }
+
     /// Skips the place `scan`, where no entry can be read. If the partition's index says that its
     /// next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
@@ -279,7 +293,7 @@ impl<P: Page> PartitionReader<P> {
                 self.pass(group, partition, scan, Then::NextSegment);
                 continue;
             };
-            if !self.continues(entry.header.previous_crc) {
+            if !self.continues(entry.header.previous_crc) && !self.crosses_break(group, &entry) {
                 self.scan = Some(group.log.journal.next_segment_start(scan));
                 continue;
             }

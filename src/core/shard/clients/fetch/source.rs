@@ -282,6 +282,8 @@ impl<P: Page> RecordSource<P> {
     ) -> Vec<PartId> {
         if repaired {
             self.chunks.truncate(group_id, at);
+            // A cursor may have the checksum of a stale entry.
+            self.cursors.clear();
         }
         self.lacking.remove(&(group_id, at)).unwrap_or_default()
     }

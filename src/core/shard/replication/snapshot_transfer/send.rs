@@ -8,6 +8,7 @@ use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use crate::shard::replication::lineage::Judge;
 use crate::shard::replication::snapshot_transfer::transfers::{
     PATIENCE, Sending, Snapshots, Stage, is_all, next_place,
 };
@@ -297,20 +298,22 @@ impl<P: Page> RaftGroup<P> {
         let found = members
             .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
         let Some((&node, _)) = found else { return Vec::new() };
-        let part = match page {
-            Some(page) => self.snapshot_part(node, page, now),
-            None => self.damaged(node, now),
-        };
-        let mut work: Vec<_> = part.into_iter().collect();
+        let mut work: Vec<_> = self.snapshot_part(node, page, now).into_iter().collect();
         work.extend(self.send_snapshots(now));
         work
     }
 
-    fn snapshot_part(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
+    fn snapshot_part(
+        &mut self,
+        node: NodeId,
+        page: Option<P>,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let Stage::Fed(feed) = &mut sending.stage else { return None };
         let (until, sent) = (sending.offer.until, Some(sending.sent).filter(|it| it.index.0 > 0));
-        match feed.on_read(&self.log.journal, &page, sent, until.end) {
+        let judge = Judge { log: &self.log, traced: &self.lineage };
+        match feed.on_read(&judge, page.as_ref(), sent, until.end) {
             Fed::Entries { last, bytes, .. } => {
                 sending.in_flight.push_back((PartOf::Journal, last.end.0));
                 sending.sent = last;
@@ -321,10 +324,14 @@ impl<P: Page> RaftGroup<P> {
                 self.snapshots.metrics.sent_bytes += bytes as u64;
                 let (snapshot, of) = (until.index, PartOf::Journal);
                 let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
-                let part = ResponseSlice::Page { page, start: 0, end: bytes };
+                let part = ResponseSlice::Page { page: page?, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })
             }
             Fed::Again => None,
+            Fed::Unproven(place) => {
+                sending.stage = Stage::Damaged(now);
+                Some(CatchUpWork::Unproven(place))
+            }
             Fed::Missing { .. } | Fed::Differs => self.damaged(node, now),
         }
     }

@@ -1,0 +1,96 @@
+//! A partition on its way through a pass over the journal.
+
+use std::ops::Range;
+
+use crate::dense::Class;
+use crate::dense::outline::Run;
+use crate::partition::{EpochStart, Partition};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position, Term};
+
+/// A partition that is settled. The job moves `next`, `bytes_before` and `max_timestamp` on.
+#[derive(Clone, Debug)]
+pub struct Settler {
+    pub key: PartitionKey,
+    pub class: Class,
+    /// The entry from which its runs are counted.
+    pub from: Position,
+    /// The offset of its next record, and how many bytes it has before that.
+    pub next: Offset,
+    pub bytes_before: u64,
+    pub max_timestamp: i64,
+    /// Blocks already cover the records before this offset.
+    pub copy_from: Offset,
+    /// The offsets before `next` that the journal has turned out to lack.
+    pub lost: Vec<Range<Offset>>,
+    /// The committed records that it had in the journal when that was applied up to `as_of`.
+    offsets: Range<Offset>,
+    as_of: Position,
+    /// The term of the first of them, and the later terms. Mostly there are none.
+    term: Option<Term>,
+    later: Box<[EpochStart]>,
+}
+
+impl Settler {
+    /// The records that a partition has in these entries, which end with the last applied one.
+    pub(crate) fn new(
+        partition: &Partition,
+        class: Class,
+        entries: Range<Position>,
+        copy_from: Offset,
+    ) -> Settler {
+        let next = partition.journal_from();
+        Settler {
+            key: partition.key,
+            class,
+            from: entries.start,
+            next,
+            bytes_before: partition.index.bytes_before(next),
+            max_timestamp: i64::MIN,
+            copy_from,
+            lost: Vec::new(),
+            offsets: next..partition.high_watermark(),
+            as_of: entries.end,
+            term: partition.epoch_at(next),
+            later: partition.epochs_behind(next).into(),
+        }
+    }
+
+    /// Whether the record at this offset is of this term. `None` if it isn't settled any more.
+    pub(super) fn knows(&self, offset: Offset, term: Term) -> Option<bool> {
+        let begun = &self.later[..self.later.partition_point(|epoch| epoch.offset <= offset)];
+        let known = begun.last().map(|epoch| epoch.term).or(self.term);
+        (offset >= self.offsets.start).then_some(offset < self.offsets.end && known == Some(term))
+    }
+
+    /// Moves past a run at this position. Returns whether the run needs a block.
+    pub(super) fn passes(&mut self, position: Position, run: &Run) -> bool {
+        if position < self.from {
+            return false;
+        }
+        self.goes_on_at(run.offsets.start);
+        self.next = self.next.max(run.offsets.end);
+        self.bytes_before += u64::from(run.bytes);
+        self.max_timestamp = self.max_timestamp.max(run.timestamp);
+        run.offsets.end > self.copy_from
+    }
+
+    /// Whether it has records from `next` on.
+    pub(super) fn has_more(&self) -> bool {
+        self.next < self.offsets.end
+    }
+
+    /// Its next run in the journal begins at this offset.
+    pub(super) fn goes_on_at(&mut self, offset: Offset) {
+        if self.next < offset {
+            self.lost.push(std::mem::replace(&mut self.next, offset)..offset);
+        }
+    }
+
+    /// The journal has no further run of it before this position.
+    pub(super) fn has_none_before(&mut self, position: Position) {
+        if position >= self.as_of {
+            self.goes_on_at(self.offsets.end);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Goes through the journal for a job, entry by entry, and passes no stale record on.
+//!
+//! An entry that was cut off may be on the disk again (`shard/replication/lineage`). A job knows
+//! the terms of the records that it settles, so it never copies one of such an entry. But the entry
+//! may also hide records. So a pass only ends at an entry that is *proven* to be genuine, which
+//! proves all those before it.
+
+use std::ops::Range;
+
+use rustc_hash::FxHashMap;
+
+use crate::dense::Storage;
+use crate::dense::jobs::settler::Settler;
+use crate::dense::storage::read_around_bad_sectors;
+use crate::journal::format::{Entry, EntryHead, RunKind};
+use crate::journal::reader::{Unreadable, Window};
+use crate::journal::source::SegmentSource;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{Position, Term};
+
+/// A job's place in the journal.
+#[derive(Debug)]
+pub(super) struct Walk {
+    window: Window,
+    /// The term of the last committed entry. Earlier entries of that term are all genuine.
+    term: Term,
+    by_key: FxHashMap<PartitionKey, usize>,
+    /// Where the next entry is looked for, and the checksum before it.
+    pub at: (Position, Option<u32>),
+    /// The stale entry that lies there.
+    stale: Option<Position>,
+    /// Whether the disk has failed to read a sector.
+    pub met_bad_sector: bool,
+}
+
+/// What a step of a walk has found.
+pub(super) enum Met<'a> {
+    Entry(Visited<'a>),
+    /// A stale entry. The genuine one may be in the next segment, so another step must follow.
+    Stale,
+    Nothing,
+}
+
+/// An intact entry that follows the one before it.
+pub(super) struct Visited<'a> {
+    pub entry: Entry<'a>,
+    /// Whether it has records that aren't settled yet.
+    pub has_records: bool,
+    pub is_proven: bool,
+    /// The place of each partition among the settlers.
+    pub by_key: &'a FxHashMap<PartitionKey, usize>,
+}
+
+impl Walk {
+    /// A walk through the entries at these positions. The settlers must keep their order.
+    pub fn new(
+        group: RaftGroupId,
+        segment_bytes: u64,
+        positions: Range<Position>,
+        term: Term,
+        settlers: &[Settler],
+    ) -> Walk {
+        Walk {
+            window: Window::new(group, segment_bytes, positions.end),
+            term,
+            by_key: settlers.iter().enumerate().map(|(at, settler)| (settler.key, at)).collect(),
+            at: (positions.start, None),
+            stale: None,
+            met_bad_sector: false,
+        }
+    }
+
+    /// Moves behind the next entry, if there is one.
+    pub fn step(
+        &mut self,
+        storage: &mut dyn Storage,
+        settlers: &[Settler],
+    ) -> Result<Met<'_>, IoFailure> {
+        let ((at, crc), stale) = (self.at, self.stale.take());
+        let mut source = Segments { storage, met_bad_sector: &mut self.met_bad_sector };
+        let failed = |failed: Unreadable| IoFailure::Failed(failed.problem);
+        // A search behind damage tries each disk block, and must not read the next segment for it.
+        if crc.is_none()
+            && (stale.is_some() || !self.window.is_intact(&mut source, at).map_err(failed)?)
+        {
+            return Ok(Met::Nothing);
+        }
+        let follows = |EntryHead { header, .. }: &EntryHead| {
+            crc.map_or(header.position == at, |crc| header.previous_crc == crc)
+                && Some(header.position) > stale
+        };
+        let found = self.window.entry_behind(&mut source, at, follows).map_err(failed)?;
+        let Some(entry) = found else { return Ok(Met::Nothing) };
+        let mut records = entry.runs().filter(|(run, _)| run.kind == RunKind::Records);
+        let is_genuine = records.find_map(|(run, _)| {
+            settlers[*self.by_key.get(&run.partition)?].knows(run.last_offset, entry.header.term)
+        });
+        if is_genuine == Some(false) {
+            self.stale = Some(entry.header.position);
+            return Ok(Met::Stale);
+        }
+        self.at = (entry.end(), Some(entry.crc));
+        let has_records = is_genuine.is_some();
+        let is_proven = has_records || entry.header.term == self.term;
+        Ok(Met::Entry(Visited { entry, has_records, is_proven, by_key: &self.by_key }))
+    }
+
+    /// Gives up the chain, and moves to the next place at which an entry may begin.
+    pub fn skip(&mut self) {
+        let (Position(at), crc) = self.at;
+        self.at = (Position(at + if crc.is_some() { 0 } else { ENTRY_ALIGN_BYTES as u64 }), None);
+    }
+}
+
+/// The journal files of a [`Storage`], with zeros in the place of bad sectors.
+struct Segments<'a> {
+    storage: &'a mut dyn Storage,
+    met_bad_sector: &'a mut bool,
+}
+
+impl SegmentSource for Segments<'_> {
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        let read = |at, into: &mut [u8]| self.storage.read_journal(group, segment, at, into);
+        let bad = read_around_bad_sectors(at, into, read).map_err(|failure| failure.to_string())?;
+        *self.met_bad_sector |= bad > 0;
+        Ok(())
+    }
+
+    fn window_bytes(&self) -> u64 {
+        READ_CHUNK_BYTES as u64
+    }
+}

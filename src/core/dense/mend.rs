@@ -1,0 +1,182 @@
+//! Puts a damaged block together again, from its own intact batches and those of another node.
+//!
+//! A batch's checksum covers neither its offsets nor its partition. So an intact batch of a damaged
+//! block proves nothing, and is only a *spare*. A block that was mended with spares counts if it
+//! has the checksum with which it was written. If it can't be mended, that checksum may still
+//! prove the batches around the damage.
+
+use std::ops::Range;
+
+use crate::dense::gather::{Gather, intact_runs};
+use crate::dense::storage::read_around_bad_sectors;
+use crate::dense::{Block, Storage};
+use crate::journal::format::{checksum, u32_at};
+use hutong_protocol::kafka::record_batch::{self, BatchHeader};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::Offset;
+
+/// A search for batches computes checksums of at most this many times the block's size. Records may
+/// be full of bytes that look like the head of a batch.
+const SEARCH_TIMES_MAX: usize = 16;
+
+/// A batch's own checksum covers what follows these bytes.
+const UNCHECKED_BYTES: usize = 21;
+
+type Batch<'a> = (BatchHeader, &'a [u8]);
+
+/// Whether a spare replaces an own batch that looks intact, given the offset behind the last batch.
+type Rule = fn(own: &BatchHeader, spare: &BatchHeader, next: i64) -> bool;
+
+const RULES: [Rule; 4] = [
+    |_, _, _| false,
+    // The own batch has a wrong base offset.
+    |own, spare, next| own.base_offset != next && spare.base_offset == next,
+    // It has a wrong leader epoch, or is an old one that the disk has kept.
+    |_, spare, next| spare.base_offset == next,
+    // Compaction has left gaps, so only the content tells which batches are the same.
+    |own, spare, _| own.crc == spare.crc,
+];
+
+/// What the disk has of a damaged block.
+pub(super) struct Wreck {
+    key: PartitionKey,
+    block: Block,
+    extent: Vec<u8>,
+    batches: Vec<u8>,
+}
+
+impl Wreck {
+    /// Reads a block as far as that is possible. A scattered one needs an intact list.
+    pub fn read(
+        storage: &mut dyn Storage,
+        group: RaftGroupId,
+        key: PartitionKey,
+        block: Block,
+    ) -> Option<Wreck> {
+        let mut read = |(at, length): (u64, usize)| {
+            let mut bytes = vec![0; length];
+            let read = |at, into: &mut [u8]| storage.read(group, block.file, at, into);
+            read_around_bad_sectors(at, &mut bytes, read).ok().map(|_| bytes)
+        };
+        let extent = read(block.extent())?;
+        let batches = if !block.is_scattered() {
+            extent[block.stored()].to_vec()
+        } else if block.is_intact(key, &extent) {
+            let mut gather = <Gather>::default();
+            gather.add(key, block, &extent);
+            while let Some(next) = gather.next_read() {
+                gather.fill(&next, &read((next.at, next.bytes))?);
+            }
+            gather.into_unchecked()?
+        } else {
+            return None;
+        };
+        Some(Wreck { key, block, extent, batches })
+    }
+
+    /// Its batches that look intact. Their offsets rise, as those of a parcel must.
+    pub fn spares(&self) -> Vec<u8> {
+        let (mut found, mut rest) = (Vec::<Batch<'_>>::new(), &self.batches[..]);
+        let mut budget = SEARCH_TIMES_MAX * rest.len();
+        while !rest.is_empty() && budget > 0 {
+            let Some(batch @ (header, bytes)) = intact_batch(rest) else {
+                let tried = BatchHeader::read(rest).map_or(0, |header| header.batch_bytes);
+                budget = budget.saturating_sub(if tried <= rest.len() { tried } else { 0 });
+                rest = &rest[1..];
+                continue;
+            };
+            rest = &rest[bytes.len()..];
+            // Of two batches in the wrong order, the first one goes if that is enough.
+            let before = found.partition_point(|(old, _)| old.last_offset() < header.base_offset);
+            if found.len() - before <= 1 {
+                found.truncate(before);
+                found.push(batch);
+            }
+        }
+        Vec::from_iter(found.into_iter().map(|(_, bytes)| bytes)).concat()
+    }
+
+    /// What can be saved of the wanted offsets, with the help of these parcels' batches: ranges of
+    /// offsets, each with all its batches.
+    pub fn save<'a>(
+        self,
+        wanted: Range<Offset>,
+        parcels: impl Iterator<Item = &'a [u8]>,
+    ) -> Vec<(Range<Offset>, Vec<u8>)> {
+        let mut spares = Vec::from_iter(parcels.flat_map(|bytes| {
+            record_batch::batches(bytes).map(move |(range, header)| (header, &bytes[range]))
+        }));
+        spares.sort_by_key(|(header, _)| header.base_offset);
+        let is_whole = |batches: &Vec<u8>| {
+            self.proven(batches).iter().map(Range::len).sum::<usize>() == batches.len()
+        };
+        let mended = RULES.into_iter().filter_map(|rule| self.splice(&spares, rule)).find(is_whole);
+        let bytes = mended.as_ref().unwrap_or(&self.batches);
+        let proven = self.proven(bytes);
+        let saved = proven.chunk_by(|a, b| a.end == b.start).filter_map(|places| {
+            let (start, end) = (places[0].start, places[places.len() - 1].end);
+            let (stretch, mut offsets) = (&bytes[start..end], wanted.clone());
+            let batches = || record_batch::batches(stretch);
+            if start > 0 {
+                offsets.start = offsets.start.max(Offset(batches().next()?.1.base_offset));
+            }
+            if end < bytes.len() {
+                offsets.end = offsets.end.min(Offset(batches().last()?.1.last_offset() + 1));
+            }
+            let counted =
+                batches().filter(|(_, batch)| offsets.contains(&Offset(batch.last_offset())));
+            let counted = Vec::from_iter(counted.map(|(place, _)| &stretch[place])).concat();
+            (!offsets.is_empty()).then_some((offsets, counted))
+        });
+        saved.collect()
+    }
+
+    /// The places of those batches in `bytes` that are certainly as the block was written.
+    fn proven(&self, bytes: &[u8]) -> Vec<Range<usize>> {
+        if self.block.is_scattered() {
+            return intact_runs(&self.block, &self.extent, bytes);
+        }
+        // Both checksums are CRC-32C. So that of a damaged batch can stand in for its records.
+        let joined = |sum: u32, next: u32, length: usize| {
+            let crc32c = crc_fast::CrcAlgorithm::Crc32Iscsi;
+            crc_fast::checksum_combine(crc32c, sum.into(), next.into(), length as u64) as u32
+        };
+        let (mut intact, mut sum, mut summed) = (Vec::new(), 0, 0);
+        for (place, batch) in record_batch::batches(bytes) {
+            if batch.has_crc_of(&bytes[place.clone()]) {
+                intact.push(place);
+                continue;
+            }
+            let before = &bytes[summed..place.start + UNCHECKED_BYTES];
+            sum = joined(sum, checksum(before), before.len());
+            (sum, summed) = (joined(sum, batch.crc, place.len() - UNCHECKED_BYTES), place.end);
+        }
+        sum = joined(sum, checksum(&bytes[summed..]), bytes.len() - summed);
+        let seal = sum ^ u32::from_le_bytes(self.block.seal(self.key, &[]));
+        if seal == u32_at(&self.extent, self.block.stored().end) { intact } else { Vec::new() }
+    }
+
+    /// The block with spares in the place of its damaged batches, if they fit.
+    fn splice(&self, spares: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
+        // The first batches of the block may not count any more.
+        let first = intact_batch(&self.batches).map_or(i64::MAX, |(own, _)| own.base_offset);
+        let (mut spliced, mut next) = (Vec::new(), self.block.first.0.min(first));
+        while spliced.len() < self.batches.len() {
+            let spare = spares.get(spares.partition_point(|(spare, _)| spare.last_offset() < next));
+            let own = intact_batch(&self.batches[spliced.len()..]);
+            let stays = |own: &Batch<'_>| spare.is_none_or(|new| !replaces(&own.0, &new.0, next));
+            let (header, bytes) = own.filter(stays).or(spare.copied())?;
+            spliced.extend_from_slice(bytes);
+            next = header.last_offset().saturating_add(1);
+        }
+        (spliced.len() == self.batches.len()).then_some(spliced)
+    }
+}
+
+/// The batch at the front of `bytes`, if its checksum is right and its offsets are possible.
+fn intact_batch(bytes: &[u8]) -> Option<Batch<'_>> {
+    let header = BatchHeader::read(bytes)?;
+    let (batch, last) = (bytes.get(..header.batch_bytes)?, header.last_offset());
+    let is_possible = (0..=last).contains(&header.base_offset) && last < i64::MAX;
+    (is_possible && header.has_crc_of(batch)).then_some((header, batch))
+}
