@@ -153,6 +153,17 @@ impl DenseFile {
         File::options().write(true).open(&self.path).unwrap()
     }
 
+    /// Removes the files in which the node has saved some of these offsets, so that all blocks of
+    /// this file count again.
+    pub fn remove_saved(&self, node: &Broker, offsets: &Range<i64>) {
+        for number in dense(node).into_iter().filter(|number| *number > self.directory.file.0) {
+            let other = DenseFile::read(node, number);
+            if offsets.contains(&other.block(0).first.0) {
+                fs::remove_file(other.path).unwrap();
+            }
+        }
+    }
+
     /// Puts the file back as it was.
     pub fn restore(&self) {
         fs::write(&self.path, &self.content).unwrap();

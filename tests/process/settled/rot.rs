@@ -19,12 +19,17 @@ fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
         let (file, said) = (DenseFile::oldest(&node), node.said().len());
         let lost = file.harm(*harm);
         node.restart();
+        // The node may save the other batches of such a block. `fetch` checks each of their bytes.
+        let may_be_saved = matches!(harm, Harm::Batch | Harm::BaseOffset);
+        let may_be_served = |offset: &i64| may_be_saved || !lost.contains(offset);
         let mut next = 0;
         while next < plain.end() {
             let fetched = plain.fetch(client, next);
-            assert_eq!(fetched.is_none(), lost.contains(&next), "at {next}, without {lost:?}");
+            let is_right =
+                if fetched.is_some() { may_be_served(&next) } else { lost.contains(&next) };
+            assert!(is_right, "at {next}, without {lost:?}");
             let offsets = fetched.unwrap_or_default();
-            assert!(offsets.iter().zip(next..).all(|(it, due)| *it == due && !lost.contains(it)));
+            assert!(offsets.iter().zip(next..).all(|(it, due)| *it == due && may_be_served(it)));
             next = offsets.last().map_or(lost.end.min(next + 20 * PER_BATCH), |last| last + 1);
         }
         plain.send(client, 1);
@@ -37,6 +42,7 @@ fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
             node.kill();
             assert_eq!(file.path.exists(), *harm != Harm::Lost, "what is left of it is kept");
             file.restore();
+            file.remove_saved(&node, &lost);
         }
         assert_whole(&node);
     }
