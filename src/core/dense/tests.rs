@@ -123,7 +123,13 @@ impl Node {
         let cleaned = self.manifest.cleaned(KEY).cloned();
         let tombstones_before = cleaned.as_ref().map_or(Offset(0), Cleaned::until);
         let last = Offset(until.0 - 1);
-        let round = Some(Round { until, tombstones_before, last, delete_retention_ms: 0 });
+        let round = Some(Round {
+            until,
+            tombstones_before,
+            last,
+            delete_retention_ms: 0,
+            not_before: Wallclock(0),
+        });
         let blocks = self.manifest.blocks_from(KEY, Offset(0)).to_vec();
         let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
         let source =

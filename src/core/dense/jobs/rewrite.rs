@@ -41,6 +41,9 @@ pub struct Round {
     /// The last record before the stable offset. It stays, so that every fetch finds a record.
     pub last: Offset,
     pub delete_retention_ms: i64,
+    /// The round isn't dated before this confirmed time. A clock that jumps back while the job runs
+    /// would otherwise make its tombstones look old.
+    pub not_before: Wallclock,
 }
 
 /// How a round of compaction is divided into files.
@@ -214,7 +217,11 @@ impl Rewrite {
         for (nth, source) in self.sources.iter().enumerate().take(until).skip(self.first_source) {
             let Some(mut cleaned) = source.cleaned.clone() else { continue };
             if let Some(round) = source.round {
-                cleaned.add_round(round.until, now, round.delete_retention_ms);
+                cleaned.add_round(
+                    round.until,
+                    now.max(round.not_before),
+                    round.delete_retention_ms,
+                );
                 is_round = true;
             }
             if nth == self.source {

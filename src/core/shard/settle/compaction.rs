@@ -142,6 +142,7 @@ impl<P: Page> Settle<'_, P> {
             tombstones_before: tombstones_before.unwrap_or_default(),
             last,
             delete_retention_ms: rules.delete_retention_ms,
+            not_before: self.now.wallclock.max(evidence.wallclock().unwrap_or_default()),
         };
         Ok(Due { rank: (is_late, dirty_ppm as u32), key, round })
     }
