@@ -101,6 +101,9 @@ pub fn repair_at_start(
                 Repaired::Entries(_) | Repaired::CutOff
                     if repaired.replace(position) != Some(position) => {}
                 Repaired::Trimmed => {
+                    // The snapshot replaces this journal, which may have the last intact copy of
+                    // an entry that is damaged on the leader.
+                    give(config, tls, &others, &ids, &mut source);
                     files.wants_snapshot = true;
                     outcome = AtStart::Repaired;
                 }

@@ -50,6 +50,7 @@ impl World {
                         if repaired.replace(position) != Some(position) => {}
                     Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => return Ok(None),
                     Repaired::Trimmed => {
+                        self.give_at_start(node, others)?;
                         self.report.counts.given_up += 1;
                         given_up.insert(group);
                         break;
