@@ -77,12 +77,24 @@ fn a_clock_that_has_heard_no_other_deletes_nothing() {
 
 #[test]
 fn a_leader_whose_clock_is_behind_dates_nothing_too_old() {
+    assert_dates_nothing_too_old(Cluster::with_topic(3));
+}
+
+#[test]
+fn it_does_not_either_if_it_hears_only_one_other_clock() {
     let mut cluster = Cluster::with_topic(3);
+    cluster.cut_off(2, true);
+    cluster.run_coarsely_ms(30_000);
+    assert_dates_nothing_too_old(cluster);
+}
+
+fn assert_dates_nothing_too_old(mut cluster: Cluster) {
     cluster.configure(Some("t"), "message.timestamp.type", "LogAppendTime");
     cluster.set_ahead(0, -30);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
     cluster.commit_offset(0, "t", 1);
     cluster.kill(0);
+    cluster.cut_off(2, false);
     cluster.run_coarsely_ms(25_000);
     assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(1));
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 1);

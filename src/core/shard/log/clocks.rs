@@ -19,8 +19,12 @@ const READING_LIFE: Duration = Duration::from_secs(25);
 pub(crate) struct Clocks {
     /// What each node's clock said last, and when that was by this node's steady clock.
     readings: BTreeMap<NodeId, Now>,
-    /// A majority of the nodes has at least this origin. See [`origin`].
-    majority_origin: Option<i64>,
+    /// The [`origin`] of each reading, in ascending order.
+    origins: Vec<i64>,
+    /// How many other nodes make a majority with this one.
+    others_needed: usize,
+    /// The date of records and offsets in this turn.
+    date: Wallclock,
     /// What this node's clock said at the beginning of this turn, without any correction.
     pub own: Now,
 }
@@ -30,13 +34,36 @@ impl Clocks {
     /// clock is far behind theirs.
     #[inline(always)]
     pub fn begin_turn(&mut self, now: Now) -> Now {
-        self.own = now;
-        let Some(majority) = self.majority_origin else { return now };
-        let behind_ms = majority.saturating_sub(origin(now));
-        match behind_ms > CLOCKS_APART_MS_MAX as i64 {
-            true => Now { wallclock: Wallclock(now.wallclock.0.saturating_add(behind_ms)), ..now },
-            false => now,
+        (self.own, self.date) = (now, now.wallclock);
+        match self.origins.last() {
+            Some(&latest) if is_far_ahead(latest, origin(now)) => self.settle_dispute(now, latest),
+            _ => now,
         }
+    }
+
+    /// Another clock, with the origin `latest`, is far ahead of this one.
+    #[cold]
+    fn settle_dispute(&mut self, now: Now, latest: i64) -> Now {
+        let own = origin(now);
+        let time_of =
+            |other: i64| Wallclock(now.wallclock.0.saturating_add(other.saturating_sub(own)));
+        let of_majority = self.origins.iter().nth_back(self.others_needed);
+        if let Some(&other) = of_majority.filter(|other| is_far_ahead(**other, own)) {
+            self.date = time_of(other);
+            return Now { wallclock: self.date, ..now };
+        }
+        let not_ahead = self.origins.iter().filter(|other| !is_far_ahead(**other, own));
+        if not_ahead.count() < self.others_needed {
+            self.date = time_of(latest);
+        }
+        now
+    }
+
+    /// The time by which records and offsets are dated. If no majority says which clock is right,
+    /// it is that of the latest one: a late date only keeps them longer.
+    #[inline(always)]
+    pub fn for_dates(&self, now: Now) -> Now {
+        Now { wallclock: self.date, ..now }
     }
 
     /// Notes what the clock of another node says. `members` are all nodes of the cluster.
@@ -50,9 +77,9 @@ impl Clocks {
         let now = self.own.time;
         self.readings
             .retain(|node, read| members.contains(node) && now.since(read.time) < READING_LIFE);
-        let mut origins = Vec::from_iter(self.readings.values().copied().map(origin));
-        origins.sort_unstable();
-        self.majority_origin = origins.into_iter().nth_back(members.len() / 2);
+        self.origins = self.readings.values().copied().map(origin).collect();
+        self.origins.sort_unstable();
+        self.others_needed = members.len() / 2;
     }
 
     /// Whether the clock of another node was heard to agree with this reading of our own.
@@ -72,6 +99,11 @@ impl Clocks {
         let is_astray = 2 * far.clone().count() > self.readings.len();
         far.min_by_key(|ahead| ahead.unsigned_abs()).filter(|_| is_astray)
     }
+}
+
+#[inline(always)]
+fn is_far_ahead(origin: i64, of: i64) -> bool {
+    origin.saturating_sub(of) > CLOCKS_APART_MS_MAX as i64
 }
 
 /// What a clock said when this node's steady clock was at zero, in milliseconds since 1970. By
@@ -121,6 +153,15 @@ mod tests {
         };
         assert_eq!([1000, FAR, -FAR].map(|own| astray(&[0], own)), [None, Some(FAR), Some(-FAR)]);
         assert_eq!([0, 3 * FAR].map(|own| astray(&[0, FAR], own)), [None, Some(2 * FAR)]);
+    }
+
+    #[test]
+    fn without_a_majority_the_latest_clock_gives_the_date() {
+        for (others, expected) in [(&[FAR][..], FAR), (&[0, FAR], 0), (&[-FAR], 0)] {
+            let mut clocks = having_heard(others);
+            let now = clocks.begin_turn(at(5, 0));
+            assert_eq!(clocks.for_dates(now).wallclock, at(5, expected).wallclock, "{others:?}");
+        }
     }
 
     #[test]

@@ -111,6 +111,7 @@ impl<P: Page> Shard<P> {
     }
 
     fn append(&mut self, index: GroupIndex, now: Now) {
+        let now = self.clocks.for_dates(now);
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
         append::append(&mut group.log, &mut self.workspace, now, |batch, outcome| {

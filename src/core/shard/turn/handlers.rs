@@ -47,7 +47,7 @@ impl<P: Page> Shard<P> {
 
     pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
         Coordination {
-            now,
+            now: self.clocks.for_dates(now),
             gate: &self.gate,
             initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
             memory: &self.config.memory,

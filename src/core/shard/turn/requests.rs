@@ -153,7 +153,8 @@ impl<P: Page> Shard<P> {
         };
         if header.api_key == PRODUCE_KEY {
             self.connections.traffic.request(PRODUCE_INDEX, frame.len());
-            return match self.produce().on_request(now, request_id, header, read, frame.clone()) {
+            let dated = self.clocks.for_dates(now);
+            return match self.produce().on_request(dated, request_id, header, read, frame.clone()) {
                 Ok(Taken::Done) => (),
                 Ok(Taken::Transactional) => {
                     let frame = &read.slice(frame);
