@@ -6,11 +6,14 @@
 //!   reaches a node that knows of that.
 //!
 //! Both times count from when the faults last changed, since each change may cost an election.
+//! They don't run beside a node of a release that sends no news, for which the manual promises
+//! neither.
 
 use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
 use crate::kafka::Topic;
 use crate::machine::Host;
+use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How long a node may act on a catalog that is out of date.
@@ -32,6 +35,11 @@ pub struct Taken {
 impl Checker<'_> {
     /// The time from which there are only faults that last, and always the same ones.
     fn steady_since(&self) -> u64 {
+        let mut shards = self.hosts.iter().flat_map(Host::running);
+        if shards.any(|running| running.shard.config().release.protocol < RequestKind::News.since())
+        {
+            return self.now;
+        }
         self.hosts.iter().map(Host::troubled_until).fold(self.checks.upset_until, u64::max)
     }
 

@@ -194,6 +194,10 @@ impl World {
         } else {
             host.disk.complete(operation, host.full_until > self.now)
         };
+        if let Some(Input::JournalRead { result: Err(_), .. }) = done {
+            // A bad sector fails a read, too, and may be repaired before the fetch is answered.
+            host.failed_at = Some(self.now);
+        }
         if let Some(done) = done {
             self.report_done(place, done);
         }
