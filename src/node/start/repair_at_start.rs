@@ -55,12 +55,8 @@ pub fn repair_at_start(
     sockets: &[Vec<OwnedFd>],
     running: &flume::Receiver<Infallible>,
 ) -> AtStart {
-    let others: Vec<&NodeAddress> = config
-        .nodes
-        .iter()
-        .chain(&config.elsewhere)
-        .filter(|address| address.node != config.node)
-        .collect();
+    let addresses = config.nodes.iter().chain(&config.elsewhere);
+    let others = Vec::from_iter(addresses.filter(|address| address.node != config.node));
     let mut source = DirSource::new(dir);
     if groups.iter().any(|files| repair_headers(config, files, dir, &mut source)) {
         return AtStart::Repaired;

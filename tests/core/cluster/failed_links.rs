@@ -132,3 +132,17 @@ fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
     assert!(is_ready(&cluster, 4));
     assert_eq!(leaders(&mut cluster, 4, "t"), []);
 }
+
+#[test]
+fn a_node_that_was_slow_to_get_its_catalog_serves_at_once() {
+    let mut cluster = Cluster::start(5);
+    cluster.kill(4);
+    hang_node_4_by_a_thread(&mut cluster, true);
+    cluster.restart(4);
+    cluster.run_coarsely_ms(8000);
+    assert!(cluster.snapshot(4).is_out_of_date);
+    let ready = cluster.ready;
+    cluster.cut_link(4, cluster.leader(), false);
+    cluster.run_until(|cluster| cluster.ready > ready);
+    assert!(cluster.send(4, 12, &metadata(&[])).within(&mut cluster, 10).is_some());
+}

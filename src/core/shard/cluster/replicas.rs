@@ -15,11 +15,14 @@ impl Cluster {
 
     /// Those of them that run, and have caught up with their leader.
     pub(crate) fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<i32> {
-        let leader = self.leading(group).map(|leader| leader.node);
-        let named = self.in_sync.get(&group).map_or(&[][..], |in_sync| &in_sync.nodes);
-        self.holding_brokers(group, |node| {
-            self.runs(node) && (Some(node) == leader || named.contains(&node))
-        })
+        self.holding_brokers(group, |node| self.is_in_sync(group, node))
+    }
+
+    /// Whether that is so for a node's replica.
+    pub(crate) fn is_in_sync(&self, group: RaftGroupId, node: NodeId) -> bool {
+        let leads = self.leading(group).is_some_and(|leader| leader.node == node);
+        let is_named = self.in_sync.get(&group).is_some_and(|told| told.nodes.contains(&node));
+        self.runs(node) && (leads || is_named)
     }
 
     fn holding_brokers(&self, group: RaftGroupId, is_wanted: impl Fn(NodeId) -> bool) -> Vec<i32> {

@@ -98,20 +98,19 @@ impl<P: Page> RaftGroup<P> {
         }
     }
 
-    /// Why the group may not outlast the stop of another node. That is also so if this replica has
-    /// all entries, but couldn't take the next ones then.
-    pub(crate) fn unready(&self, now: Time) -> Option<Uncounted> {
-        let is_unlinked =
-            self.unlinked_since.is_some_and(|since| now.since(since) >= UNLINKED_AFTER);
-        self.uncounted()
-            .or(self.disk_hangs().then_some(Uncounted::DiskHangs))
-            .or((is_unlinked && !self.log.replica.is_alone()).then_some(Uncounted::Unlinked))
+    /// The voters that run, and to which this member has long had no link.
+    pub(crate) fn unlinked(&self, now: Time) -> impl Iterator<Item = NodeId> {
+        self.log.replica.voters().iter().copied().filter(move |node| {
+            self.unlinked_since.get(node).is_some_and(|since| now.since(*since) >= UNLINKED_AFTER)
+        })
     }
 
-    /// Notes whether a voter runs that this node doesn't reach.
+    /// Notes which voters run that this member doesn't reach.
     pub(crate) fn look_at_links(&mut self, now: Time, is_unreached: impl Fn(NodeId) -> bool) {
-        let lacks_link = self.log.replica.voters().iter().copied().any(is_unreached);
-        self.unlinked_since = self.unlinked_since.or(Some(now)).filter(|_| lacks_link);
+        self.unlinked_since.retain(|node, _| is_unreached(*node));
+        for node in self.log.replica.voters().iter().filter(|node| is_unreached(**node)) {
+            self.unlinked_since.entry(*node).or_insert(now);
+        }
     }
 
     /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
@@ -122,7 +121,10 @@ impl<P: Page> RaftGroup<P> {
             return None;
         }
         if self.log.replica.is_leader() {
-            self.lag = Lag { is_in_sync: true, reached: now, ..Lag::default() };
+            // A link that only passes small messages is enough to win an election.
+            if self.log.is_serving() {
+                self.lag = Lag { is_in_sync: true, reached: now, ..Lag::default() };
+            }
             return None;
         }
         let Some(leader) = self.log.replica.leader().filter(|_| self.hears_leader()) else {

@@ -72,8 +72,8 @@ pub struct RaftGroup<P> {
     pub fitness: Fitness,
     lag: Lag,
     followers: in_sync::Followers,
-    /// Since when this member has had no link to another voter that runs.
-    unlinked_since: Option<Time>,
+    /// Since when this member has had no link to these voters, although they run.
+    unlinked_since: BTreeMap<NodeId, Time>,
     readers: Readers,
     /// Set while the group is being filled from a snapshot.
     pub filling: Option<Box<Filling>>,
@@ -93,7 +93,7 @@ impl<P: Page> RaftGroup<P> {
             fitness: Fitness::default(),
             lag: Lag::default(),
             followers: Default::default(),
-            unlinked_since: None,
+            unlinked_since: BTreeMap::new(),
             readers: Readers::default(),
             filling: None,
             lacked_segments: 0,

@@ -22,9 +22,24 @@ impl<P: Page> Shard<P> {
         self.cluster.overview.out_of_date.contains(&self.config.node)
     }
 
+    /// Why a group may not outlast the stop of another node. That is also so if this node's replica
+    /// has all entries, but couldn't take the next ones then.
+    fn unready(&self, id: RaftGroupId) -> Option<Uncounted> {
+        let Some(group) = self.groups.get(id) else { return Some(Uncounted::Missing) };
+        // A replica that is out of sync makes its own node unready, and must not take all others
+        // out of a load balancer.
+        let mut unlinked = group.unlinked(self.connections.now());
+        let reasons = [
+            (group.disk_hangs(), Uncounted::DiskHangs),
+            (unlinked.any(|node| self.cluster.is_in_sync(id, node)), Uncounted::Unlinked),
+            (id == CATALOG_GROUP && self.is_out_of_date(), Uncounted::OutOfDate),
+        ];
+        group.uncounted().or(reasons.into_iter().find_map(|(holds, why)| holds.then_some(why)))
+    }
+
     /// Whether this shard serves, and whether its replicas count.
     pub fn readiness(&self) -> Readiness {
-        let (config, now) = (&self.config, self.connections.now());
+        let config = &self.config;
         let mut uncounted = Vec::new();
         // A shard without a layout doesn't serve.
         if let Some(layout) = self.control.layout() {
@@ -32,13 +47,7 @@ impl<P: Page> Shard<P> {
                 if shard_of_group(id, config.shards) == config.shard
                     && layout.holders(id).contains(&config.node)
                 {
-                    let why = self
-                        .groups
-                        .get(id)
-                        .map_or(Some(Uncounted::Missing), |group| group.unready(now));
-                    let is_stale = id == CATALOG_GROUP && self.is_out_of_date();
-                    let why = why.or(is_stale.then_some(Uncounted::OutOfDate));
-                    uncounted.extend(why.map(|why| (id, why)));
+                    uncounted.extend(self.unready(id).map(|why| (id, why)));
                 }
             }
         }

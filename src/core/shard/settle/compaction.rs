@@ -69,6 +69,20 @@ impl<P: Page> Settle<'_, P> {
         rounds
     }
 
+    /// Says why no round is due, if that is clear without a look at the partition's blocks.
+    fn may_be_due(&self, partition: &Partition) -> Result<(), Option<Waits>> {
+        let settled = &self.group.log.settled;
+        // A pack keeps its values, so their tombstones must stay.
+        if partition.log_start() < settled.packed.end(partition.key) {
+            return Err(Some(Waits::Bucket));
+        }
+        if !settled.may_lack && settled.manifest.is_clean(partition.key) {
+            let has_unsettled = partition.journal_from() < partition.high_watermark();
+            return Err(has_unsettled.then_some(Waits::Settling));
+        }
+        Ok(())
+    }
+
     /// A partition's rank and its round, or why none is due. `is_late` says that its first dirty
     /// record is too old.
     fn round(
@@ -80,13 +94,7 @@ impl<P: Page> Settle<'_, P> {
     ) -> Result<Due, Option<Waits>> {
         let (key, end, settled) =
             (partition.key, partition.high_watermark(), &self.group.log.settled);
-        // A pack keeps its values, so their tombstones must stay.
-        if partition.log_start() < settled.packed.end(key) {
-            return Err(Some(Waits::Bucket));
-        }
-        if !settled.may_lack && settled.manifest.is_clean(key) {
-            return Err((partition.journal_from() < end).then_some(Waits::Settling));
-        }
+        self.may_be_due(partition)?;
         let intact = self.around_losses(partition);
         if intact.is_none() && !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));

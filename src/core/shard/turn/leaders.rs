@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::State;
+use crate::shard::boundary::news::Staleness;
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
@@ -91,6 +92,12 @@ impl<P: Page> Balance<'_, P> {
         self.leadership.lacked_controller = !self.groups.hears_controller();
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
+            if self.cluster.overview.own != Staleness::Current {
+                // The news of shard 0 may not get through, and the group must not be handed back.
+                for node in group.log.replica.voters().iter().filter(|node| **node != self.node) {
+                    self.peers.tell_unfit(*node, group.log.id, false);
+                }
+            }
             if group.log.is_serving()
                 && let Some(to) = self.better_leader(group, now)
             {

@@ -66,6 +66,8 @@ impl<P: Page> Shard<P> {
             endpoints: self.config.endpoints.clone(),
         };
         self.links.hear(&news, now);
+        // A starting node has no clients to send away, and must serve them as soon as it can.
+        let staleness = if catalog.is_some() { staleness } else { Staleness::Current };
         let overview = self.links.overview(own, staleness, now);
         for to in Vec::from_iter(self.peers.nodes_up()) {
             self.peers.tell_news(to, news.clone());

@@ -76,6 +76,7 @@ impl<P: Page> Shard<P> {
         let catalog = self.groups.iter().find(|group| group.log.id == CATALOG_GROUP);
         if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
+            self.hurry_news();
             // The next turn creates that user, and no event may be coming to cause one.
             self.again |= self.lacks_first_user();
         }

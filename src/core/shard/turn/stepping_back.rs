@@ -39,8 +39,8 @@ impl<P: Page> Shard<P> {
                 log(LogLevel::Warn, line);
             }
         }
-        match (before.out_of_date.contains(&own), overview.out_of_date.contains(&own)) {
-            (false, true) if self.control.has_catalog() => {
+        match (before.own != Staleness::Current, overview.own != Staleness::Current) {
+            (false, true) => {
                 let line = "this node is out of date: it lacks changes of topics, settings or \
                             users that other nodes have. It hands its groups over and serves no \
                             client until it has caught up: check its network and its disk";
@@ -65,7 +65,7 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.sessions.follow_staleness(overview.own);
-        if overview.own != Staleness::Current && self.control.has_catalog() {
+        if overview.own != Staleness::Current {
             // Requests that wait were checked against the old catalog.
             self.connections.close_all();
             for connection in self.sessions.distrusted(&self.control, now) {

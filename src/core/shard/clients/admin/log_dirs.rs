@@ -91,11 +91,14 @@ impl<P: Page> Admin<'_, P> {
 
     fn health(&self) -> NodeHealth {
         let (overview, own) = (&self.cluster.overview, self.config.node);
+        // The overview only knows the links of shard 0.
+        let unlinked = self.groups.iter().flat_map(|group| group.unlinked(self.now.time));
+        let unreached = BTreeSet::from_iter(unlinked.chain(overview.unreached_by(own).to_vec()));
         NodeHealth {
             disk_hangs: self.groups.iter().any(|group| group.disk_hangs()),
             is_out_of_date: overview.out_of_date.contains(&own),
             lacks_evidence: self.gate.waited(self.now.time) >= EVIDENCE_OVERDUE,
-            unreached: overview.unreached_by(own).iter().map(|node| node.0).collect(),
+            unreached: unreached.iter().map(|node| node.0).collect(),
         }
     }
 }
