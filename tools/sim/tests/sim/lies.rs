@@ -50,7 +50,7 @@ mod cluster {
 
     #[test]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(3), Lie::AcknowledgesEarly, 2, LOST);
+        breaks(large_journals(3), Lie::AcknowledgesEarly, 1, LOST);
     }
 
     #[test]
@@ -60,7 +60,7 @@ mod cluster {
 
     #[test]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 2, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 6, "doesn't hold Written");
     }
 
     #[test]
@@ -86,7 +86,7 @@ mod membership {
     #[test]
     fn taking_a_lost_folder_for_a_new_one() {
         breaks(large_journals(1), Lie::ForgetsGroups, 4, "starts after");
-        breaks(large_journals(3), Lie::ForgetsGroups, 4, LOST);
+        breaks(large_journals(3), Lie::ForgetsGroups, 5, LOST);
     }
 }
 
@@ -106,7 +106,7 @@ mod groups {
 
     #[test]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 1, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 18, "belongs to");
     }
 }
 
@@ -151,7 +151,7 @@ mod dense {
 
     #[test]
     fn erasing_too_little() {
-        breaks(nodes(1), Lie::ErasesTooLittle, 2, "has the removed value");
+        breaks(nodes(1), Lie::ErasesTooLittle, 8, "has the removed value");
     }
 
     #[test]
@@ -196,12 +196,12 @@ mod dense {
 
     #[test]
     fn files_that_are_never_removed() {
-        breaks(nodes(1), Lie::KeepsDeadFiles, 1, "a dead file");
+        breaks(nodes(1), Lie::KeepsDeadFiles, 2, "a dead file");
     }
 
     #[test]
     fn a_full_disk_without_a_reserve() {
-        breaks(nodes(1), Lie::KeepsNoReserve, 3, "the full disk keeps segment");
+        breaks(nodes(1), Lie::KeepsNoReserve, 2, "the full disk keeps segment");
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod dense {
 
     #[test]
     fn a_journal_that_never_shrinks() {
-        breaks(nodes(1), Lie::NeverSettles, 5, "the journal keeps");
+        breaks(nodes(1), Lie::NeverSettles, 1, "the journal keeps");
     }
 }
 
@@ -231,7 +231,7 @@ mod transactions {
 
     #[test]
     fn a_decision_that_is_answered_before_it_is_durable() {
-        breaks(transactions(1), Lie::DecidesEarly, 8, "commits by an answer, aborts by a marker");
+        breaks(transactions(1), Lie::DecidesEarly, 1, "commits by an answer, aborts by a marker");
     }
 
     #[test]
@@ -275,12 +275,12 @@ mod queues {
 
     #[test]
     fn a_bound_that_is_not_reported() {
-        breaks(queues(1), Lie::HidesBound, 35, "waits in vain");
+        breaks(queues(1), Lie::HidesBound, 40, "waits in vain");
     }
 
     #[test]
     fn a_renewal_without_effect() {
-        breaks(queues(1), Lie::DropsRenewed, 4, "two locks");
+        breaks(queues(1), Lie::DropsRenewed, 2, "two locks");
     }
 
     #[test]
@@ -297,8 +297,8 @@ mod queues {
 
 #[test]
 fn a_backup_that_cuts_each_journal_once() {
-    breaks(large_journals(1), Lie::CutsOnce, 1, "has the later Commit");
-    breaks(queues(1), Lie::CutsOnce, 3, "has the later Queue");
+    breaks(large_journals(1), Lie::CutsOnce, 3, "has the later Commit");
+    breaks(queues(1), Lie::CutsOnce, 9, "has the later Queue");
 }
 
 /// Bugs of a journal.
@@ -307,12 +307,12 @@ mod alone {
 
     #[test]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(1), Lie::AcknowledgesEarly, 2, REPLACED);
+        breaks(large_journals(1), Lie::AcknowledgesEarly, 5, REPLACED);
     }
 
     #[test]
     fn a_written_entry_that_is_gone() {
-        breaks(large_journals(1), Lie::DropsWritten, 1, REPLACED);
+        breaks(large_journals(1), Lie::DropsWritten, 2, REPLACED);
     }
 
     #[test]
@@ -367,7 +367,7 @@ mod packs {
 
     #[test]
     fn collecting_an_object_whose_record_is_on_its_way() {
-        breaks(bucket(1), Lie::CollectsUploads, 3, "isn't in the bucket");
+        breaks(bucket(1), Lie::CollectsUploads, 1, "isn't in the bucket");
     }
 
     #[test]
@@ -407,7 +407,7 @@ mod packs {
 
     #[test]
     fn ignoring_the_claim_of_a_twin() {
-        breaks(bucket(1), Lie::IgnoresTwin, 1, "a twin needs");
+        breaks(bucket(1), Lie::IgnoresTwin, 2, "a twin needs");
     }
 }
 
@@ -422,7 +422,7 @@ mod while_faults_last {
 
     #[test]
     fn compacting_by_an_old_policy() {
-        breaks(lasting(1, "links"), Lie::KeepsCompacting, 1, "compaction was turned off");
+        breaks(lasting(1, "links"), Lie::KeepsCompacting, 2, "compaction was turned off");
     }
 
     #[test]
@@ -445,14 +445,14 @@ mod while_faults_last {
         breaks(
             Options { settles: false, ..lasting(3, "writes") },
             Lie::SkipsRepair,
-            1,
+            6,
             "doesn't hold Written",
         );
     }
 
     #[test]
     fn losing_more_than_the_damaged_entry() {
-        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 1, "the intact offset");
+        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 2, "the intact offset");
     }
 
     #[test]
