@@ -41,6 +41,16 @@ impl SegmentSource for Watched {
         self.source.read(group, segment, at, into)
     }
 
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        self.source.read_block(group, segment, at, into)
+    }
+
     fn read_dense(
         &mut self,
         group: RaftGroupId,

@@ -12,6 +12,7 @@ use crate::dense::storage::read_around_bad_sectors;
 use crate::dense::{Block, Storage};
 use crate::journal::format::{checksum, u32_at};
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
+use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
@@ -56,7 +57,9 @@ impl Wreck {
         let mut read = |(at, length): (u64, usize)| {
             let mut bytes = vec![0; length];
             let read = |at, into: &mut [u8]| storage.read(group, block.file, at, into);
-            read_around_bad_sectors(at, &mut bytes, read).ok().map(|_| bytes)
+            read_around_bad_sectors(at, &mut bytes, read, IoFailure::is_bad_sector)
+                .ok()
+                .map(|_| bytes)
         };
         let extent = read(block.extent())?;
         let batches = if !block.is_scattered() {

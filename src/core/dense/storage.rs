@@ -82,24 +82,45 @@ pub trait Storage {
 /// bad sector shows as a wrong checksum of just what lies in it. Returns the number of such blocks.
 ///
 /// # Errors
-/// If neither these blocks nor the file's first one can be read. That says nothing about sectors.
+/// Any failure that is no bad sector. If the file's first block can't be read either, the disk has
+/// failed as a whole.
 pub fn read_around_bad_sectors<E>(
     at: u64,
     into: &mut [u8],
     mut read: impl FnMut(u64, &mut [u8]) -> Result<(), E>,
+    is_bad_sector: fn(&E) -> bool,
 ) -> Result<usize, E> {
-    if read(at, into).is_ok() {
-        return Ok(0);
+    match read(at, into) {
+        Err(failure) if is_bad_sector(&failure) => {}
+        read => return read.map(|()| 0),
     }
     let mut bad = 0;
     for (at, block) in (at..).step_by(ENTRY_ALIGN_BYTES).zip(into.chunks_mut(ENTRY_ALIGN_BYTES)) {
-        if read(at, block).is_err() {
-            block.fill(0);
-            bad += 1;
+        match read(at, block) {
+            Err(failure) if is_bad_sector(&failure) => {
+                block.fill(0);
+                bad += 1;
+            }
+            read => read?,
         }
     }
     if bad * ENTRY_ALIGN_BYTES >= into.len() {
         read(0, &mut [0; ENTRY_ALIGN_BYTES])?;
     }
     Ok(bad)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_bad_sector_reads_as_zeros() {
+        let bad_blocks = |failure: IoFailure| {
+            let read = |at, _: &mut [u8]| if at == 4096 { Err(failure.clone()) } else { Ok(()) };
+            read_around_bad_sectors(4096, &mut [1; 8192], read, IoFailure::is_bad_sector).ok()
+        };
+        assert_eq!(bad_blocks(IoFailure::BadSector("input/output error".into())), Some(1));
+        assert_eq!(bad_blocks(IoFailure::Failed("too many open files".into())), None);
+    }
 }

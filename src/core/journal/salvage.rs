@@ -48,10 +48,13 @@ impl SegmentSource for Salvage<'_> {
         for (at, block) in places.zip(into.chunks_mut(ENTRY_ALIGN_BYTES)) {
             let position = Position(base + at);
             if !self.unreadable.contains(&position) {
-                let Err(problem) = self.source.read(group, segment, at, block) else { continue };
-                // The header is read first. So a file that can't be opened isn't taken for zeros.
                 if at == 0 || self.unreadable.len() == UNREADABLE_BLOCKS_MAX {
-                    return Err(problem);
+                    // Without its header, the file would pass for one that was never written.
+                    self.source.read(group, segment, at, block)?;
+                    continue;
+                }
+                if self.source.read_block(group, segment, at, block)? {
+                    continue;
                 }
                 self.unreadable.insert(position);
             }
@@ -62,5 +65,19 @@ impl SegmentSource for Salvage<'_> {
 
     fn window_bytes(&self) -> u64 {
         self.source.window_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::source::NothingWritten;
+
+    #[test]
+    fn a_failure_that_is_no_bad_sector_never_reads_as_zeros() {
+        let source = &mut NothingWritten;
+        let mut salvage = Salvage::new(source, 1 << 20);
+        assert!(salvage.read(RaftGroupId(0), SegmentId(0), 8192, &mut [0; 8192]).is_err());
+        assert!(salvage.unreadable.is_empty());
     }
 }

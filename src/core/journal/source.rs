@@ -16,6 +16,20 @@ pub trait SegmentSource {
         into: &mut [u8],
     ) -> Result<(), String>;
 
+    /// Reads one block after a larger read has failed. Returns false if it is a bad sector.
+    ///
+    /// # Errors
+    /// Any other failure, which says nothing about the bytes on the disk.
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        self.read(group, segment, at, into).map(|()| true)
+    }
+
     /// Fills `into` from byte `at` of a dense file. Both are multiples of 4096.
     ///
     /// # Errors

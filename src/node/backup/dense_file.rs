@@ -10,6 +10,7 @@ use super::live_source::{PIECE_BYTES, Pace, read_paced};
 use super::source::{OpenFile, Source};
 use super::target::Room;
 use crate::data_dir::dense_path;
+use crate::disk::failure::is_bad_sector;
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::storage::read_around_bad_sectors;
@@ -38,17 +39,10 @@ impl Original<'_> {
         piece: &mut AlignedMemory,
         pace: &mut Pace<'_>,
     ) -> Result<()> {
-        let mut cut_off = None;
-        let read = read_around_bad_sectors(at, into, |at, into| {
-            match cut_off.is_none().then(|| read_paced(self.file, at, into, piece, pace)) {
-                Some(Err(error)) if error.raw_os_error().is_some() => return Err(error),
-                // A lost connection or the end of the time says nothing about the file.
-                Some(Err(error)) => cut_off = Some(error),
-                _ => {}
-            }
-            Ok(())
-        });
-        cut_off.map_or(read.map(drop), Err).with_context(|| self.unreadable())
+        let read = |at, into: &mut [u8]| read_paced(self.file, at, into, piece, pace);
+        read_around_bad_sectors(at, into, read, is_bad_sector)
+            .map(drop)
+            .with_context(|| self.unreadable())
     }
 
     /// Its directory. A file without a readable one is left out: the check of the whole copy tells

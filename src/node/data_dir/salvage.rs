@@ -5,17 +5,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use nix::libc;
-
+use crate::disk::failure::is_bad_sector;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// Stands for the bytes of an unreadable block. Zeros would pass for a file that was never written.
 const FILLER: u8 = 0xff;
-
-/// Whether an error is about the place that was read, and not about the file or the process.
-pub(super) fn is_bad_sector(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::EIO | libc::ENODATA | libc::EILSEQ | libc::EBADMSG))
-}
 
 /// The content of a file whose checksums will tell the blocks that couldn't be read.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -45,6 +39,8 @@ fn by_blocks(
 
 #[cfg(test)]
 mod tests {
+    use nix::libc;
+
     use super::*;
     use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 

@@ -13,7 +13,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::files::{group_dir, replace_file};
-use super::salvage::{self, is_bad_sector};
+use super::salvage;
+use crate::disk::failure::is_bad_sector;
 use crate::os::aligned::sync_dir;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
 use hutong_protocol::limits::GROUPS_MAX;

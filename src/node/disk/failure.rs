@@ -20,3 +20,9 @@ pub fn is_full(error: &io::Error) -> bool {
     let error = error.raw_os_error().map(Errno::from_raw);
     matches!(error, Some(Errno::ENOSPC | Errno::EDQUOT))
 }
+
+/// Whether an error is about the place that was read, and not about the file or the process.
+pub fn is_bad_sector(error: &io::Error) -> bool {
+    let error = error.raw_os_error().map(Errno::from_raw);
+    matches!(error, Some(Errno::EIO | Errno::ENODATA | Errno::EILSEQ | Errno::EBADMSG))
+}

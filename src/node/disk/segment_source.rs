@@ -9,12 +9,15 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::libc;
 
 use super::disk_room;
+use super::failure::is_bad_sector;
 use crate::data_dir::files::{dense_path, segment_path};
 use crate::os::aligned::AlignedMemory;
+use crate::os::retry::patiently;
 use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
@@ -23,6 +26,8 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 const PIECE_BYTES: usize = 1 << 20;
 /// How many pieces are read at the same time. This is as much as recovery requests at once.
 const PIECES_MAX: usize = 8;
+/// The pause before the first block is taken for a bad sector. A volume may only be reconnecting.
+const SECOND_CHANCE: Duration = Duration::from_secs(1);
 
 /// Reads the files of one data directory.
 pub struct DirSource {
@@ -32,6 +37,7 @@ pub struct DirSource {
     buffers: Vec<AlignedMemory>,
     /// Whether the last read was of a young journal.
     is_young: bool,
+    has_bad_sectors: bool,
 }
 
 /// The file that was last read.
@@ -50,6 +56,7 @@ impl DirSource {
             open: None,
             buffers: Vec::new(),
             is_young: false,
+            has_bad_sectors: false,
         }
     }
 
@@ -67,22 +74,29 @@ impl DirSource {
     }
 
     fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), String> {
-        let fail = |error: io::Error| format!("can't read {}: {error}", path.display());
-        self.open(path).map_err(fail)?;
+        self.open(path)
+            .and_then(|()| self.read_open(at, into))
+            .map_err(|error| unread(path, &error))
+    }
+
+    fn read_open(&mut self, at: u64, into: &mut [u8]) -> io::Result<()> {
         let open = self.open.as_ref().expect("it was just opened");
         let whole_blocks = at.is_multiple_of(ENTRY_ALIGN_BYTES as u64)
             && into.len().is_multiple_of(ENTRY_ALIGN_BYTES);
         match &open.direct {
             Some(direct) if whole_blocks && into.len() >= PIECE_BYTES => {
-                read_in_pieces(direct, at, into, &mut self.buffers).map_err(fail)
+                read_in_pieces(direct, at, into, &mut self.buffers)
             }
             // The page cache reads in larger units, so a bad sector can fail its neighbours there.
             Some(direct) if whole_blocks => read_all(&open.file, at, into)
-                .or_else(|_| read_in_pieces(direct, at, into, &mut self.buffers))
-                .map_err(fail),
-            _ => read_all(&open.file, at, into).map_err(fail),
+                .or_else(|_| read_in_pieces(direct, at, into, &mut self.buffers)),
+            _ => read_all(&open.file, at, into),
         }
     }
+}
+
+fn unread(path: &Path, error: &io::Error) -> String {
+    format!("can't read {}: {error}", path.display())
 }
 
 impl SegmentSource for DirSource {
@@ -98,6 +112,29 @@ impl SegmentSource for DirSource {
             self.is_young = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
         }
         self.read_file(&path, at, into)
+    }
+
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        let path = segment_path(&self.data_dir, group, segment);
+        self.open(&path).map_err(|error| unread(&path, &error))?;
+        let mut read = self.read_open(at, into);
+        if read.is_err() && !self.has_bad_sectors {
+            std::thread::sleep(SECOND_CHANCE);
+            read = self.read_open(at, into);
+        }
+        match read {
+            Err(error) if is_bad_sector(&error) => {
+                self.has_bad_sectors = true;
+                Ok(false)
+            }
+            read => read.map(|()| true).map_err(|error| unread(&path, &error)),
+        }
     }
 
     /// A young journal has little to read. Large buffers would be most of its shard's memory.
@@ -155,11 +192,9 @@ fn read_in_pieces(
 pub(super) fn read_all(file: &File, at: u64, into: &mut [u8]) -> io::Result<()> {
     let mut done = 0;
     while done < into.len() {
-        match file.read_at(&mut into[done..], at + done as u64) {
-            Ok(0) => break,
-            Ok(read) => done += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+        match patiently(|| file.read_at(&mut into[done..], at + done as u64))? {
+            0 => break,
+            read => done += read,
         }
     }
     into[done..].fill(0);

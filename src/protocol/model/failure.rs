@@ -6,7 +6,17 @@ pub enum IoFailure {
     /// The disk is full, or the quota is used up. It may succeed later.
     #[error("no space left on the device")]
     NoSpace,
+    /// A job's read has failed because of the place that was read.
+    #[error("{0}")]
+    BadSector(String),
     /// Any other error, in the system's words.
     #[error("{0}")]
     Failed(String),
+}
+
+impl IoFailure {
+    /// Whether bytes on the disk are damaged. Any other failure says nothing about them.
+    pub fn is_bad_sector(&self) -> bool {
+        matches!(self, IoFailure::BadSector(_))
+    }
 }

@@ -90,7 +90,7 @@ impl Storage for ForJobs<'_> {
     ) -> Result<(), IoFailure> {
         self.0.job_bytes.0 += into.len() as u64;
         if self.0.is_lost(segment, at, into.len()) {
-            return Err(IoFailure::Failed("a bad sector".into()));
+            return Err(IoFailure::BadSector("a bad sector".into()));
         }
         self.0.read(group, segment, at, into).map_err(IoFailure::Failed)
     }

@@ -129,7 +129,8 @@ impl SegmentSource for Segments<'_> {
         into: &mut [u8],
     ) -> Result<(), String> {
         let read = |at, into: &mut [u8]| self.storage.read_journal(group, segment, at, into);
-        let bad = read_around_bad_sectors(at, into, read).map_err(|failure| failure.to_string())?;
+        let bad = read_around_bad_sectors(at, into, read, IoFailure::is_bad_sector)
+            .map_err(|failure| failure.to_string())?;
         *self.met_bad_sector |= bad > 0;
         Ok(())
     }

@@ -196,7 +196,7 @@ impl<P: Page> Log<P> {
                 }
                 Ok(())
             }
-            Err(IoFailure::Failed(problem)) => Err(problem),
+            Err(failure) => Err(failure.to_string()),
         }
     }
 

@@ -20,7 +20,7 @@ use rustc_hash::FxHashMap;
 use super::budget::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
 use super::budget::{Claim, DiskBudget, DiskUser};
 use super::disk_room;
-use super::failure::failure;
+use super::failure::{failure, is_bad_sector};
 use super::removed::{Removed, remove_later};
 use super::segment_source::read_all;
 use super::spares::{Erasing, Ring, take_surplus};
@@ -183,7 +183,10 @@ impl DenseFiles {
             into[part].copy_from_slice(piece);
             Ok(())
         });
-        read.map_err(fail)
+        read.map_err(|error| match is_bad_sector(&error) {
+            true => IoFailure::BadSector(fail(error).to_string()),
+            false => fail(error),
+        })
     }
 
     fn write(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {

@@ -163,10 +163,19 @@ impl JobDisk<'_> {
     fn call(&mut self) -> Result<(), IoFailure> {
         if self.calls == 0 {
             self.has_failed = true;
-            return Err(IoFailure::Failed("input/output error".into()));
+            // A disk that fails for a moment has the same error as a bad sector.
+            return Err(IoFailure::BadSector("input/output error".into()));
         }
         self.calls -= 1;
         Ok(())
+    }
+}
+
+fn read_failure(why: String) -> IoFailure {
+    if why == super::segment::BAD_SECTOR {
+        IoFailure::BadSector(why)
+    } else {
+        IoFailure::Failed(why)
     }
 }
 
@@ -180,7 +189,7 @@ impl Storage for JobDisk<'_> {
     ) -> Result<(), IoFailure> {
         assert_aligned(at, into);
         self.call()?;
-        self.disk.read(group, segment, at, into).map_err(IoFailure::Failed)
+        self.disk.read(group, segment, at, into).map_err(read_failure)
     }
 
     fn read(
@@ -191,7 +200,7 @@ impl Storage for JobDisk<'_> {
         into: &mut [u8],
     ) -> Result<(), IoFailure> {
         self.call()?;
-        self.disk.dense.read((group, file), at, into).map_err(IoFailure::Failed)
+        self.disk.dense.read((group, file), at, into).map_err(read_failure)
     }
 
     fn create(

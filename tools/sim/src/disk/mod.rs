@@ -225,6 +225,19 @@ impl SegmentSource for Disk {
         Ok(())
     }
 
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        match self.read(group, segment, at, into) {
+            Err(why) if why == segment::BAD_SECTOR => Ok(false),
+            read => read.map(|()| true),
+        }
+    }
+
     fn read_dense(
         &mut self,
         group: RaftGroupId,

@@ -8,6 +8,9 @@ use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
+/// The error of a read that meets a bad sector.
+pub const BAD_SECTOR: &str = "Input/output error (os error 5)";
+
 /// What a copy of an unreadable sector has in its place.
 pub const RUINED: [u8; ENTRY_ALIGN_BYTES] = [0xEE; ENTRY_ALIGN_BYTES];
 
@@ -31,7 +34,7 @@ impl BadSectors {
     /// Fails if a read of so many bytes meets one.
     pub fn check(&self, at: u64, bytes: usize) -> Result<(), String> {
         match self.0.range(at..at + bytes as u64).next() {
-            Some(_) => Err("Input/output error (os error 5)".into()),
+            Some(_) => Err(BAD_SECTOR.into()),
             None => Ok(()),
         }
     }

@@ -91,6 +91,16 @@ impl SegmentSource for Disks<'_> {
         self.0.disk_of(group).read(group, segment, at, into)
     }
 
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        Ok(self.read(group, segment, at, into).is_ok())
+    }
+
     fn read_dense(
         &mut self,
         group: RaftGroupId,
