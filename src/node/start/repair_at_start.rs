@@ -203,6 +203,9 @@ fn repair(
             Err(_) => {}
         }
     }
+    if outcome == Repaired::Nothing && damage.has_got_further() {
+        return repair(config, tls, others, write, damage, source, tells);
+    }
     if let Some(doubt) = damage.doubt.as_ref().filter(|_| tells && outcome == Repaired::Nothing) {
         let nodes: Vec<String> = doubt.unheard.iter().map(NodeId::to_string).collect();
         tracing::warn!(

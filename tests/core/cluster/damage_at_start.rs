@@ -70,6 +70,24 @@ fn nodes_that_all_have_such_damage_repair_each_other_while_none_is_open() {
 }
 
 #[test]
+fn a_row_of_damaged_entries_is_put_together_from_nodes_that_each_have_a_part() {
+    let (mut cluster, ..) = filled(0);
+    let row = [20, 21, 22, 23].map(|offset| cluster.position_of(0, offset));
+    (0..3).for_each(|node| cluster.kill(node));
+    for (position, other) in row.into_iter().zip([1, 2, 1, 2]) {
+        cluster.rot(0, position, 60);
+        cluster.rot(other, position, 60);
+    }
+    assert_eq!(cluster.repair_from_any(0, &[1, 2]), Some(Ok(Repaired::Entries(4))));
+    for node in [1, 2, 1, 2] {
+        assert_eq!(cluster.repair_at_start(node, 0), Some(Ok(Repaired::Entries(1))));
+    }
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.run_ms(5000);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(RECORDS));
+}
+
+#[test]
 fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
     let (mut cluster, _, [damaged, whole]) = filled(0);
     (0..3).for_each(|node| cluster.kill(node));

@@ -9,7 +9,7 @@
 //! What lay here can be recognized by the entries behind the damage. The first intact one names the
 //! checksum of the entry before it, and so on back to the damage. So entries from another node that
 //! lead up to it are what lay here, byte for byte, committed or not. Any node that has them may
-//! give them, even one that waits for a repair itself (`held`).
+//! give them, even one that waits for a repair itself (`held`), and each may give a part (`gather`).
 //!
 //! The entries around the damage may never have been committed: this node led once, and no other
 //! node had them. Then the others have different entries from some point on, behind the last one
@@ -42,8 +42,10 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
 
 mod doubt;
+mod gather;
 
 pub use doubt::Doubt;
+pub use gather::Gathered;
 
 /// The parts of an intact entry that are needed to check the one behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +72,7 @@ pub struct DamageAtStart {
     /// The newest term that this node knows. It has acknowledged nothing of a later one.
     pub term: Term,
     pub vote_file: VoteFile,
+    pub gathered: Gathered,
 }
 
 /// Another node that is asked for what is damaged here.
@@ -137,9 +140,6 @@ pub type Write<'a> = dyn FnMut(Target, u64, &[u8]) -> Result<(), String> + 'a;
 
 /// A question for the checksums at this position only learns where a journal begins and ends.
 pub const BEHIND_ALL: Position = Position(1 << 62);
-
-/// Consecutive entries with their positions.
-type Run = Vec<(Position, Vec<u8>)>;
 
 impl DamageAtStart {
     /// The position of the damaged entry.
@@ -235,35 +235,6 @@ impl DamageAtStart {
             write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
         }
         Ok(())
-    }
-
-    /// Fetches entries from the damage on, up to one that an intact entry here follows.
-    fn what_lay_here(
-        &self,
-        source: &mut dyn SegmentSource,
-        other: &mut dyn OtherNode,
-    ) -> Result<Result<Run, NotHeld>, String> {
-        let mut run = Run::new();
-        let mut last = *self.last();
-        loop {
-            let bytes = match other.held(self.place_behind(&last))? {
-                Ok(bytes) => bytes,
-                Err(why) if run.is_empty() => return Ok(Err(why)),
-                Err(_) => return Ok(Err(NotHeld::Nothing)),
-            };
-            let position = self.position_of(&last, &bytes)?;
-            last = believed(&Entry::of_page(&bytes, position));
-            if self.later.is_none_or(|later| last.end > later.position)
-                || !self.has_segment(position)
-            {
-                // The other journal goes past the intact entry here without leading to it.
-                return Ok(Err(NotHeld::Nothing));
-            }
-            run.push((position, bytes));
-            if self.goes_on(&last, source) {
-                return Ok(Ok(run));
-            }
-        }
     }
 
     /// Writes entries that are committed elsewhere, or that a leader has. They replace entries that

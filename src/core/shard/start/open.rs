@@ -409,7 +409,17 @@ pub fn damage_at_start(
     let (group, segments, vote_file) = (files.group, files.segments.clone(), vote_of(files).ok()?);
     // An entry may reach the disk before the vote of its term.
     let term = vote_file.vote.term.max(later.map_or(Term(0), |later| later.term));
-    Some(DamageAtStart { group, segments, segment_bytes, believed, later, doubt, term, vote_file })
+    Some(DamageAtStart {
+        group,
+        segments,
+        segment_bytes,
+        believed,
+        later,
+        doubt,
+        term,
+        vote_file,
+        gathered: Default::default(),
+    })
 }
 
 /// The state where replay begins: the checkpoint, or that of a new group.

@@ -135,6 +135,9 @@ impl World {
             self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }
+        if outcome == Repaired::Nothing && damage.has_got_further() {
+            return self.repair_some(node, others, damage);
+        }
         Ok(outcome)
     }
 }

@@ -124,11 +124,16 @@ impl Cluster {
         };
         rewrite_headers(&config, &files, &mut Disks(this), &mut write).expect("it writes");
         let repaired = damage_at_start(&config, &files, &mut Disks(this)).map(|mut damage| {
-            let mut answers = others.iter().map(|other| {
-                let mut asked = Asked { cluster: self, node: *other, from: config.node };
-                damage.repair(&mut source, &mut asked, &mut write)
-            });
-            answers.find(|told| *told != Ok(Repaired::Nothing)).unwrap_or(Ok(Repaired::Nothing))
+            loop {
+                let mut answers = others.iter().map(|other| {
+                    let mut asked = Asked { cluster: self, node: *other, from: config.node };
+                    damage.repair(&mut source, &mut asked, &mut write)
+                });
+                let told = answers.find(|told| *told != Ok(Repaired::Nothing));
+                if told.is_some() || !damage.has_got_further() {
+                    break told.unwrap_or(Ok(Repaired::Nothing));
+                }
+            }
         });
         self.nodes[node].disk = disk;
         repaired

@@ -180,6 +180,7 @@ fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
         let before = before.map(|it| Believed { end: it.end, term: Term(1), crc: it.crc });
         let (position, index) = (rig.entries[entry + 1].position, LogIndex(entry as u64 + 2));
         let mut damage = DamageAtStart {
+            gathered: Default::default(),
             group: GROUP,
             segments: rig.disk.segments(),
             segment_bytes: SEGMENT_BYTES,

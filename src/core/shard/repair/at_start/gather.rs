@@ -1,0 +1,82 @@
+//! Collects the entries that lay in a damaged stretch, also if no other node has them all.
+//!
+//! Only the intact entry behind the stretch proves them. So they stay in memory until then.
+
+use super::{Believed, DamageAtStart, OtherNode, believed};
+use crate::journal::format::Entry;
+use crate::journal::source::SegmentSource;
+use crate::shard::peers::repair_wire::NotHeld;
+use hutong_protocol::model::position::Position;
+
+/// Consecutive entries with their positions.
+type Row = Vec<(Position, Vec<u8>)>;
+
+/// The longest beginning of the stretch that other nodes have given so far.
+#[derive(Debug, Default)]
+pub struct Gathered {
+    /// The entry that it follows.
+    behind: Option<Believed>,
+    row: Row,
+    has_grown: bool,
+}
+
+impl DamageAtStart {
+    /// Whether a node has given a part since the last call, so that all are worth asking again.
+    pub fn has_got_further(&mut self) -> bool {
+        std::mem::take(&mut self.gathered.has_grown)
+    }
+
+    /// Fetches entries from the damage on, up to one that an intact entry here follows.
+    pub(super) fn what_lay_here(
+        &mut self,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+    ) -> Result<Result<Row, NotHeld>, String> {
+        let behind = Some(*self.last());
+        if self.gathered.behind != behind {
+            self.gathered = Gathered { behind, ..Gathered::default() };
+        }
+        // The gathered entries may be of a journal that differs, so this node's own come first.
+        let (mut row, known) = (Row::new(), self.gathered.row.len());
+        let mut found = self.extend(&mut row, source, other)?;
+        if found.is_err() && row.len() < known {
+            row = self.gathered.row.clone();
+            found = self.extend(&mut row, source, other)?.or(found);
+        }
+        if found.is_err() && row.len() > known {
+            self.gathered = Gathered { behind, row: std::mem::take(&mut row), has_grown: true };
+        }
+        Ok(found.map(|()| row))
+    }
+
+    /// Adds the entries that a node has behind a row. Says whether the row is whole then.
+    fn extend(
+        &self,
+        row: &mut Row,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+    ) -> Result<Result<(), NotHeld>, String> {
+        let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
+        let mut last = last.unwrap_or(*self.last());
+        loop {
+            let bytes = match other.held(self.place_behind(&last))? {
+                Ok(bytes) => bytes,
+                Err(why) if row.is_empty() => return Ok(Err(why)),
+                Err(_) => return Ok(Err(NotHeld::Nothing)),
+            };
+            let position = self.position_of(&last, &bytes)?;
+            last = believed(&Entry::of_page(&bytes, position));
+            if self.later.is_none_or(|later| last.end > later.position)
+                || !self.has_segment(position)
+            {
+                // The other journal goes past the intact entry here without leading to it.
+                row.clear();
+                return Ok(Err(NotHeld::Nothing));
+            }
+            row.push((position, bytes));
+            if self.goes_on(&last, source) {
+                return Ok(Ok(()));
+            }
+        }
+    }
+}
