@@ -553,8 +553,12 @@ impl<P: Page> Journal<P> {
     /// Where an entry on disk that begins at or behind `position`, in the same segment, must end at
     /// the latest. If its header says otherwise, it is damaged.
     pub(crate) fn readable_until(&self, position: Position) -> Position {
-        let next = self.segments.next_segment_start(position);
-        Position(next.0 - format::SEGMENT_HEADER_BYTES).min(self.flush.flushed())
+        self.segment_end(position).min(self.flush.flushed())
+    }
+
+    /// The end of the segment with this position.
+    pub(crate) fn segment_end(&self, position: Position) -> Position {
+        Position(self.segments.next_segment_start(position).0 - format::SEGMENT_HEADER_BYTES)
     }
 
     /// Whether `position` is the place of a segment's first entry.

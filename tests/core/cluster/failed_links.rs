@@ -3,6 +3,7 @@
 use hutong_core::shard::peers::visit::Change;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::Cluster;
 use hutong_testkit::admin::quota;
@@ -96,7 +97,7 @@ fn a_restart_is_not_taken_for_a_failed_link() {
     assert!((0..3).all(|node| cluster.said(node, "no link") + cluster.said(node, "of date") == 0));
 }
 
-/// Node 4 only reaches node 3, and that only node 2. So no leader of group 0 reaches node 4.
+/// Node 4 only reaches node 3, and that only node 2. So node 4 has no link to the leader.
 fn hang_node_4_by_a_thread(cluster: &mut Cluster, cut: bool) {
     for (one, other) in [(4, 0), (4, 1), (4, 2), (3, 0), (3, 1)] {
         cluster.cut_link(one, other, cut);
@@ -105,12 +106,73 @@ fn hang_node_4_by_a_thread(cluster: &mut Cluster, cut: bool) {
 }
 
 #[test]
-fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
+fn a_node_that_only_others_connect_to_the_leader_gets_changes_and_makes_them() {
     let mut cluster = Cluster::start(5);
     let partition = lone_partition_on(&mut cluster, 4, &[]);
     hang_node_4_by_a_thread(&mut cluster, true);
+    for (restarts, name) in [(false, "first"), (true, "second")] {
+        if restarts {
+            cluster.kill(4);
+            cluster.restart(4);
+            cluster.run_coarsely_ms(12_000);
+        }
+        cluster.create_topic_at(4, name, 1);
+        cluster.run_coarsely_ms(10_000);
+        assert!((0..5).all(|node| leaders(&mut cluster, node, name).len() == 1));
+        assert!(takes_record(&mut cluster, 4, partition) && !is_ready(&cluster, 4));
+    }
+    hang_node_4_by_a_thread(&mut cluster, false);
+    assert!((0..5).all(|node| is_ready(&cluster, node)));
+}
+
+#[test]
+fn nodes_in_a_row_elect_a_leader_though_none_has_links_to_a_majority() {
+    let mut cluster = Cluster::start(7);
+    for one in 0..7 {
+        (one + 2..7).for_each(|other| cluster.cut_link(one, other, true));
+    }
+    cluster.run_ms(10_000);
+    cluster.create_topic_at(6, "t", 3);
+    cluster.run_ms(1000);
+    assert_serves_by_any_node(&mut cluster);
+}
+
+#[test]
+fn a_link_that_drops_only_large_packets_counts_as_failed_all_the_time() {
+    for narrow in [[0, 1], [1, 0]] {
+        let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
+        cluster.create_topic_at(0, "t", 3);
+        cluster.run_ms(100);
+        cluster.narrow_link = Some(narrow);
+        // Both nodes send an entry, which is a large packet.
+        cluster.create_topic_at(0, "other", 1);
+        assert_serves_by_any_node(&mut cluster);
+        cluster.run_coarsely_ms(12_000);
+        assert_stays(&mut cluster, &[0, 1], false, 30_000);
+        assert_eq!(cluster.leader(), 2);
+        assert_serves_by_any_node(&mut cluster);
+    }
+}
+
+/// Node 4 takes no more entries of group 0, because too many wait for its disk.
+fn clog_catalog_of_node_4(cluster: &mut Cluster) {
+    cluster.stall_group(4, Some(RaftGroupId(0)));
+    for number in 0..2 * JOURNAL_ENTRIES_IN_FLIGHT_MAX {
+        cluster.create_topic_at(0, &format!("filler-{number}"), 1);
+    }
+}
+
+#[test]
+fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
+    let mut cluster = Cluster::start(5);
+    let partition = lone_partition_on(&mut cluster, 4, &[]);
+    cluster.cut_off(4, true);
+    cluster.run_coarsely_ms(12_000);
     assert!(takes_record(&mut cluster, 4, partition), "silence is no reason to step back");
+    cluster.cut_off(4, false);
+    cluster.run_coarsely_ms(3000);
     let idle = cluster.new_connection(4);
+    clog_catalog_of_node_4(&mut cluster);
     cluster.delete_topic(2, "t");
     cluster.run_coarsely_ms(7000);
     assert!(cluster.hung_up(idle) && !takes_record(&mut cluster, 4, partition));
@@ -128,7 +190,8 @@ fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
     cluster.run_coarsely_ms(3000);
     assert!(!tells_its_state(&mut cluster), "the client's rights may be gone");
 
-    hang_node_4_by_a_thread(&mut cluster, false);
+    cluster.stall_group(4, None);
+    cluster.run_coarsely_ms(12_000);
     assert!(is_ready(&cluster, 4));
     assert_eq!(leaders(&mut cluster, 4, "t"), []);
 }
@@ -138,6 +201,7 @@ fn a_node_that_was_slow_to_get_its_catalog_serves_at_once() {
     let mut cluster = Cluster::start(5);
     cluster.kill(4);
     hang_node_4_by_a_thread(&mut cluster, true);
+    cluster.cut_link(2, 3, true);
     cluster.restart(4);
     cluster.run_coarsely_ms(8000);
     assert!(cluster.snapshot(4).is_out_of_date);

@@ -80,6 +80,21 @@ fn a_lone_node_loses_only_the_records_of_its_damaged_entries() {
 }
 
 #[test]
+fn a_lone_node_gives_no_records_up_while_retention_is_held() {
+    let mut cluster = cluster(1, 0);
+    cluster.configure(None, "hutong.retention.hold", "true");
+    cluster.fill(0, -1, 0..8);
+    let position = cluster.position_of(0, 3);
+    cluster.rot(0, position, 4096);
+    cluster.fill(0, -1, 8..100);
+    cluster.run_coarsely_ms(75_000);
+    assert_eq!((cluster.first_segment(0), cluster.said(0, GIVEN_UP)), (0, 0));
+    cluster.configure(None, "hutong.retention.hold", "false");
+    cluster.run_coarsely_ms(25_000);
+    cluster.assert_said(0, GIVEN_UP);
+}
+
+#[test]
 fn reads_that_fail_for_a_while_cost_a_lone_node_nothing() {
     // A sector for most of a minute, and the whole file for much longer.
     for (blocks, milliseconds) in [(7..8, 50_000), (0..16, 200_000)] {

@@ -19,6 +19,7 @@ mod fetch_sessions;
 mod full_disks;
 mod full_follower;
 mod kept;
+mod last_copy;
 mod last_node;
 mod lasting_damage;
 mod leadership;

@@ -40,6 +40,17 @@ fn all_members_forget_a_silent_producer_and_it_may_go_on() {
 }
 
 #[test]
+fn a_member_that_hears_no_majority_forgets_no_producer() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.configure(None, "producer.id.expiration.ms", "15000");
+    assert_eq!(send(&mut cluster, 1, 0), Outcome::At(0));
+    cluster.run_coarsely_ms(11_000);
+    cluster.cut_off(2, true);
+    cluster.run_coarsely_ms(60_000);
+    assert_eq!([0, 2].map(|node| known(&cluster, node)), [vec![], vec![1]]);
+}
+
+#[test]
 fn a_day_is_a_day_at_level_2_whatever_timestamps_and_the_clock_say() {
     let mut cluster = Cluster::with_topic_and(1, |_, config| config.formed_level = FeatureLevel(2));
     cluster.configure(None, "producer.id.expiration.ms", "1");

@@ -121,6 +121,20 @@ fn an_id_expires_a_week_after_its_last_use() {
 }
 
 #[test]
+fn an_id_does_not_expire_while_the_clocks_disagree() {
+    let cluster = &mut Layout::Nodes.start();
+    let producer = Producer::start(cluster, Protocol::V2);
+    cluster.set(None, "transactional.id.expiration.ms", "30000").expect("a setting");
+    for (days_apart, expected) in
+        [(10, ErrorCode::NONE), (0, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)]
+    {
+        (0..3).for_each(|node| cluster.set_ahead(node, node as i64 * days_apart));
+        cluster.run_coarsely_ms(130_000);
+        assert_eq!(ErrorCode(cluster.describe(&producer.name).error_code), expected);
+    }
+}
+
+#[test]
 fn an_id_does_not_expire_while_its_transaction_is_open_or_unconfirmed() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         cluster.set(None, "transactional.id.expiration.ms", "60000").expect("a setting");

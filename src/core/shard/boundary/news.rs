@@ -1,7 +1,7 @@
 //! What nodes tell each other about themselves, and what shard 0 concludes from that for the other
 //! shards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -49,5 +49,21 @@ impl Overview {
     /// The running nodes that a node doesn't reach.
     pub fn unreached_by(&self, node: NodeId) -> &[NodeId] {
         self.unreached.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    /// The nodes on a shortest way from one of this node's `neighbours` to the node `to`.
+    pub fn way(&self, neighbours: &BTreeSet<NodeId>, to: NodeId) -> Option<Vec<NodeId>> {
+        let mut ways =
+            VecDeque::from_iter(self.running.intersection(neighbours).map(|node| vec![*node]));
+        let mut left = &self.running - neighbours;
+        while let Some(way) = ways.pop_front() {
+            let last = *way.last()?;
+            if last == to {
+                return Some(way);
+            }
+            let linked = left.extract_if(.., |node| !self.unreached_by(last).contains(node));
+            ways.extend(linked.map(|node| [&way[..], &[node]].concat()));
+        }
+        None
     }
 }

@@ -16,7 +16,7 @@ const LAG_MAX: Duration = Duration::from_secs(4);
 /// have kept entries that the cluster has lost, and must not stop all others.
 const DOUBT_AFTER: Duration = Duration::from_secs(1);
 
-/// What this node's catalog lacks.
+/// The changes that this node's catalog lacks.
 #[derive(Debug, Default)]
 pub(crate) struct CatalogLag(Option<Lacking>);
 

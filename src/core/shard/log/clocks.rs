@@ -14,7 +14,7 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 /// How long a reading counts. Nodes of version 10 of the peer protocol send one every ten seconds.
 const READING_LIFE: Duration = Duration::from_secs(25);
 
-/// What this shard knows about the clocks of other nodes.
+/// The clocks of other nodes, as this shard has heard them.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     /// What each node's clock said last, and when that was by this node's steady clock.
@@ -80,6 +80,11 @@ impl Clocks {
         self.origins = self.readings.values().copied().map(origin).collect();
         self.origins.sort_unstable();
         self.others_needed = members.len() / 2;
+    }
+
+    /// Forgets all other clocks.
+    pub fn forget_all(&mut self) {
+        *self = Clocks { own: self.own, date: self.own.wallclock, ..Clocks::default() };
     }
 
     /// Whether the clock of another node was heard to agree with this reading of our own.

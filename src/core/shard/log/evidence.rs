@@ -33,7 +33,7 @@ struct End {
 /// The ends of all partitions, by group and slot.
 type Ends = BTreeMap<RaftGroupId, Vec<Option<End>>>;
 
-/// What a shard noted before it asked for a confirmation.
+/// The notes that a shard took before it asked for a confirmation.
 #[derive(Debug)]
 struct Noted {
     at: Time,

@@ -14,6 +14,10 @@ use hutong_protocol::model::ids::{ConnectionId, NodeId, ShardId, shard_of_group}
 use hutong_protocol::model::release::{PEER_PROTOCOL_OLDEST, Release};
 use hutong_protocol::model::time::Time;
 
+/// More than a jumbo frame holds. With a wrong MTU on the way, a link passes hellos and heartbeats,
+/// and stalls at the first record. The probe makes it stall at once, so that it never looks sound.
+static PROBE: [u8; 10_000] = [0; 10_000];
+
 /// The refusal if a dialed address belongs to another shard than expected.
 fn misplaced(hello: &Hello, place: Place) -> Option<Refusal> {
     let other = hello.node != place.node || hello.shard != place.shard;
@@ -197,6 +201,8 @@ impl<P> Peers<P> {
             NodeAddress { node: hello.node, host: at.host.clone(), port: at.port, directory }
         });
         self.plan(hello.node, now);
+        let is_probing = self.ask(place, Asked::Probe, &Request::Probe(&PROBE));
+        self.links.entry(connection).and_modify(|link| link.is_probing = is_probing);
         self.events.extend(self.absent.take(&hello.node).map(PeerEvent::Back));
         self.events.push(PeerEvent::Up {
             node: hello.node,

@@ -6,11 +6,12 @@ use crate::metadata::Layout;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::hello::VISITOR;
+use crate::shard::peers::hello::{Hello, VISITOR};
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
 use crate::shard::peers::news_wire::News;
-use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::relay::ANSWERED;
+use crate::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::Visit;
@@ -128,7 +129,8 @@ impl<P> Peers<P> {
                 Kind::Answer => {
                     let asked = link.outstanding.answered(frame.serial);
                     let asked = asked.map_err(|error| error.to_string())?;
-                    let taken = self.take_answer(connection, asked, frame.payload, now);
+                    let from = link.peer.map(|peer| peer.place.node);
+                    let taken = self.take_answer(connection, from, asked, frame.payload, now);
                     taken.map_err(|error| error.to_string())?;
                 }
             }
@@ -185,7 +187,8 @@ impl<P> Peers<P> {
     }
 
     /// Does what a request asks for, or makes an event of it for the shard.
-    fn handle(
+    #[inline(always)]
+    pub(super) fn handle(
         &mut self,
         from: NodeId,
         request: Request<'_>,
@@ -194,14 +197,11 @@ impl<P> Peers<P> {
         now: Time,
     ) -> Result<(), String> {
         let event = match request {
-            Request::Hello(hello) => {
-                let link = self.links.get(&reply.connection);
-                if link.is_some_and(|link| link.peer.is_some() || link.dialed.is_some()) {
-                    return Err("it says twice who it is".into());
-                }
-                self.on_hello(reply, hello, now);
-                return Ok(());
+            Request::Hello(hello) => return self.take_hello(hello, reply, now),
+            Request::Relay { route, request } => {
+                return self.on_relay(route, &bytes.slice_ref(request), reply, now);
             }
+            Request::Probe(_) => return Ok(()),
             Request::Refuse(refusal) => {
                 self.on_refusal(from, &refusal);
                 return Ok(());
@@ -254,15 +254,39 @@ impl<P> Peers<P> {
         Ok(())
     }
 
+    fn take_hello(&mut self, hello: Hello, reply: ReplyTo, now: Time) -> Result<(), String> {
+        let link = self.links.get(&reply.connection);
+        if link.is_some_and(|link| link.peer.is_some() || link.dialed.is_some()) {
+            return Err("it says twice who it is".into());
+        }
+        self.on_hello(reply, hello, now);
+        Ok(())
+    }
+
+    /// A request to this node will get no answer. Tells those who don't repeat it by themselves.
+    pub(super) fn on_unanswered(&mut self, from: NodeId, asked: Asked) {
+        match asked {
+            Asked::Propose { proposal } => {
+                self.events.push(PeerEvent::Proposed { proposal, version: None });
+            }
+            Asked::Settled { group, number } => {
+                let answer = SettledAnswer::Nothing;
+                self.events.push(PeerEvent::Settled { from, group, number, answer });
+            }
+            Asked::Detoured { to, asked } => self.on_unanswered(to, *asked),
+            Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
+            _ => {}
+        }
+    }
+
     fn take_answer(
         &mut self,
         connection: ConnectionId,
+        from: Option<NodeId>,
         asked: Asked,
         payload: &[u8],
         now: Time,
     ) -> Result<(), NotUnderstood> {
-        let link = self.links.get(&connection).expect("it was just looked at");
-        let from = link.peer.map(|peer| peer.place.node);
         match (asked, from) {
             (Asked::Raft { group }, Some(from)) => {
                 let (term, index) = wire::received(payload)?;
@@ -277,13 +301,11 @@ impl<P> Peers<P> {
                 self.on_hello_answer(connection, version, answer, now);
             }
             (Asked::Mark, Some(from)) => {
-                let marked = wire::marked(payload)?;
-                self.events.push(PeerEvent::Marked { from, marked });
+                self.events.push(PeerEvent::Marked { from, marked: wire::marked(payload)? });
             }
             (Asked::Where { group }, Some(from)) => {
                 let standing = Standing::decode(payload)?;
-                let unasked = false;
-                self.events.push(PeerEvent::Stands { from, group, standing, unasked });
+                self.events.push(PeerEvent::Stands { from, group, standing, unasked: false });
             }
             (Asked::CatalogEnd { round }, Some(from)) => {
                 let standing = Standing::decode(payload)?;
@@ -307,6 +329,22 @@ impl<P> Peers<P> {
                 let answer = SettledAnswer::decode(payload)?;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
+            (Asked::Held { group, at }, Some(from)) => {
+                let place = JournalPlace { group, at, previous_crc: None };
+                let entry = repair_wire::held(payload)?.map(Bytes::from);
+                self.events.extend(entry.map(|entry| PeerEvent::Given { from, place, entry }));
+            }
+            (Asked::Probe, _) => {
+                self.links.entry(connection).and_modify(|link| link.is_probing = false);
+            }
+            (Asked::Detoured { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
+                Some(answer) => self.take_answer(connection, Some(to), *asked, answer, now)?,
+                None => self.on_unanswered(to, *asked),
+            },
+            (Asked::Relayed { reply, is_last }, _) => self.answer(reply, |out| {
+                out.extend(is_last.then_some(ANSWERED));
+                out.extend(payload);
+            }),
             (Asked::Nothing, _) | (_, None) => {}
         }
         Ok(())

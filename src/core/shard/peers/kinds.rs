@@ -110,4 +110,6 @@ requests! {
     Clock    = 30, since 10, from Nodes, answer Empty;
     News     = 40, since 11, from Nodes, answer Empty;
     Catalog  = 41, since 11, from Nodes, answer Empty;
+    Relay    = 42, since 11, from Nodes, answer Full;
+    Probe    = 43, since 11, from Nodes, answer Empty;
 }

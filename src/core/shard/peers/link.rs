@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
 use hutong_protocol::limits::PEER_REQUESTS_MAX;
@@ -18,6 +19,9 @@ const SMALL_FRAME_BYTES: usize = 256;
 /// A connection is closed if the other side owes an answer and has sent nothing for this long. It
 /// is also closed if no further request has fitted for this long because an answer is missing.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// A link that has been silent for this long is taken to be down, though it is closed only later.
+const DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 /// What a request asked for. It is kept until the answer comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,22 @@ pub enum Asked {
     /// `proposal` identifies whoever waits for the result.
     Propose {
         proposal: u64,
+    },
+    /// The entry that follows position `at`, committed or not.
+    Held {
+        group: RaftGroupId,
+        at: Position,
+    },
+    Probe,
+    /// A request of this node, which the other side relays to the node `to`.
+    Detoured {
+        to: NodeId,
+        asked: Box<Asked>,
+    },
+    /// A request that this node relays. The other side `is_last` if the request is meant for it.
+    Relayed {
+        reply: ReplyTo,
+        is_last: bool,
     },
 }
 
@@ -99,6 +119,8 @@ pub struct Link<P> {
     /// Frames that have arrived but weren't handled yet.
     pub received: Vec<Bytes>,
     pub last_heard: Time,
+    /// Whether its probe has no answer yet.
+    pub is_probing: bool,
     /// When to close the connection, if its node was removed from the cluster.
     pub leaves_at: Option<Time>,
     /// Since when at least one answer has been missing.
@@ -128,6 +150,7 @@ impl<P> Link<P> {
             incoming: Incoming::default(),
             received: Vec::new(),
             last_heard: now,
+            is_probing: false,
             leaves_at: None,
             waits_since: None,
             full_since: None,
@@ -180,6 +203,11 @@ impl<P> Link<P> {
                  anew"
             )
         })
+    }
+
+    /// Whether it passes large packets, and something has come lately.
+    pub(crate) fn works(&self, now: Time) -> bool {
+        !self.is_probing && now.since(self.last_heard) < DOWN_AFTER
     }
 
     /// Whether the socket is so far behind that no further requests are sent for now.

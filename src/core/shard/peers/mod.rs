@@ -30,6 +30,7 @@
 //! - `trust`: the right that each request needs
 //! - `refusal`: why two nodes refuse to work together
 //! - `speaking`, `hearing`: the requests to other nodes, and the requests from them
+//! - `relay`: takes requests around failed links, by way of other nodes
 //! - `layouts`: notices that another node has a newer layout, and asks for it
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,7 +46,7 @@ use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::{Asked, Link, Peer, Place};
 use crate::shard::peers::refusal::Refused;
-use crate::shard::peers::settled_wire::SettledAnswer;
+use crate::shard::peers::relay::Detours;
 use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftGroupId};
@@ -66,6 +67,7 @@ pub mod link;
 pub mod news_wire;
 pub mod pulse;
 pub mod refusal;
+mod relay;
 pub mod repair_wire;
 pub mod settled_wire;
 pub mod snapshot_wire;
@@ -79,9 +81,6 @@ pub use hearing::PeerEvent;
 /// A node that was heard from within this time still runs. Silent nodes are made to answer more
 /// often than that.
 const ALIVE: Duration = Duration::from_millis(600);
-
-/// A link that has been silent for this long is taken to be down, though it is closed only later.
-const LINK_SILENCE: Duration = Duration::from_millis(1500);
 
 /// How long a removed node stays connected. It asks for news several times a second.
 const FAREWELL: Duration = Duration::from_secs(10);
@@ -116,6 +115,7 @@ pub struct Peers<P> {
     up: BTreeMap<Place, ConnectionId>,
     /// The nodes of which the log has said that they can't be reached.
     absent: BTreeSet<NodeId>,
+    detours: Detours,
     dials: Dials,
     missed: Missed,
     dialed: u64,
@@ -174,6 +174,7 @@ impl<P> Peers<P> {
             links: BTreeMap::new(),
             up: BTreeMap::new(),
             absent: BTreeSet::new(),
+            detours: Detours::default(),
             dials: Dials::default(),
             missed: Missed::default(),
             dialed: 0,
@@ -328,16 +329,9 @@ impl<P> Peers<P> {
         if let Some(place) = link.dialed {
             self.dials.lost(place, now);
         }
-        for (_, asked) in link.outstanding.give_up() {
-            match (asked, link.peer) {
-                (Asked::Propose { proposal }, _) => {
-                    self.events.push(PeerEvent::Proposed { proposal, version: None });
-                }
-                (Asked::Settled { group, number }, Some(peer)) => {
-                    let (from, answer) = (peer.place.node, SettledAnswer::Nothing);
-                    self.events.push(PeerEvent::Settled { from, group, number, answer });
-                }
-                _ => {}
+        if let Some(peer) = link.peer {
+            for (_, asked) in link.outstanding.give_up() {
+                self.on_unanswered(peer.place.node, asked);
             }
         }
         if let Some(Peer { place, .. }) = link.peer
@@ -435,7 +429,7 @@ impl<P> Peers<P> {
     pub(crate) fn hears(&self, node: NodeId, group: RaftGroupId, now: Time) -> bool {
         let connection = self.up.get(&self.place_of(node, group));
         let link = connection.and_then(|connection| self.links.get(connection));
-        link.is_some_and(|link| now.since(link.last_heard) < LINK_SILENCE)
+        link.is_some_and(|link| link.works(now))
     }
 
     /// Whether a node speaks a version of the protocol that has no news.

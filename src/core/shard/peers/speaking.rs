@@ -30,33 +30,44 @@ impl<P> Peers<P> {
     ) -> bool {
         // The message is written behind the rest of the request, without a copy.
         let request = Request::Raft { group, at_once, message: &[] };
-        let place = self.place_of(to, group);
-        self.ask_with(place, Asked::Raft { group }, &request, message, pages)
+        self.ask_member_with(to, group, Asked::Raft { group }, &request, message, pages)
     }
 
     /// Sends a command for the catalog to the leader of group 0. Returns whether it was sent.
     pub fn propose(&mut self, to: NodeId, proposal: u64, command: &[u8]) -> bool {
-        let place = Place { node: to, shard: ShardId(0) };
-        self.ask(place, Asked::Propose { proposal }, &Request::Propose { command })
+        self.ask_member(
+            to,
+            CATALOG_GROUP,
+            Asked::Propose { proposal },
+            &Request::Propose { command },
+        )
     }
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
     pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Where { group };
-        self.ask(self.place_of(to, group), Asked::Where { group }, &request)
+        self.ask_member(to, group, Asked::Where { group }, &request)
     }
 
     /// Asks a node for a journal entry. Returns whether the request was sent.
     pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
-        let to = self.place_of(to, group);
-        self.ask(to, Asked::Entry { group, at }, &Request::Journal(JournalQuestion::Entry(place)))
+        let request = Request::Journal(JournalQuestion::Entry(place));
+        self.ask_member(to, group, Asked::Entry { group, at }, &request)
+    }
+
+    /// Asks a node for the entry that it holds at a place, even if it doesn't know that this is
+    /// committed.
+    pub(crate) fn ask_held(&mut self, to: NodeId, place: JournalPlace) {
+        let JournalPlace { group, at, .. } = place;
+        let request = Request::Journal(JournalQuestion::Held(place));
+        self.ask_member(to, group, Asked::Held { group, at }, &request);
     }
 
     /// Asks the leader of a group for the group's members.
     pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Members { group };
-        self.ask(self.place_of(to, group), Asked::Members { group }, &request)
+        self.ask_member(to, group, Asked::Members { group }, &request)
     }
 
     /// Tells all connected nodes that this one leads a group.
@@ -90,7 +101,7 @@ impl<P> Peers<P> {
     /// Asks a node where its journal of group 0 ends. The answer comes with `round`.
     pub(crate) fn ask_catalog_end(&mut self, to: NodeId, round: u64) {
         let request = Request::Where { group: CATALOG_GROUP };
-        self.ask(self.place_of(to, CATALOG_GROUP), Asked::CatalogEnd { round }, &request);
+        self.ask_member(to, CATALOG_GROUP, Asked::CatalogEnd { round }, &request);
     }
 
     fn tell_all(&mut self, request: &Request<'_>) {
@@ -108,17 +119,17 @@ impl<P> Peers<P> {
     /// `is_full` or too slow.
     pub(crate) fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
         let request = Request::Unfit { group, is_full };
-        self.ask(self.place_of(to, group), Asked::Nothing, &request);
+        self.ask_member(to, group, Asked::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
     pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
-        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Transact { group, messages });
+        self.ask_member(to, group, Asked::Nothing, &Request::Transact { group, messages });
     }
 
     /// Sends a message about queues to the leader of a group.
     pub(crate) fn tell_queues(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Queues { group, message });
+        self.ask_member(to, group, Asked::Nothing, &Request::Queues { group, message });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
@@ -136,13 +147,13 @@ impl<P> Peers<P> {
         question: SettledQuestion,
     ) -> bool {
         let request = Request::Settled { group, question };
-        self.ask(self.place_of(to, group), Asked::Settled { group, number }, &request)
+        self.ask_member(to, group, Asked::Settled { group, number }, &request)
     }
 
     /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
     /// whether the offer was sent.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
-        self.ask(self.place_of(to, group), Asked::Where { group }, &Request::Offer { group, offer })
+        self.ask_member(to, group, Asked::Where { group }, &Request::Offer { group, offer })
     }
 
     /// Sends a part of a snapshot. The member answers with its standing once the part is on its
@@ -155,8 +166,7 @@ impl<P> Peers<P> {
         part: ResponseSlice<P>,
     ) -> bool {
         let request = Request::Part { group, head, bytes: &[] };
-        let place = self.place_of(to, group);
-        self.ask_with(place, Asked::Where { group }, &request, |_| {}, vec![part])
+        self.ask_member_with(to, group, Asked::Where { group }, &request, |_| {}, vec![part])
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
@@ -166,7 +176,7 @@ impl<P> Peers<P> {
         group: RaftGroupId,
         standing: Standing,
     ) -> bool {
-        self.ask(self.place_of(to, group), Asked::Nothing, &Request::Standing { group, standing })
+        self.ask_member(to, group, Asked::Nothing, &Request::Standing { group, standing })
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that nobody waits for is
@@ -184,6 +194,37 @@ impl<P> Peers<P> {
     pub(crate) fn send_held(&mut self) {
         let held = self.links.iter().filter(|(_, link)| link.answers_unsent() > 0);
         self.dirty.extend(held.map(|(connection, _)| *connection));
+    }
+
+    /// Sends a request to the shard of a node that runs a group, by a detour if the link is down.
+    fn ask_member(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        asked: Asked,
+        request: &Request<'_>,
+    ) -> bool {
+        self.ask_member_with(to, group, asked, request, |_| {}, Vec::new())
+    }
+
+    #[inline(always)]
+    fn ask_member_with(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        asked: Asked,
+        request: &Request<'_>,
+        rest: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<ResponseSlice<P>>,
+    ) -> bool {
+        if !self.detours.leads_to(to) {
+            return self.ask_with(self.place_of(to, group), asked, request, rest, pages);
+        }
+        let whole = |out: &mut Vec<u8>| {
+            request.encode(out);
+            rest(out);
+        };
+        self.ask_by_detour(to, group, asked, whole, pages)
     }
 
     /// Sends a request. Returns whether it was sent: the shard must be connected, have room for the

@@ -7,7 +7,7 @@
 use crate::metadata::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::news::CatalogMark;
-use crate::shard::peers::fields::{PeerFields, PeerReads, put_text};
+use crate::shard::peers::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::news_wire::{self, News};
@@ -95,6 +95,13 @@ pub enum Request<'a> {
     News(Box<News>),
     /// How far the sender's catalog is.
     Catalog(CatalogMark),
+    /// A request about a group, on its way around a failed link.
+    Relay {
+        route: Route,
+        request: &'a [u8],
+    },
+    /// Bytes without a meaning, which show that the link passes packets of full size.
+    Probe(&'a [u8]),
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
     Mark {
@@ -130,6 +137,28 @@ pub enum Request<'a> {
     },
 }
 
+/// The way of a relayed request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// On each node, the shard of this group handles the request.
+    pub group: RaftGroupId,
+    pub origin: NodeId,
+    /// The nodes that come after the receiver. The request is meant for the last of all.
+    pub onward: Vec<NodeId>,
+}
+
+impl Route {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.group.0.to_le_bytes());
+        out.extend(self.origin.0.to_le_bytes());
+        put_nodes(&self.onward, out);
+    }
+
+    fn decode(reader: &mut PeerFields<'_>) -> Result<Route, NotUnderstood> {
+        Ok(Route { group: reader.group()?, origin: NodeId(reader.u32()?), onward: nodes(reader)? })
+    }
+}
+
 /// Whether a frame looks like the first one of a node or a visitor.
 pub fn is_hello(frame: &[u8]) -> bool {
     // The magic bytes follow the serial of the first request, which is 0.
@@ -158,6 +187,8 @@ impl Request<'_> {
             Request::Clock(_) => RequestKind::Clock,
             Request::News(_) => RequestKind::News,
             Request::Catalog(_) => RequestKind::Catalog,
+            Request::Relay { .. } => RequestKind::Relay,
+            Request::Probe(_) => RequestKind::Probe,
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
@@ -191,7 +222,11 @@ impl Request<'_> {
                 out.extend(group.0.to_le_bytes());
                 out.extend(term.0.to_le_bytes());
             }
-            Request::Propose { command } => out.extend(*command),
+            Request::Propose { command: bytes } | Request::Probe(bytes) => out.extend(*bytes),
+            Request::Relay { route, request } => {
+                route.encode(out);
+                out.extend(*request);
+            }
             Request::Where { group } | Request::Members { group } | Request::Damaged { group } => {
                 out.extend(group.0.to_le_bytes())
             }
@@ -270,10 +305,10 @@ impl Request<'_> {
                 let (group, head) = (reader.group()?, PartHead::decode(&mut reader)?);
                 Request::Part { group, head, bytes: reader.rest }
             }
-            RequestKind::Standing => {
-                let group = reader.group()?;
-                Request::Standing { group, standing: Standing::decode(reader.rest)? }
-            }
+            RequestKind::Standing => Request::Standing {
+                group: reader.group()?,
+                standing: Standing::decode(reader.rest)?,
+            },
             RequestKind::Unfit => {
                 let group = reader.group()?;
                 // Release 0.1.0 ends here, and ignores the byte that others send.
@@ -283,6 +318,10 @@ impl Request<'_> {
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
             RequestKind::News => Request::News(Box::new(News::decode(&mut reader)?)),
             RequestKind::Catalog => Request::Catalog(news_wire::mark(&mut reader)?),
+            RequestKind::Relay => {
+                Request::Relay { route: Route::decode(&mut reader)?, request: reader.rest }
+            }
+            RequestKind::Probe => Request::Probe(rest),
             RequestKind::Mark => Request::Mark { level: FeatureLevel(reader.u16()?) },
             RequestKind::Entry => {
                 Request::Journal(JournalQuestion::Entry(last_place(&mut reader)?))
@@ -304,8 +343,7 @@ impl Request<'_> {
             }
             RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {
-                let node = NodeId(reader.u32()?);
-                let place = JournalPlace::decode(&mut reader)?;
+                let (node, place) = (NodeId(reader.u32()?), JournalPlace::decode(&mut reader)?);
                 Request::Give { node, place, entry: reader.rest }
             }
         })

@@ -1,10 +1,10 @@
-//! Takes entries from a node that waits at its own start for a repair (`at_start`). Such a node
-//! asks what is damaged here, and gives what it has of that. This helps if no running node has the
-//! entry.
+//! Takes entries of which no other node knows that they are committed. A node that waits at its own
+//! start for a repair (`at_start`) asks what is damaged here, and gives what it has of that. A node
+//! that has just started, or waits for a snapshot, is asked.
 //!
 //! The giver can't know what is committed. It may have an entry of an old leader that was replaced
-//! by another. So an entry is only taken if it has the checksum that the damaged entry's own header
-//! states, or the checksum that the next entry names.
+//! by another. So an entry is only taken if this node knows its term to be the right one, or if it
+//! has the checksum that the damaged entry's own header or the next entry names.
 
 use bytes::Bytes;
 
@@ -16,6 +16,7 @@ use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
+use crate::shard::replication::lineage::Verdict;
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -56,6 +57,15 @@ impl<P: Page> Repair<'_, P> {
         self.peers.answer(reply, |out| put_damaged(&places, out));
     }
 
+    /// A node is back. It may have what no other one had, so it is asked without a backoff.
+    pub(crate) fn ask_returned(&mut self, node: NodeId) {
+        for group in self.groups.iter() {
+            for place in self.repairs.damaged_everywhere(self.groups, group.log.id) {
+                self.peers.ask_held(node, place);
+            }
+        }
+    }
+
     /// A node gives what it has behind such a place. It need not be the right entry.
     pub fn take_given(&mut self, from: NodeId, place: JournalPlace, entry: Bytes) {
         let JournalPlace { group, at, .. } = place;
@@ -63,12 +73,14 @@ impl<P: Page> Repair<'_, P> {
         let Some(damage) = self.repairs.places.get(&(group, at)) else { return };
         let State::Hopeless { until } = damage.state else { return };
         if self.repairs.under_way().get(&group).is_some_and(|out| *out >= REPAIRS_IN_FLIGHT_MAX) {
-            // The node gives it again in a second.
+            // It is given again, or asked for in the next round.
             return;
         }
         if let Ok(head) = check(own, at, damage.previous_crc, &entry) {
             let position = head.header.position;
-            let came = Came { position, bytes: entry, node: from, unproven: Some(until) };
+            let is_known = own.judge().verdict(&head, &entry, position) == Verdict::Genuine;
+            let came =
+                Came { position, bytes: entry, node: from, unproven: (!is_known).then_some(until) };
             self.compare(group, at, came);
         }
     }

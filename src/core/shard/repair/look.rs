@@ -64,7 +64,7 @@ impl Look {
 
     /// The end of what may be read in the segment of the current read.
     fn until<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Position {
-        journal.readable_until(self.reading).min(limit)
+        journal.segment_end(self.reading).min(limit)
     }
 
     /// Like `on_read`, and takes a stale entry for a damaged one.

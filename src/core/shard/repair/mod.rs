@@ -8,7 +8,7 @@
 //! - `unreadable`: finds out which entry is lost when a read has failed
 //! - `trace`: proves old entries by those behind them, and finds the stale ones among them
 //! - `replace`: asks other nodes for a damaged entry, and writes it again
-//! - `given`: accepts an entry from a node that is still starting
+//! - `given`: accepts an entry from a node that doesn't know whether it is committed
 //! - `questions`: answers questions of other nodes and tools about the journals of this shard
 //! - `look`: reads entries from disk for all of these
 //! - `at_start`: repairs the entries without which a node can't start

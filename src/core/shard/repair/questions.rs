@@ -29,7 +29,7 @@ impl Wanted {
     /// The end of the entries that an answer may contain.
     pub(super) fn limit<P: Page>(self, group: &RaftGroup<P>) -> Position {
         match self {
-            Wanted::Held => group.log.journal.flush_position(),
+            Wanted::Held => group.held_end(),
             Wanted::Led(term) if leads_since(group, term) => group.log.journal.flush_position(),
             Wanted::Entry | Wanted::Led(_) | Wanted::Sums => limit(group),
         }

@@ -274,18 +274,19 @@ impl<P: Page> Repair<'_, P> {
             return false;
         }
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return false };
-        let nodes: Vec<NodeId> = self.peers.nodes_up().collect();
-        for node in nodes {
+        let place = JournalPlace { group, at, previous_crc: damage.previous_crc };
+        for node in self.peers.nodes_reached() {
             if damage.asked.contains(&node) {
                 continue;
             }
             damage.asked.push(node);
-            let place = JournalPlace { group, at, previous_crc: damage.previous_crc };
             if self.peers.ask_entry(node, place) {
                 damage.state = State::Asked { node, until: now + PATIENCE };
                 return true;
             }
         }
+        // A node may have the entry, and not know that it is committed (`given`).
+        damage.asked.iter().for_each(|node| self.peers.ask_held(*node, place));
         let is_first = damage.rounds == 0;
         if !damage.asked.is_empty() && damage.previous_crc.is_some() && own.minds_others() {
             // No node has an entry that follows a stale one.

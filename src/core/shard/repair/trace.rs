@@ -217,7 +217,8 @@ impl<P: Page> Repair<'_, P> {
         let Stage::Asking(search) = &mut trace.stage else { return };
         while !search.among.is_empty() {
             let (place, entry) = trace.suspects[search.suspect];
-            let next = self.peers.nodes_up().find(|node| !search.asked.contains(node));
+            let next =
+                self.peers.nodes_reached().into_iter().find(|node| !search.asked.contains(node));
             if let Some(node) = next {
                 search.asked.push(node);
                 search.until = now + PATIENCE;

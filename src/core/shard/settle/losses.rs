@@ -27,7 +27,10 @@ pub(super) struct Holes(Vec<(Range<Position>, u32)>);
 impl<P: Page> Settle<'_, P> {
     /// The holes that the next pass may go around. `None` if another member may fill them.
     pub(super) fn lasting_holes(&self) -> Option<Vec<Range<Position>>> {
-        let lasting = self.plan.passes.holes.0.iter().filter(|(_, count)| *count >= SIGHTINGS);
+        // An operator who holds retention wants nothing deleted, and may yet mend the segment.
+        let may_give_up = self.evidence.is_some() && !self.catalog.broker_config().holds_retention;
+        let holes = self.plan.passes.holes.0.iter();
+        let lasting = holes.filter(|(_, count)| may_give_up && *count >= SIGHTINGS);
         self.other_members().is_empty().then(|| lasting.map(|(hole, _)| hole.clone()).collect())
     }
 

@@ -102,8 +102,11 @@ impl<P: Page> Shard<P> {
         self.upgrade().follow_level(level);
         self.holding().follow(&layout, now.time);
         if self.gate.is_alone() {
+            // From now on its own clock is evidence, and a removed node's must not correct it.
+            self.clocks.forget_all();
             // No news will come that could end what the last news has begun.
             self.follow_overview(Default::default(), now.time);
+            self.peers.plan_detours(&self.cluster.overview, now.time);
         }
     }
 
@@ -268,7 +271,7 @@ impl<P: Page> Holding<'_, P> {
             if wanted.is_empty() || group.log.changes_members() {
                 continue;
             }
-            let has_all = |node| peers.is_up(node) && group.log.replica.has_all(node);
+            let has_all = |node| peers.reaches(node) && group.log.replica.has_all(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
                 // Without the voter that goes, the rest might have no majority to fill the other.
                 let is_empty =

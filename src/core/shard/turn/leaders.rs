@@ -8,8 +8,8 @@
 //! without it, as long as a majority of them has room. So does a node whose disk is much slower
 //! than theirs, or whose catalog is out of date.
 //!
-//! While links are down, a group goes to the replica that reaches the most nodes. So with one
-//! failed link, all nodes still get the catalog, and all replicas their records.
+//! While links are down, a group goes to the replica that reaches the most nodes. So few
+//! records need a detour (`peers/relay`).
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -168,7 +168,7 @@ impl<P: Page> Balance<'_, P> {
                     group.log.replica.voters().iter().filter(|it| **it != group.log.replica.node());
                 others.for_each(|node| peers.tell_unfit(*node, group.log.id, true));
             }
-            group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.is_up(node));
+            group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.reaches(node));
         }
     }
 
@@ -208,7 +208,16 @@ impl<P: Page> Balance<'_, P> {
                 let is_up = |node: &NodeId| peers.is_up(*node);
                 let able =
                     others.into_iter().filter(is_up).filter(|it| group.log.replica.has_all(*it));
-                let best = able.min_by_key(|it| !group.fitness.is_fit(*it, now));
+                let overview = &self.cluster.overview;
+                let best = able.min_by_key(|node| {
+                    let is_fit =
+                        group.fitness.is_fit(*node, now) && !overview.out_of_date.contains(node);
+                    (
+                        !peers.hears(*node, group.log.id, now),
+                        !is_fit,
+                        overview.unreached_by(*node).len(),
+                    )
+                });
                 match best {
                     Some(node) if !group.log.replica.is_transferring() => {
                         group.log.replica.transfer(node)

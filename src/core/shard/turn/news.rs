@@ -39,6 +39,9 @@ impl<P: Page> Shard<P> {
             if self.config.shard == CATALOG_SHARD {
                 self.send_news(catalog, now);
             }
+            for node in self.peers.plan_detours(&self.cluster.overview, now) {
+                self.groups.iter_mut().for_each(|group| group.unreachable(node));
+            }
         }
     }
 

@@ -309,6 +309,7 @@ impl<P: Page> Shard<P> {
         // The node must have this before any answer that confirms its catalog.
         self.peers.tell_clock(self.clocks.own.wallclock);
         self.hurry_news();
+        self.repair().ask_returned(id);
     }
 
     fn on_node_down(&mut self, id: NodeId, now: Now) {

@@ -52,8 +52,9 @@ impl<P: Page> Shard<P> {
         if !self.transacting(now).enrol_records(attempt) {
             return;
         }
+        let dated = self.clocks.for_dates(now);
         let mut produce = Produce { refusals: resumed.unwrap_or_default(), ..self.produce() };
-        if let Err(why) = produce.on_enrolled(now, ticket.id, ticket.header, frame) {
+        if let Err(why) = produce.on_enrolled(dated, ticket.id, ticket.header, frame) {
             self.refuse(now, ticket.id, why);
         }
     }

@@ -91,6 +91,10 @@ pub struct Cluster {
     links: Vec<[(usize, ConnectionId); 2]>,
     /// The pairs of nodes that can't connect.
     failed_links: Vec<[usize; 2]>,
+    /// A sender and a receiver between which only small packets arrive, as with a wrong MTU.
+    pub narrow_link: Option<[usize; 2]>,
+    /// The sender's connections that hang behind a large one.
+    stalled: Vec<ConnectionId>,
     now: u64,
     /// The data that was sent, by sender and receiver.
     sent: BTreeMap<(usize, usize), Sent>,

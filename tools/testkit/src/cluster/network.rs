@@ -205,6 +205,11 @@ impl Cluster {
             socket.answers.extend(std::iter::from_fn(|| next_frame(&mut frames)));
             assert!(frames.is_empty(), "responses are whole");
         } else if let Some((to, there)) = self.other_end(node, connection) {
+            if self.narrow_link == Some([node, to])
+                && (frames.len() > 1400 || self.stalled.contains(&connection))
+            {
+                return self.stalled.push(connection);
+            }
             let sent = self.sent.entry((node, to)).or_default();
             *sent = Sent { bytes: sent.bytes + frames.len() as u64, writes: sent.writes + 1 };
             self.tell(to, Input::Frames { connection: there, frames });

@@ -9,7 +9,7 @@ use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
-use crate::shard::peers::wire::{Reach, Request};
+use crate::shard::peers::wire::{Reach, Request, Route};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
@@ -30,6 +30,7 @@ type Example = (Request<'static>, &'static str);
 fn about_nodes() -> Vec<Example> {
     let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
     let mark = CatalogMark { version: 5, access_version: 0xab };
+    let route = Route { group: GROUP, origin: NodeId(3), onward: vec![NodeId(1)] };
     let news = News {
         node: NodeId(3),
         age_ms: 7,
@@ -48,6 +49,8 @@ fn about_nodes() -> Vec<Example> {
              0100 06000000 0900000000000000 0100 03000000 0200 0100 61 01 0000 0100 62 0900",
         ),
         (Request::Catalog(mark), "29 0500000000000000 ab00000000000000"),
+        (Request::Relay { route, request: &[3] }, "2a 06000000 03000000 0100 01000000 03"),
+        (Request::Probe(&[0; 2]), "2b 0000"),
         (Request::Propose { command: b"cmd" }, "03 636d64"),
         (Request::Refuse(Refusal { speaks: 7, ..refusal.clone() }), "06 0200 6e6f 01"),
         (Request::Refuse(Refusal { speaks: 8, ..refusal }), "06 0200 6e6f 01 0800"),

@@ -20,9 +20,10 @@
 //! it lacks (`settle/pull`) before it writes the checkpoint.
 //!
 //! `turn/snapshots` is what a shard does for both. `relief` begins a transfer to a member that is
-//! stuck on a full disk.
+//! stuck on a full disk. `proofread` keeps a member from giving up an entry's last intact copy.
 
 pub mod fill;
+mod proofread;
 mod relief;
 pub mod send;
 pub mod transfers;

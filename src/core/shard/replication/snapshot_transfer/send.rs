@@ -49,7 +49,8 @@ impl<P: Page> RaftGroup<P> {
         if self.snapshots.members.is_empty() {
             return Vec::new();
         }
-        let mut work = self.snapshots.offer(now);
+        let mut work = Vec::from_iter(self.proofread(now));
+        work.extend(self.snapshots.offer(now));
         // This also happens before the leader serves, since it may have no majority without this
         // member.
         let applied = self.log.applied();
@@ -165,7 +166,8 @@ impl<P: Page> RaftGroup<P> {
     /// known, no later than the last entry here.
     pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
         let own = self.reach().last;
-        let last = Chain { index: given_up.unwrap_or(own.index), ..own };
+        // A member that knows what it has given up has no entries left to lose.
+        let last = given_up.map_or(own, |index| Chain { index, end: Position(0), ..own });
         let reach = Reach { last, applied: Chain::default() };
         let known = self.snapshots.members.get_mut(&from);
         if let Some(wanting) = known.filter(|it| matches!(it.stage, Stage::Wanting(_))) {
@@ -187,13 +189,13 @@ impl<P: Page> RaftGroup<P> {
     /// a later leader, and can't tell. So the snapshot must reach to an entry that is appended from
     /// now on. Its commit without the member proves that no later leader exists.
     fn want_confirmed(&mut self, from: NodeId, now: Time) {
-        let last = self.reach().last.index;
+        let Chain { index: last, end, .. } = self.reach().last;
         let waits = |it: &&Sending| matches!(it.stage, Stage::Wanting(_));
         let known = self.snapshots.members.get(&from).filter(waits).and_then(|it| it.proof);
         let proof = known.unwrap_or(LogIndex(last.0 + 1));
         self.want_anew(from, Some(proof), now);
-        if let Some(wanting) = self.snapshots.members.get_mut(&from) {
-            wanting.proof = Some(proof);
+        if let Some(wanting) = self.snapshots.members.get_mut(&from).filter(|_| known.is_none()) {
+            (wanting.proof, wanting.holds_until) = (Some(proof), end);
         }
         if last < proof && self.log.is_serving() && !self.log.changes_members() {
             // The same members once more: nodes of every release apply that as no change.
@@ -297,10 +299,12 @@ impl<P: Page> RaftGroup<P> {
         let mut members = self.snapshots.members.iter();
         let found = members
             .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
-        let Some((&node, _)) = found else { return Vec::new() };
-        let mut work: Vec<_> = self.snapshot_part(node, page, now).into_iter().collect();
-        work.extend(self.send_snapshots(now));
-        work
+        let first = match found {
+            Some((&node, _)) => self.snapshot_part(node, page, now),
+            None if self.log.replica.is_leader() => self.on_proofread(read, page.as_ref(), now),
+            None => return Vec::new(),
+        };
+        first.into_iter().chain(self.send_snapshots(now)).collect()
     }
 
     fn snapshot_part(
@@ -357,6 +361,9 @@ impl<P: Page> RaftGroup<P> {
 
     /// The damage was repaired, so the transfers that met it go on.
     pub(crate) fn snapshots_repaired(&mut self) {
+        if let Some(proofread) = &mut self.snapshots.proofread {
+            proofread.not_before = Time(0);
+        }
         for sending in self.snapshots.members.values_mut() {
             if matches!(sending.stage, Stage::Damaged(_)) {
                 let at = next_place(&self.log.journal, sending);

@@ -14,6 +14,7 @@ use crate::shard::peers::wire::Reach;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::Feed;
 use crate::shard::replication::snapshot_transfer::helps;
+use crate::shard::replication::snapshot_transfer::proofread::Proofread;
 use crate::shard::replication::snapshot_transfer::relief::FullMember;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
@@ -30,7 +31,7 @@ const STANDSTILL_MAX: Duration = Duration::from_secs(10);
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long to wait before reading damaged entries again, and reporting them again.
-const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
 
 /// The snapshots that this leader is sending.
 #[derive(Debug, Default)]
@@ -39,6 +40,7 @@ pub struct Snapshots {
     pub(super) full: BTreeMap<NodeId, FullMember>,
     /// The last checkpoint that was taken for a snapshot.
     pub(super) kept: Option<Kept>,
+    pub(super) proofread: Option<Proofread>,
     /// No other checkpoint is taken for a snapshot before this time.
     next_checkpoint: Option<Time>,
     /// The term in which this node leads. What members said in an earlier one no longer counts.
@@ -91,6 +93,10 @@ pub(super) struct Sending {
     pub(super) is_told: bool,
     /// The entry that must be committed first, if the member has lost its vote.
     pub(super) proof: Option<LogIndex>,
+    /// The end of the journal that the member may still have, and would give up for an offer.
+    pub(super) holds_until: Position,
+    /// Whether this node has yet to find its own copy of those entries intact.
+    pub(super) waits_for_reads: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +132,8 @@ impl Sending {
             settled_bytes: 0,
             is_told: false,
             proof: None,
+            holds_until: Position(0),
+            waits_for_reads: false,
         }
     }
 
@@ -140,6 +148,11 @@ impl Sending {
         } else {
             Stage::Fed(Feed::new(at))
         };
+    }
+
+    /// Whether the member can be offered a snapshot up to this entry now.
+    fn is_helped_by(&self, until: &Chain) -> bool {
+        matches!(self.stage, Stage::Wanting(reach) if helps(until, &reach)) && !self.waits_for_reads
     }
 
     fn is_over(&self, now: Time) -> bool {
@@ -160,7 +173,7 @@ impl Snapshots {
     pub fn clear(&mut self) {
         self.members.clear();
         self.full.clear();
-        self.kept = None;
+        (self.kept, self.proofread) = (None, None);
     }
 
     /// This node leads in this term. Returns whether the term is new.
@@ -186,7 +199,8 @@ impl Snapshots {
             None => {
                 let (start, until, term) = (Position(0), Chain::default(), self.term);
                 let nothing = Offer { start, until, checkpoint_bytes: 0, term };
-                self.members.insert(node, Sending::new(stage, nothing, None, now));
+                let sending = Sending::new(stage, nothing, None, now);
+                self.members.insert(node, Sending { holds_until: reach.last.end, ..sending });
             }
         }
     }
@@ -199,8 +213,7 @@ impl Snapshots {
     /// Whether to take a checkpoint of the applied entries now. That is so if a member waits for a
     /// snapshot, and this one would help it.
     pub(super) fn wants_checkpoint(&mut self, applied: &Chain, now: Time) -> bool {
-        let is_helped = |stage| matches!(stage, Stage::Wanting(reach) if helps(applied, &reach));
-        let wanting = self.members.values().any(|it| is_helped(it.stage));
+        let wanting = self.members.values().any(|sending| sending.is_helped_by(applied));
         if !wanting || self.next_checkpoint.is_some_and(|next| now < next) {
             return false;
         }
@@ -211,7 +224,8 @@ impl Snapshots {
     /// A checkpoint was taken, which needs the journal from `start` on. It is kept if a member
     /// waits for one.
     pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
-        if self.members.values().any(|it| matches!(it.stage, Stage::Wanting(_))) {
+        let wants = |it: &Sending| matches!(it.stage, Stage::Wanting(_)) && !it.waits_for_reads;
+        if self.members.values().any(wants) {
             let (start, checkpoint_bytes, term) = (start(), checkpoint.len() as u64, self.term);
             let offer = Offer { start, until, checkpoint_bytes, term };
             self.kept = Some(Kept { offer, checkpoint: checkpoint.clone() });
@@ -244,6 +258,7 @@ impl Snapshots {
             group.has(*node) && !sending.is_over(now) && needed >= journal.start()
         });
         self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
+        self.proofread.take_if(|_| self.members.is_empty());
     }
 
     pub(super) fn watch_disk(&mut self, is_full: bool, now: Time) {
@@ -283,10 +298,12 @@ impl Snapshots {
         self.members.get(&node).is_some_and(|it| matches!(it.stage, Stage::Wanting(_)))
     }
 
-    /// Whether this member is receiving a snapshot from here.
+    /// Whether this member is receiving a snapshot from here, or only waits for this node's disk.
     pub(super) fn is_filling(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
-        member.is_some_and(|it| !matches!(it.stage, Stage::Wanting(_) | Stage::Done))
+        member.is_some_and(|it| {
+            it.waits_for_reads || !matches!(it.stage, Stage::Wanting(_) | Stage::Done)
+        })
     }
 
     /// Offers the kept checkpoint to the members that it helps.
@@ -294,8 +311,7 @@ impl Snapshots {
         let mut work = Vec::new();
         let Some(Kept { offer, checkpoint }) = self.kept.clone() else { return work };
         for (node, sending) in &mut self.members {
-            let Stage::Wanting(reach) = sending.stage else { continue };
-            if !helps(&offer.until, &reach) {
+            if !sending.is_helped_by(&offer.until) {
                 continue;
             }
             let next = Sending::new(Stage::Offered(now), offer, Some(checkpoint.clone()), now);

@@ -98,6 +98,7 @@ impl<P: Page> Settle<'_, P> {
         prune(&mut freeing.marks, &log.partitions);
         let has_flaws = log.settled.manifest.files().values().any(|file| !file.flaws.is_empty());
         for partition in log.partitions.within(slots) {
+            let confirmed = evidence.end(log, partition);
             let (key, manifest) = (partition.key, &mut log.settled.manifest);
             let Some(end) = log.settled.packed.saved.ends.get(&key) else { continue };
             if has_flaws {
@@ -132,7 +133,8 @@ impl<P: Page> Settle<'_, P> {
                 let added_at = if block.next <= mark.next { mark.added_at.0 } else { i64::MAX };
                 let is_due = local.drops(behind, block.max_timestamp.min(added_at)) == Some(true);
                 let must_go = is_full || (is_short && block.file < freeing.first_file);
-                block.next <= end.next && (must_go || (is_due && block.next.0 <= unfinished))
+                block.next <= end.next
+                    && (must_go || (is_due && block.next.0 <= unfinished.min(confirmed.0)))
             });
             if let Some(until) = freed.last().map(|block| block.next) {
                 manifest.forget(key, Offset(0)..until);

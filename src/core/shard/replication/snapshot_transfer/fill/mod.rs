@@ -194,6 +194,16 @@ impl<P: Page> RaftGroup<P> {
         self.filling = Some(Box::default());
     }
 
+    /// The end of the entries that this disk may have. Segments that no longer count here may have
+    /// the last intact copy of an entry, so others can ask for it until a snapshot is offered.
+    pub(crate) fn held_end(&self) -> Position {
+        let waiting = self.filling.as_ref().filter(|filling| filling.stage == Stage::Waiting);
+        match waiting.and_then(|filling| filling.leftovers.last()) {
+            Some(last) => Position((last.0 + 1) * self.log.journal.segment_bytes()),
+            None => self.log.journal.flush_position(),
+        }
+    }
+
     /// The checkpoint of the snapshot that is arriving, once it is complete.
     pub fn snapshot(&self) -> Option<&Checkpoint> {
         self.filling.as_ref()?.decoded.as_ref()

@@ -1,0 +1,126 @@
+//! Takes requests about a group around failed links, by way of other nodes.
+//!
+//! Raft needs a link from the leader to each member, and among four nodes or more there may be no
+//! node that has them all. So a shard that has lost its link to a running node wraps its requests,
+//! and names the nodes that must pass them on. Each answer returns the same way.
+//!
+//! A relayed request may be lost, or overtake one that hangs in the failed link. Both can also
+//! happen when a leader changes, so the senders cope with that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::shard::boundary::news::Overview;
+use crate::shard::boundary::output::ResponseSlice;
+use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::peers::Peers;
+use crate::shard::peers::kinds::{Answer, RequestKind};
+use crate::shard::peers::link::Asked;
+use crate::shard::peers::wire::{NotUnderstood, Request, Route};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::time::Time;
+
+/// A link is missing for less time than this when the other node has just started or died.
+const DETOUR_AFTER: Duration = Duration::from_secs(2);
+
+/// Comes before an answer that a node passes back. Without it, the request or its answer is lost.
+pub(super) const ANSWERED: u8 = 1;
+
+/// The running nodes to which this shard has no link.
+#[derive(Debug, Default)]
+pub(super) struct Detours {
+    missed_since: BTreeMap<NodeId, Time>,
+    /// The way to each of them: a neighbour first, and the node itself last.
+    ways: BTreeMap<NodeId, Vec<NodeId>>,
+}
+
+impl Detours {
+    #[inline(always)]
+    pub fn leads_to(&self, node: NodeId) -> bool {
+        self.ways.contains_key(&node)
+    }
+}
+
+impl<P> Peers<P> {
+    /// Chooses the detours anew. Returns the nodes whose ways have changed, so that requests to
+    /// them may be lost.
+    pub(crate) fn plan_detours(&mut self, overview: &Overview, now: Time) -> BTreeSet<NodeId> {
+        let working = self.up.iter().filter(|(_, link)| self.links[*link].works(now));
+        let neighbours = BTreeSet::from_iter(working.map(|(place, _)| place.node));
+        let before = std::mem::take(&mut self.detours);
+        let Detours { missed_since, ways } = &mut self.detours;
+        for &node in overview.running.difference(&neighbours) {
+            let since = before.missed_since.get(&node).copied().unwrap_or(now);
+            missed_since.insert(node, since);
+            if now.since(since) >= DETOUR_AFTER {
+                ways.extend(overview.way(&neighbours, node).map(|way| (node, way)));
+            }
+        }
+        let nodes = before.ways.keys().chain(ways.keys()).copied();
+        nodes.filter(|node| before.ways.get(node) != ways.get(node)).collect()
+    }
+
+    /// Whether requests about groups can be sent to a node, directly or by a detour.
+    pub(crate) fn reaches(&self, node: NodeId) -> bool {
+        self.is_up(node) || self.detours.leads_to(node)
+    }
+
+    /// All such nodes.
+    pub(crate) fn nodes_reached(&self) -> BTreeSet<NodeId> {
+        self.nodes_up().chain(self.detours.ways.keys().copied()).collect()
+    }
+
+    /// Sends a request by the detour to a node. Returns whether it has left.
+    #[cold]
+    pub(super) fn ask_by_detour(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        asked: Asked,
+        request: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<ResponseSlice<P>>,
+    ) -> bool {
+        let way = &self.detours.ways[&to];
+        let route = Route { group, origin: self.hello.node, onward: way[1..].to_vec() };
+        let (place, asked) = (self.place_of(way[0], group), Box::new(asked));
+        let wrapper = Request::Relay { route, request: &[] };
+        self.ask_with(place, Asked::Detoured { to, asked }, &wrapper, request, pages)
+    }
+
+    /// Passes a relayed request on, or handles it if it is meant for this node.
+    #[cold]
+    pub(super) fn on_relay(
+        &mut self,
+        mut route: Route,
+        request: &Bytes,
+        reply: ReplyTo,
+        now: Time,
+    ) -> Result<(), String> {
+        if route.onward.is_empty() {
+            let unwrapped = Request::decode(request).map_err(|error| error.to_string())?;
+            let kind = unwrapped.kind().filter(|kind| may_be_relayed(*kind));
+            if kind.ok_or_else(|| NotUnderstood.to_string())?.answer() == Answer::Empty {
+                self.answer(reply, |_| {});
+            }
+            return self.handle(route.origin, unwrapped, reply, request, now);
+        }
+        let (next, group) = (route.onward.remove(0), route.group);
+        let asked = Asked::Relayed { reply, is_last: route.onward.is_empty() };
+        let (wrapper, pages) =
+            (Request::Relay { route, request: &[] }, vec![ResponseSlice::Bytes(request.clone())]);
+        // A request that hangs in a silent link would hold up the sound one by which it has come.
+        if !self.hears(next, group, now)
+            || !self.ask_with(self.place_of(next, group), asked, &wrapper, |_| {}, pages)
+        {
+            self.answer(reply, |_| {});
+        }
+        Ok(())
+    }
+}
+
+/// Some requests are about the connection on which they come.
+fn may_be_relayed(kind: RequestKind) -> bool {
+    !matches!(kind, RequestKind::Relay | RequestKind::Refuse | RequestKind::Epoch)
+}

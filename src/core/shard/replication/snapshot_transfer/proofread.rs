@@ -1,0 +1,89 @@
+//! The leader reads the entries that a member would give up for a snapshot, before it offers one.
+//!
+//! The member may have the last intact copy of an entry that is damaged here. It keeps its journal
+//! until the offer, so the damage can still be repaired from there. A member that has merely fallen
+//! behind has none of the snapshot's entries, and nothing is read for it.
+
+use crate::journal::page::Page;
+use crate::shard::log::retention;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::feed::{Fed, Feed};
+use crate::shard::replication::lineage::Judge;
+use crate::shard::replication::snapshot_transfer::transfers::{DAMAGE_PAUSE, Snapshots};
+use hutong_protocol::model::ids::{ReadFor, ReadId};
+use hutong_protocol::model::position::{Chain, Position};
+use hutong_protocol::model::time::Time;
+
+/// How far the leader has found its journal intact.
+#[derive(Debug)]
+pub(super) struct Proofread {
+    feed: Feed,
+    last: Option<Chain>,
+    /// Where the next entry should lie.
+    at: Position,
+    /// The entry there is damaged, and is read again at this time, or after a repair.
+    pub not_before: Time,
+}
+
+impl<P: Page> RaftGroup<P> {
+    /// Notes which members may get an offer, and reads on for the others.
+    pub(super) fn proofread(&mut self, now: Time) -> Option<CatchUpWork<P>> {
+        let (log, Snapshots { members, proofread, next_read, .. }) =
+            (&self.log, &mut self.snapshots);
+        let mut at = log.journal.start();
+        if members.values().any(|sending| sending.holds_until > at) {
+            let start = retention::start_after(log, log.applied().end);
+            proofread.take_if(|proofread| proofread.at < start);
+            at = proofread.as_ref().map_or(start, |proofread| proofread.at);
+        } else {
+            *proofread = None;
+        }
+        let limit = log.applied().end.min(log.journal.flush_position());
+        for sending in members.values_mut() {
+            sending.waits_for_reads = at < sending.holds_until.min(limit);
+        }
+        if !members.values().any(|sending| sending.waits_for_reads) {
+            return None;
+        }
+        let first = Proofread { feed: Feed::new(at), last: None, at, not_before: now };
+        let Proofread { feed, not_before, .. } = proofread.get_or_insert(first);
+        if feed.reading().is_some() || now < *not_before {
+            return None;
+        }
+        *next_read += 1;
+        let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
+        let (segment, at, bytes) = feed.read(&log.journal, read);
+        Some(CatchUpWork::Read { read, segment, at, bytes })
+    }
+
+    /// A read is done, which may be such a one. Returns the damage that it has found.
+    pub(super) fn on_proofread(
+        &mut self,
+        read: ReadId,
+        page: Option<&P>,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
+        let (log, proofread) = (&self.log, self.snapshots.proofread.as_mut()?);
+        if proofread.feed.reading() != Some(read) || proofread.at < log.journal.start() {
+            return None;
+        }
+        let limit = log.applied().end.min(log.journal.flush_position());
+        let (judge, at) = (Judge { log, traced: &self.lineage }, proofread.at);
+        let found = match proofread.feed.on_read(&judge, page, proofread.last, limit) {
+            Fed::Entries { last, .. } => {
+                (proofread.last, proofread.at) = (Some(last), log.journal.entry_start(last.end));
+                return None;
+            }
+            Fed::Again => return None,
+            Fed::Unproven(place) => CatchUpWork::Unproven(place),
+            Fed::Missing { .. } | Fed::Differs => {
+                CatchUpWork::Damaged { at, previous_crc: proofread.last.map(|last| last.crc) }
+            }
+        };
+        (proofread.feed, proofread.not_before) = (Feed::new(at), now + DAMAGE_PAUSE);
+        // A kept checkpoint would keep the damaged segment from being settled and trimmed.
+        self.snapshots.kept = None;
+        Some(found)
+    }
+}
