@@ -104,7 +104,7 @@ lasting := --lasting links,clocks,sectors,writes
 $(call seeds,lasting-1-node,2,--nodes 1 $(lasting))
 $(call seeds,lasting-3-nodes,3,$(lasting))
 $(call seeds,lasting-secured,1,$(lasting),1000000)
-$(call seeds,lasting-5-nodes,1,--nodes 5 --lasting one-link)
+$(call seeds,lasting-5-nodes,1,--nodes 5 --lasting links)
 
 # --- Bounds on time, and the broker's real timeouts. A step named quiet-… has the machine to itself.
 $(call step,quiet-bystanders,$(both),$(process) amplifiers:: bad_batches:: bad_bytes:: crowds:: beside_a_hog::)

@@ -106,6 +106,13 @@ impl Checker<'_> {
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
 
+    /// Whether some node has written a file without this record, which was checked then.
+    pub fn was_compacted(&self, key: PartitionKey, record: &Record) -> bool {
+        let mut by_node =
+            (0..self.hosts.len()).filter_map(|node| self.checks.compaction.gone.get(&(node, key)));
+        by_node.any(|gone| gone.contains_key(&record.offset))
+    }
+
     /// The true time.
     pub fn wallclock_ms(&self) -> i64 {
         true_wallclock(self.now)

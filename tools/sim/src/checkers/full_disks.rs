@@ -8,7 +8,7 @@ use crate::base::SECOND;
 use crate::checkers::Checker;
 use crate::checkers::liveness::PATIENCE;
 use crate::machine::{Replica, replicas};
-use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId};
+use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// A dense file may be a little larger than the segment whose records it takes.
@@ -48,23 +48,17 @@ impl Checker<'_> {
     }
 
     /// A file of a leader in which `retention.ms` has ended all records.
-    fn expired_file(&self, group: &Replica) -> Option<DenseId> {
+    pub(super) fn expired_file(&self, group: &Replica) -> Option<DenseId> {
         let now = self.wallclock_ms() - self.clock_slack_ms();
         let mut expired: Vec<DenseId> =
             group.log.settled.manifest.files().keys().copied().collect();
         for (key, blocks) in group.log.settled.manifest.partitions() {
-            let retention_ms = self
-                .history(key)
-                .filter(|(topic, _)| topic.keyed.is_none())
-                .and_then(|(topic, _)| topic.policies.longest_ms());
+            let retention_ms = self.history(key).and_then(|(topic, _)| topic.policies.longest_ms());
             let oldest = retention_ms.map_or(i64::MIN, |ms| now - ms);
             for kept in blocks.iter().skip_while(|block| block.max_timestamp < oldest) {
                 expired.retain(|file| *file != kept.file);
             }
         }
-        // Nothing is deleted unless a leader of group 0 confirms the settings.
-        let mut catalogs = self.hosts.iter().filter_map(|host| host.held(CATALOG_GROUP));
-        let is_confirmed = catalogs.any(|catalog| catalog.log.is_serving());
-        expired.first().copied().filter(|_| group.log.is_serving() && is_confirmed)
+        expired.first().copied().filter(|_| group.log.is_serving())
     }
 }

@@ -195,6 +195,13 @@ impl Checker<'_> {
             .or_else(|| self.unerased())
     }
 
+    /// Whether something is still there that only goes if clocks are heard to agree.
+    pub fn lacks_deletions(&self) -> bool {
+        let lacks =
+            |(_, group)| self.expired_file(group).is_some() || self.uncompacted(group).is_some();
+        replicas(self.hosts).any(lacks) || self.unerased().is_some()
+    }
+
     fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {
         let (host, settled) = (&self.hosts[node], &group.log.settled);
         let dense = &host.disk.dense;
@@ -206,11 +213,12 @@ impl Checker<'_> {
         {
             return Some("a dead file is left".into());
         }
-        if let Some(why) = self.long_journal(node, group) {
-            return Some(why);
-        }
+        self.long_journal(node, group).or_else(|| self.uncompacted(group))
+    }
+
+    fn uncompacted(&self, group: &Replica) -> Option<String> {
         let rests = |waits: &Waits| matches!(waits, Waits::Settling | Waits::Ratio);
-        let busy = settled.waits.iter().find(|(_, waits)| !rests(waits));
+        let busy = group.log.settled.waits.iter().find(|(_, waits)| !rests(waits));
         let (key, waits) = busy.filter(|_| self.plan.settling.awaits_compaction)?;
         Some(format!("the compaction of partition key {key} waits for: {}", waits.name()))
     }
@@ -232,12 +240,10 @@ impl Checker<'_> {
     }
 
     /// A record that a single node lacks, though its entry was never damaged. Settled records share
-    /// a checksum, so this only holds in a run that harms no dense file and keeps no segment.
+    /// a checksum, so this only holds in a run that harms no dense file.
     fn needless_loss(&self, group: &Replica) -> Option<String> {
         let (dense, plan) = (self.report.dense, self.plan);
-        if dense.rotten + dense.lost + dense.kept + plan.settling.fail_percent > 0
-            || plan.fail_every < RARE
-        {
+        if dense.rotten + dense.lost + plan.settling.fail_percent > 0 || plan.fail_every < RARE {
             return None;
         }
         group.log.partitions.iter().find_map(|partition| {

@@ -7,6 +7,7 @@
 
 use crate::base::SECOND;
 use crate::checkers::Checker;
+use crate::kafka::Role;
 use crate::machine::true_wallclock;
 
 impl Checker<'_> {
@@ -36,7 +37,7 @@ impl Checker<'_> {
                     policy.retention_ms.is_some_and(|ms| age >= ms)
                         || policy.retention_bytes.is_some_and(|bytes| left >= bytes)
                 });
-                if !may_go && self.must_stay(topic, history, record).is_some() {
+                if !may_go && record.role != Role::Gap && !self.was_compacted(key, record) {
                     return Err(format!(
                         "retention: offset {} of partition {} of {} is deleted early. It was \
                          written at {:.3} s and is {} ms old, and the partition keeps {left} \

@@ -1,13 +1,15 @@
 //! Checks what clients get while a fault lasts:
 //!
 //! - A partition takes a durable record within [`PROGRESS`] while one of its replicas reaches a
-//!   majority of its group.
+//!   majority of its group, directly or by way of other nodes.
 //! - A node acknowledges no durable record into a topic that was deleted [`STEP_BACK`] ago, if it
 //!   reaches a node that knows of that.
 //!
 //! Both times count from when the faults last changed, since each change may cost an election.
 //! They don't run beside a node of a release that sends no news, for which the manual promises
 //! neither.
+
+use std::collections::BTreeSet;
 
 use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
@@ -49,18 +51,32 @@ impl Checker<'_> {
         hears(&self.hosts[one], other) && hears(&self.hosts[other], one)
     }
 
-    /// The newest catalog among a node and those that it reaches.
-    fn newest_catalog_near(&self, node: usize) -> Option<u64> {
-        let near = (0..self.hosts.len()).filter(|other| self.are_linked(node, *other));
-        near.filter_map(|other| self.hosts[other].catalog_version()).max()
+    /// A node and those that it reaches, directly or by way of others.
+    fn connected(&self, node: usize) -> BTreeSet<usize> {
+        let (mut found, mut next) = (BTreeSet::from([node]), vec![node]);
+        while let Some(one) = next.pop() {
+            let all = 0..self.hosts.len();
+            next.extend(all.filter(|other| self.are_linked(one, *other) && found.insert(*other)));
+        }
+        found
     }
 
-    /// Whether a node and those that it reaches are a majority of intact replicas.
+    /// The newest catalog among these nodes.
+    fn newest_catalog_near(&self, node: usize) -> Option<u64> {
+        self.connected(node)
+            .into_iter()
+            .filter_map(|other| self.hosts[other].catalog_version())
+            .max()
+    }
+
+    /// Whether these nodes are a majority of intact replicas.
     fn reaches_majority(&self, node: usize, group: RaftGroupId) -> bool {
+        let connected = self.connected(node);
         let Some(layout) = self.checks.consensus.layouts().last() else { return false };
         let counts = |other: usize| {
             let host = &self.hosts[other];
-            self.are_linked(node, other)
+            connected.contains(&other)
+                && host.is_up()
                 && !host.is_damaged()
                 && host.held(group).is_some_and(|replica| !replica.is_filling())
         };

@@ -8,6 +8,7 @@ use crate::base::{Place, Plan, Random, SECOND};
 use crate::kafka::Reply;
 use crate::machine::newest_release;
 use crate::world::World;
+use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::visit::{self, Visit};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 
@@ -21,6 +22,8 @@ pub struct Releases {
     random: Random,
     /// The level that the cluster is formed at. It is that of the older release, if there is one.
     pub formed: FeatureLevel,
+    /// Whether processes may run the release that brought this level.
+    has_older: bool,
     /// When the operator next asks for the newest level, if it should.
     raise_at: Option<u64>,
     /// The older release isn't started before this time, because a rise may be in progress.
@@ -38,15 +41,19 @@ impl Releases {
             false => (plan.secured || plan.settling.dwells, 60 * SECOND),
         };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
-        let formed = match random.below(100) {
-            _ if plan.bucket.is_some() => FeatureLevel::NEWEST,
+        let lot = random.below(100);
+        // Nothing is promised for failed links beside an older release.
+        let is_newest = plan.lasting.cuts_links() && random.chance(70);
+        let formed = match lot {
+            _ if plan.bucket.is_some() || is_newest => FeatureLevel::NEWEST,
             0..30 if !needs_second => FeatureLevel::FIRST,
             30..45 => FeatureLevel(2),
             45..60 => FeatureLevel(3),
             _ => FeatureLevel::NEWEST,
         };
         let raise_at = (formed < FeatureLevel::NEWEST).then(|| random.below(within));
-        Releases { random, formed, raise_at, stays_until: 0, has_risen: false }
+        let has_older = raise_at.is_some() || (lot >= 88 && !is_newest);
+        Releases { random, formed, has_older, raise_at, stays_until: 0, has_risen: false }
     }
 
     /// Whether there is a later level to rise to.
@@ -60,6 +67,7 @@ fn release_of(level: FeatureLevel) -> Release {
     match level.0 {
         2 => Release { name: "second".into(), protocol: 8, level },
         3 => Release { name: "third".into(), protocol: 9, level },
+        4 => Release { name: "fourth".into(), protocol: 10, level },
         _ => Release::without_levels(),
     }
 }
@@ -73,7 +81,7 @@ impl World {
     /// The release of a node's next process. It is never the older one if a data directory is
     /// marked, or may soon be.
     pub fn next_release(&mut self) -> Release {
-        let may_be_older = self.releases.may_rise()
+        let may_be_older = self.releases.has_older
             && self.checks.consensus.level() == self.releases.formed
             && self.now >= self.releases.stays_until
             && !self.is_any_marked();
@@ -81,6 +89,19 @@ impl World {
             true => release_of(self.releases.formed),
             false => newest_release(),
         }
+    }
+
+    /// The nodes of a release that tells no time. If there are any, the operator goes on with the
+    /// upgrade, and starts no older release again.
+    pub fn upgrade_clockless_nodes(&mut self) -> Vec<usize> {
+        let is_clockless = |node: &usize| {
+            let mut shards = self.hosts[*node].running();
+            shards
+                .any(|running| running.shard.config().release.protocol < RequestKind::Clock.since())
+        };
+        let nodes = Vec::from_iter((0..self.hosts.len()).filter(is_clockless));
+        self.releases.has_older &= nodes.is_empty();
+        nodes
     }
 
     /// The operator's request to raise the level, if it is time for it.
