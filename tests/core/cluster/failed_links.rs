@@ -144,9 +144,9 @@ fn a_link_that_drops_only_large_packets_counts_as_failed_all_the_time() {
         cluster.create_topic_at(0, "t", 3);
         cluster.run_ms(100);
         cluster.narrow_link = Some(narrow);
-        // Both nodes send an entry, which is a large packet.
-        cluster.create_topic_at(0, "other", 1);
-        assert_serves_by_any_node(&mut cluster);
+        // Each new connection passes its handshake, which is small.
+        cluster.cut_link(0, 1, true);
+        cluster.cut_link(0, 1, false);
         cluster.run_coarsely_ms(12_000);
         assert_stays(&mut cluster, &[0, 1], false, 30_000);
         assert_eq!(cluster.leader(), 2);

@@ -90,8 +90,40 @@ fn a_lone_node_gives_no_records_up_while_retention_is_held() {
     cluster.run_coarsely_ms(75_000);
     assert_eq!((cluster.first_segment(0), cluster.said(0, GIVEN_UP)), (0, 0));
     cluster.configure(None, "hutong.retention.hold", "false");
-    cluster.run_coarsely_ms(25_000);
+    cluster.run_coarsely_ms(45_000);
     cluster.assert_said(0, GIVEN_UP);
+}
+
+#[test]
+fn bad_sectors_in_many_segments_hold_a_lone_node_up_no_longer_than_one() {
+    let mut cluster = cluster(1, 0);
+    cluster.configure(None, "hutong.retention.hold", "true");
+    cluster.fill(0, -1, 0..5);
+    let first = cluster.position_of(0, 3);
+    cluster.lose(0, first);
+    cluster.fill(0, -1, 5..700);
+    (1..10).for_each(|number| cluster.lose_in(0, SegmentId(4 * number), first.0));
+    cluster.configure(None, "hutong.retention.hold", "false");
+    cluster.run_coarsely_ms(100_000);
+    assert!(cluster.first_segment(0) > 36, "{:#?}", cluster.log_of(0));
+    cluster.assert_said(0, &format!("to 543 of partition 0 of topic t {GIVEN_UP}"));
+}
+
+#[test]
+fn records_that_were_given_up_do_not_count_as_kept_bytes() {
+    let mut cluster = cluster(1, 256 << 10);
+    cluster.fill_with(0, -1, &[b'x'; 3000], 0..8);
+    let places = Vec::from_iter((1..7).map(|offset| cluster.position_of(0, offset)));
+    places.into_iter().for_each(|place| cluster.rot(0, place, 4096));
+    cluster.fill_with(0, -1, &[b'x'; 100], 8..300);
+    cluster.run_coarsely_ms(75_000);
+    cluster.assert_said(0, GIVEN_UP);
+    // About 53,000 bytes lie behind the first record, and 18,000 more were lost.
+    for (bytes, is_kept) in [("58000", true), ("20000", false)] {
+        cluster.configure(Some("t"), "retention.bytes", bytes);
+        cluster.run_coarsely_ms(25_000);
+        assert_eq!(cluster.fetch(0, "t", 0) == Outcome::At(1), is_kept);
+    }
 }
 
 #[test]
@@ -246,6 +278,16 @@ fn a_block_that_is_damaged_in_different_batches_on_two_nodes_is_put_together() {
             assert_serves_all(&mut cluster, 60);
         }
     }
+}
+
+#[test]
+fn the_intact_batches_of_a_block_are_saved_if_the_other_node_has_none_of_it() {
+    let mut cluster = settled_on_two(100);
+    rot_batch(&mut cluster, 0, 1, 80);
+    cluster.dense_files(1).values_mut().next().expect("a file")[..4096].fill(0);
+    cluster.fetch(0, "t", 0);
+    cluster.run_coarsely_ms(10_000);
+    assert_eq!(served_and_lost(&mut cluster, 60).1, [1]);
 }
 
 #[test]

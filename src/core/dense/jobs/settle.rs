@@ -50,7 +50,7 @@ pub struct Pass {
 pub struct Settle {
     pub stretch: Stretch,
     pub settlers: Vec<Settler>,
-    /// If no other node has the journal: the holes in it whose records are given up.
+    /// If records may be given up: the holes of the journal whose records are.
     pub lasting_holes: Option<Vec<Range<Position>>>,
     /// The file for each class.
     files: [DenseId; 3],
@@ -58,6 +58,8 @@ pub struct Settle {
     stage: Stage,
     /// Where the hole begins through which the walk is going, and the checksum before it.
     hole: Option<(Position, Option<u32>)>,
+    /// When the entry behind the last hole was appended. The lost records count as that old.
+    lost_until_ms: i64,
     pass: Pass,
     /// Once they are sorted, the last one is written first.
     runs: Vec<Gathered>,
@@ -67,7 +69,7 @@ pub struct Settle {
 #[derive(Debug)]
 enum Stage {
     Gathering,
-    /// A hole has ended the pass. It lists the other ones, so that all are given up together.
+    /// A hole has ended the pass. It lists all later ones, so that they are given up together.
     Scouting,
     /// It has gone around a hole. Only the next runs of these settlers tell what they had in it.
     Counting(FxHashSet<usize>),
@@ -94,6 +96,7 @@ impl Settle {
             walk: None,
             stage: Stage::Gathering,
             hole: None,
+            lost_until_ms: i64::MIN,
             pass: Pass { reached: stretch.from, ..Pass::default() },
             runs: Vec::new(),
             data: Vec::new(),
@@ -160,6 +163,11 @@ impl Settle {
             }
             _ => {}
         }
+        for settler in self.settlers.iter_mut().filter(|settler| !settler.lost.is_empty()) {
+            settler.max_timestamp = settler.max_timestamp.max(self.lost_until_ms);
+            // The lost bytes must not count as kept ones. The index lowers this to what it knows.
+            settler.bytes_before = u64::MAX;
+        }
         self.pass.met_bad_sector = walk.met_bad_sector;
         self.runs
             .sort_unstable_by_key(|run| std::cmp::Reverse((run.class, run.key, run.data.start)));
@@ -173,7 +181,7 @@ impl Settle {
             let is_lasting =
                 self.lasting_holes.iter().flatten().any(|hole| *hole == (start..position));
             match self.stage {
-                _ if is_lasting => {}
+                _ if is_lasting => self.lost_until_ms = visited.entry.header.appended_at.0,
                 Stage::Gathering => {
                     (self.stage, self.pass.damage) = (Stage::Scouting, Some(damage))
                 }
@@ -213,7 +221,7 @@ impl Settle {
                 }
                 !unseen.is_empty()
             }
-            Stage::Scouting | Stage::Writing => !is_last,
+            Stage::Scouting | Stage::Writing => true,
         }
     }
 

@@ -46,8 +46,11 @@ impl Links {
     }
 
     /// The connection to a node was closed. Its own last words don't show that it still runs.
-    pub fn on_down(&mut self, node: NodeId) {
-        if self.news.get(&node).is_some_and(|held| held.news.age_ms == 0) {
+    /// But a failed link may pass news and be closed again and again, which says nothing.
+    pub fn on_down(&mut self, own: NodeId, node: NodeId, now: Time) {
+        let has_failed =
+            self.missing.get(&(own, node)).is_some_and(|since| now.since(*since) >= MISSING_MAX);
+        if !has_failed && self.news.get(&node).is_some_and(|held| held.news.age_ms == 0) {
             self.news.remove(&node);
         }
     }

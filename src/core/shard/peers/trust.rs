@@ -17,13 +17,15 @@ pub struct Trust {
     pub as_node: bool,
     /// The bits of the operations on the cluster that it may do as a visitor.
     pub operations: u16,
+    /// Whether it has no rights only because this node may not know them.
+    pub is_unknown: bool,
 }
 
 impl Trust {
     /// Hasn't logged in.
-    pub const NONE: Trust = Trust { as_node: false, operations: 0 };
+    pub const NONE: Trust = Trust { as_node: false, operations: 0, is_unknown: false };
     /// A node.
-    pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX };
+    pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX, is_unknown: false };
 
     /// Whether this allows everything that `other` does.
     pub(crate) fn includes(self, other: Trust) -> bool {
@@ -44,10 +46,13 @@ impl Trust {
             _ => Operation::ClusterAction,
         };
         (self.operations & operation.bit() == 0).then(|| {
-            let why = format!(
-                "this needs a node's certificate, or the login of a user who has the right \
-                 {operation} on the cluster"
-            );
+            let why = match self.is_unknown {
+                true => "this node is out of date, so it grants no rights: ask another node".into(),
+                false => format!(
+                    "this needs a node's certificate, or the login of a user who has the right \
+                     {operation} on the cluster"
+                ),
+            };
             (format!("{operation} on CLUSTER by the peer protocol"), why)
         })
     }

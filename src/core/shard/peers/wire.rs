@@ -285,6 +285,11 @@ impl Request<'_> {
         }
         let (number, rest) = payload.split_first().ok_or(NotUnderstood)?;
         let kind = RequestKind::from_number(*number).ok_or(NotUnderstood)?;
+        Request::decode_fields(kind, rest)
+    }
+
+    #[inline(always)]
+    fn decode_fields(kind: RequestKind, rest: &[u8]) -> Result<Request<'_>, NotUnderstood> {
         let mut reader = PeerFields::new(rest);
         Ok(match kind {
             RequestKind::Raft => {

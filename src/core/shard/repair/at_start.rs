@@ -9,7 +9,7 @@
 //! What lay here can be recognized by the entries behind the damage. The first intact one names the
 //! checksum of the entry before it, and so on back to the damage. So entries from another node that
 //! lead up to it are what lay here, byte for byte, committed or not. Any node that has them may
-//! give them, even one that waits for a repair itself (`held`), and each may give a part (`gather`).
+//! give them, even one that waits for a repair itself (`held`). Each may give a part (`gather`).
 //!
 //! The entries around the damage may never have been committed: this node led once, and no other
 //! node had them. Then the others have different entries from some point on, behind the last one

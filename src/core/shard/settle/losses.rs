@@ -20,18 +20,19 @@ const SIGHTINGS: u32 = 2;
 /// The pause between them if reads have failed, since a disk may recover from that.
 const BAD_SECTOR_PAUSE: Duration = Duration::from_secs(30);
 
-/// The holes that the last pass has found, and how many passes in a row have.
+/// The known holes, and how many passes in a row have found each.
 #[derive(Debug, Default)]
 pub(super) struct Holes(Vec<(Range<Position>, u32)>);
 
 impl<P: Page> Settle<'_, P> {
-    /// The holes that the next pass may go around. `None` if another member may fill them.
+    /// The holes that the next pass may go around. `None` if no records may be given up now.
     pub(super) fn lasting_holes(&self) -> Option<Vec<Range<Position>>> {
         // An operator who holds retention wants nothing deleted, and may yet mend the segment.
-        let may_give_up = self.evidence.is_some() && !self.catalog.broker_config().holds_retention;
-        let holes = self.plan.passes.holes.0.iter();
-        let lasting = holes.filter(|(_, count)| may_give_up && *count >= SIGHTINGS);
-        self.other_members().is_empty().then(|| lasting.map(|(hole, _)| hole.clone()).collect())
+        let may_give_up = self.other_members().is_empty()
+            && self.evidence.is_some()
+            && !self.catalog.broker_config().holds_retention;
+        let lasting = self.plan.passes.holes.0.iter().filter(|(_, count)| *count >= SIGHTINGS);
+        may_give_up.then(|| lasting.map(|(hole, _)| hole.clone()).collect())
     }
 
     /// Counts the holes of a pass, and puts the next one off if it has stopped at one.
@@ -41,8 +42,13 @@ impl<P: Page> Settle<'_, P> {
             let known = passes.holes.0.iter().find(|(known, _)| known == hole);
             (hole.clone(), known.map_or(1, |(_, count)| count.saturating_add(1)))
         });
-        passes.holes.0 = counted.collect();
-        if pass.damage.is_some() && !pass.holes.is_empty() {
+        // Only a pass that has stopped at a hole looks at the rest of the journal.
+        let has_seen_all = pass.damage.is_some() && !pass.holes.is_empty();
+        let unseen = passes.holes.0.iter().filter(|(hole, _)| {
+            !has_seen_all && hole.start >= pass.reached && !pass.holes.contains(hole)
+        });
+        passes.holes.0 = counted.chain(unseen.cloned()).collect();
+        if has_seen_all {
             let pause = if pass.met_bad_sector { BAD_SECTOR_PAUSE } else { PAUSE };
             passes.not_before = self.now.time + pause;
         }

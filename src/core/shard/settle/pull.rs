@@ -43,6 +43,8 @@ pub(crate) struct Pull {
     backoff: Backoff,
     /// How many visits have brought nothing. It chooses the next member.
     in_vain: usize,
+    /// Whether the last of them has ended a round over all members.
+    has_asked_all: bool,
     /// A damaged entry that no other journal could replace.
     lost_entry: Option<Position>,
     /// Partitions that are fetched again up to these offsets, because they may be stale.
@@ -130,12 +132,16 @@ impl<P: Page> Settle<'_, P> {
             return;
         }
         let has_others = !self.other_members().is_empty();
+        let has_asked_all = std::mem::take(&mut self.plan.pull.has_asked_all);
         let mut wanted = self.find_missing(has_others);
-        if has_others {
+        // The others may lack just those batches of a damaged block that are intact here.
+        if (!has_others || has_asked_all)
+            && let wrecks @ [_, ..] = &self.new_wrecks(&wanted)[..]
+        {
+            self.store(Vec::new(), Vec::new(), wrecks, false);
+        } else if has_others {
             wanted.extend(self.bypass_lost_entry());
             self.visit(wanted, None);
-        } else if let wrecks @ [_, ..] = &self.new_wrecks(&wanted)[..] {
-            self.store(Vec::new(), Vec::new(), wrecks, false);
         }
     }
 
@@ -339,8 +345,8 @@ impl<P: Page> Settle<'_, P> {
         let members = self.other_members().len();
         let pull = &mut self.plan.pull;
         pull.in_vain += 1;
-        let has_asked_all = pull.in_vain.is_multiple_of(members + 1);
-        pull.not_before = self.now.time + if has_asked_all { PAUSE } else { NEXT_TRY };
+        pull.has_asked_all = pull.in_vain.is_multiple_of(members + 1);
+        pull.not_before = self.now.time + if pull.has_asked_all { PAUSE } else { NEXT_TRY };
         // Other rewrites can use the pause.
         self.group.log.settled.plan_now();
     }

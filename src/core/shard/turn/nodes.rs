@@ -314,7 +314,7 @@ impl<P: Page> Shard<P> {
 
     fn on_node_down(&mut self, id: NodeId, now: Now) {
         if self.config.shard == CATALOG_SHARD {
-            self.links.on_down(id);
+            self.links.on_down(self.config.node, id, now.time);
             let overview =
                 self.links.overview(self.config.node, self.cluster.overview.own, now.time);
             self.spread_overview(overview, now.time);

@@ -124,6 +124,9 @@ impl World {
                     MemoryPage::build(bytes, |to| result = host.disk.dense.read(name, at, to));
                 if fails {
                     result = Err("input/output error".into());
+                }
+                // A bad sector between the runs of an intact block fails the read of all of them.
+                if fails || result.is_err() && host.disk.dense.files.contains_key(&name) {
                     self.checker().hurt(node, name.0);
                 }
                 self.trace.event(self.now, &[72, read, at], || {

@@ -24,7 +24,8 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 9] = [
+const PASSING: [&str; 10] = [
+    "this node is out of date",
     visit::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",

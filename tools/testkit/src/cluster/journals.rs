@@ -53,7 +53,12 @@ impl Cluster {
 
     /// Makes the block at a position on a node's disk unreadable.
     pub fn lose(&mut self, node: usize, position: Position) {
-        self.nodes[node].disk.lose(SegmentId(0), position.0);
+        self.lose_in(node, SegmentId(0), position.0);
+    }
+
+    /// The same for a byte of any segment.
+    pub fn lose_in(&mut self, node: usize, segment: SegmentId, at: u64) {
+        self.nodes[node].disk.lose(segment, at);
     }
 
     /// Checks that all journals on disk have the same entries, byte for byte.

@@ -44,13 +44,13 @@ impl Sessions {
             return Trust::NONE;
         }
         if client.principal != ANONYMOUS && self.staleness == Staleness::RightsOutOfDate {
-            return Trust::NONE;
+            return Trust { is_unknown: true, ..Trust::NONE };
         }
         if client.principal != ANONYMOUS && control.has_catalog() {
             let asker = Asker { connection: *connection, api: API_VERSIONS_KEY };
             let rights = self.rights(&control.catalog).of(asker);
             let operations = rights.operations(ResourceKind::Cluster, CLUSTER_NAME);
-            return Trust { as_node: false, operations };
+            return Trust { operations, ..Trust::NONE };
         }
         let is_open = client.listener == ListenerId(0)
             && self.protocol(client.listener) == Protocol::Plaintext
@@ -59,7 +59,7 @@ impl Sessions {
             (true, false) => Trust::FULL,
             // This is the catalog of a checkpoint. ACLs may have been turned off since, and only
             // other nodes can tell. If they were on at the last stop, the node hasn't started.
-            (true, true) if !control.has_catalog() => Trust { as_node: true, operations: 0 },
+            (true, true) if !control.has_catalog() => Trust { as_node: true, ..Trust::NONE },
             _ => Trust::NONE,
         }
     }

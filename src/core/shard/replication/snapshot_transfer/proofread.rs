@@ -10,21 +10,9 @@ use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::{Fed, Feed};
 use crate::shard::replication::lineage::Judge;
-use crate::shard::replication::snapshot_transfer::transfers::{DAMAGE_PAUSE, Snapshots};
+use crate::shard::replication::snapshot_transfer::transfers::{DAMAGE_PAUSE, Proofread, Snapshots};
 use hutong_protocol::model::ids::{ReadFor, ReadId};
-use hutong_protocol::model::position::{Chain, Position};
 use hutong_protocol::model::time::Time;
-
-/// How far the leader has found its journal intact.
-#[derive(Debug)]
-pub(super) struct Proofread {
-    feed: Feed,
-    last: Option<Chain>,
-    /// Where the next entry should lie.
-    at: Position,
-    /// The entry there is damaged, and is read again at this time, or after a repair.
-    pub not_before: Time,
-}
 
 impl<P: Page> RaftGroup<P> {
     /// Notes which members may get an offer, and reads on for the others.

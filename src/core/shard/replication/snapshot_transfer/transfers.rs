@@ -14,7 +14,6 @@ use crate::shard::peers::wire::Reach;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::Feed;
 use crate::shard::replication::snapshot_transfer::helps;
-use crate::shard::replication::snapshot_transfer::proofread::Proofread;
 use crate::shard::replication::snapshot_transfer::relief::FullMember;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
@@ -115,6 +114,17 @@ pub(super) enum Stage {
     Done,
     /// The next part can't be read here.
     Damaged(Time),
+}
+
+/// How far the leader has found its journal intact.
+#[derive(Debug)]
+pub(super) struct Proofread {
+    pub feed: Feed,
+    pub last: Option<Chain>,
+    /// Where the next entry should lie.
+    pub at: Position,
+    /// The entry there is damaged, and is read again at this time, or after a repair.
+    pub not_before: Time,
 }
 
 impl Sending {
