@@ -68,18 +68,15 @@ impl Cloud {
         let head = async { client.store.get_opts(&path, options).await.map_err(failure) };
         let head = within(PATIENCE, head).await?;
         let length = length_to_read(range, head.meta.size)?;
-        let body = async {
-            let (mut parts, mut bytes) = (head.into_stream(), Vec::with_capacity(length));
-            while bytes.len() <= length {
-                match parts.next().await {
-                    Some(part) => bytes.extend_from_slice(&part.map_err(failure)?),
-                    None if bytes.len() == length => return Ok(bytes.into()),
-                    None => break,
-                }
+        let (mut parts, mut bytes) = (head.into_stream(), Vec::with_capacity(length));
+        while bytes.len() <= length {
+            match within(PATIENCE, async { parts.try_next().await.map_err(failure) }).await? {
+                Some(part) => bytes.extend_from_slice(&part),
+                None if bytes.len() == length => return Ok(bytes.into()),
+                None => break,
             }
-            Err(Failure::Away("the answer has the wrong length: check the store".into()))
-        };
-        within(patience_for(length), body).await
+        }
+        Err(Failure::Away("the answer has the wrong length: check the store".into()))
     }
 
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {

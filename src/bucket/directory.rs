@@ -4,14 +4,15 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::failure::{Failure, length_to_read, patience_for, within};
+use super::failure::{Failure, PATIENCE, length_to_read, within};
 use super::{Listed, random_name};
 
 /// The threads for calls that block. They start when needed, and end when idle.
@@ -20,6 +21,8 @@ pub const THREADS_MAX: usize = 8;
 const PARTIAL: &str = ".hutong-partial-";
 /// A partial file that hasn't changed for this long has lost its writer.
 const ABANDONED_SECONDS: i64 = 3600;
+/// A share shows no progress, so a transfer that is slower than this counts as hung.
+const BYTES_A_SECOND_MIN: u64 = 100_000;
 
 pub struct Directory {
     root: PathBuf,
@@ -56,9 +59,18 @@ impl Directory {
 
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
         let (mut listed, mut folders) = (Vec::new(), vec![PathBuf::from(folder)]);
-        while let Some(folder) = folders.pop() {
-            let found = self.run(0, move |root| read_folder(root, &folder)).await?;
-            let (files, below) = found.unwrap_or_default();
+        while let Some(next) = folders.pop() {
+            // Hutong's own objects must never seem to be missing. They are below an owner's number.
+            let name = next.to_string_lossy().into_owned();
+            let is_owner = |top: &str| top.len() == 16 && u64::from_str_radix(top, 16).is_ok();
+            let is_foreign = name != folder && !name.split('/').next().is_some_and(is_owner);
+            let found = self.run(0, move |root| match read_folder(root, &next) {
+                Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error),
+                Err(_) if is_foreign => Ok(Default::default()),
+                Err(error) => Err(io::Error::new(error.kind(), format!("{name}/: {error}"))),
+                read => read,
+            });
+            let (files, below) = found.await?.unwrap_or_default();
             listed.extend(files);
             folders.extend(below);
         }
@@ -93,7 +105,7 @@ impl Directory {
             });
             done.await.expect("the work doesn't panic")
         };
-        within(patience_for(bytes), done).await
+        within(PATIENCE + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN), done).await
     }
 }
 
@@ -120,13 +132,17 @@ fn write(root: &Path, partial: &Path, name: &str, bytes: &[u8]) -> io::Result<()
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(partial)?;
     // The new file tells the time of the share, which may not be ours.
     remove_abandoned(root, file.metadata()?.mtime());
+    // The nodes must be able to read what a command under sudo writes. Only root can give it away.
+    let user = fs::metadata(root.join("claims")).or_else(|_| fs::metadata(root))?.uid();
+    let user = (file.metadata()?.uid() == 0).then_some(user);
+    let _ = fchown(&file, user, None);
     file.write_all(bytes)?;
     file.sync_all()?;
     let place = || {
         for folder in folders_of(root, name) {
-            match DirBuilder::new().mode(0o700).create(folder) {
+            match DirBuilder::new().mode(0o700).create(&folder) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                made => made?,
+                made => made.map(|()| _ = lchown(&folder, user, None))?,
             }
         }
         fs::rename(partial, root.join(name))

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 /// The time for a request without a payload, with its retries.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// A transfer that is slower than this counts as hung.
-const BYTES_A_SECOND_MIN: u64 = 500_000;
+/// An upload that is slower than this counts as hung. Several may share a slow link.
+const BYTES_A_SECOND_MIN: u64 = 16_000;
 const GET_BYTES_MAX: u64 = 1 << 30;
 const PART_CHARS_MAX: usize = 300;
 
@@ -22,6 +22,9 @@ pub enum Failure {
     /// The store is unreachable, slow or failing. That may pass.
     #[error("{0}")]
     Away(String),
+    /// The store has turned the request down for now, and is done with it.
+    #[error("{0}")]
+    Busy(String),
 }
 
 impl Failure {
@@ -35,7 +38,10 @@ impl Failure {
 
     /// Puts a subject first, and makes one bounded line of both.
     pub(crate) fn after(mut self, subject: &str) -> Failure {
-        let (Failure::Missing(why) | Failure::Refused(why) | Failure::Away(why)) = &mut self;
+        let (Failure::Missing(why)
+        | Failure::Refused(why)
+        | Failure::Away(why)
+        | Failure::Busy(why)) = &mut self;
         let line = format!("{subject:.PART_CHARS_MAX$}: {why:.PART_CHARS_MAX$}");
         *why = line.replace(char::is_control, " ");
         self

@@ -4,6 +4,7 @@
 //! An `address` names a `directory` or a store in a `cloud`. The library signs requests with
 //! the `credentials` of one source, and `transport` sends them. Each request has a deadline,
 //! and its `failure` tells an absent object from a store that refuses or is away.
+//! An `upload` goes on while its bytes move, and `listing` leaves foreign keys out.
 
 #![forbid(unsafe_code)]
 
@@ -12,14 +13,16 @@ mod cloud;
 mod credentials;
 mod directory;
 mod failure;
+mod listing;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod upload;
 
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use nix::sys::signal::SigSet;
@@ -37,7 +40,15 @@ use failure::within;
 
 /// An open bucket. Names are relative to the prefix of its address.
 #[derive(Clone)]
-pub struct Bucket(Arc<Shared>);
+pub struct Bucket {
+    shared: Arc<Shared>,
+    /// For how long a call that waits repeats its request.
+    retry_for: Duration,
+}
+
+/// How long a patient bucket repeats a request, and its longest backoff.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,28 +118,40 @@ impl Bucket {
             .build()
             .map_err(|error| format!("can't start the threads for {address}: {error}"))?;
         let (address, runtime) = (address.clone(), Some(runtime));
-        Ok(Bucket(Arc::new(Shared { address, store, counts: Mutex::default(), runtime })))
+        let shared = Arc::new(Shared { address, store, counts: Mutex::default(), runtime });
+        Ok(Bucket { shared, retry_for: Duration::ZERO })
     }
 
-    /// Stores an object durably. There is one attempt, since some stores lose a good object when a
-    /// second PUT breaks off. After a failure, the object may still appear.
+    /// Whether it is a plain directory, which checks nothing by itself.
+    pub fn is_directory(&self) -> bool {
+        matches!(self.shared.store, Store::Directory(_))
+    }
+
+    /// The same bucket for long work, which a short outage of the store must not end.
+    pub fn patient(&self) -> Bucket {
+        Bucket { shared: self.shared.clone(), retry_for: RETRY_FOR }
+    }
+
+    /// Stores an object durably. Only a PUT that was turned down is ever repeated, since some
+    /// stores lose a good object when another PUT of it breaks off. After a failure, the object may
+    /// still appear.
     pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
-        self.wait(self.0.clone().put(name.into(), bytes))
+        self.retry(Verb::Put, |shared| shared.put(name.into(), bytes.clone()))
     }
 
     /// Reads an object or exactly this range of it, up to 1 GiB.
     pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
-        self.wait(self.0.clone().get(name.into(), range))
+        self.retry(Verb::Get, |shared| shared.get(name.into(), range.clone()))
     }
 
     /// All objects in and below a folder, sorted by name. The folder "" has all.
     pub fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
-        self.wait(self.0.clone().list(folder.trim_end_matches('/').into()))
+        self.retry(Verb::List, |shared| shared.list(folder.trim_end_matches('/').into()))
     }
 
     /// Deletes an object, if it is there.
     pub fn delete(&self, name: &str) -> Result<(), Failure> {
-        self.wait(self.0.clone().delete(name.into()))
+        self.retry(Verb::Delete, |shared| shared.delete(name.into()))
     }
 
     /// Like [`Bucket::put`], without waiting. The bucket's threads run `done`: don't block there.
@@ -153,16 +176,16 @@ impl Bucket {
 
     // These two aren't generic, so that a caller's crate doesn't compile the requests again.
     fn start_put(&self, name: &str, bytes: Bytes, done: Done<()>) {
-        self.start(self.0.clone().put(name.into(), bytes), done);
+        self.start(self.shared.clone().put(name.into(), bytes), done);
     }
 
     fn start_get(&self, name: &str, range: Option<Range<u64>>, done: Done<Bytes>) {
-        self.start(self.0.clone().get(name.into(), range), done);
+        self.start(self.shared.clone().get(name.into(), range), done);
     }
 
     /// Tries each kind of request on a small object. `patience` is for all four together.
     pub fn probe(&self, patience: Duration) -> Result<(), Failure> {
-        let (shared, name) = (self.0.clone(), format!("probes/{}", random_name()));
+        let (shared, name) = (self.shared.clone(), format!("probes/{}", random_name()));
         self.wait(async move {
             let mut verb = Verb::Put;
             let tried = within(patience, async { Ok(shared.probe(&name, &mut verb).await) }).await;
@@ -172,7 +195,7 @@ impl Bucket {
 
     /// The counts for "put", "get", "list" and "delete".
     pub fn counts(&self) -> [(&'static str, Counts); 4] {
-        let counts = *self.0.counts.lock().expect("counting doesn't panic");
+        let counts = *self.shared.counts.lock().expect("counting doesn't panic");
         std::array::from_fn(|at| (VERBS[at], counts[at]))
     }
 
@@ -180,7 +203,27 @@ impl Bucket {
         // The library would log each retry.
         let work = work.with_subscriber(Dispatch::none());
         let task: futures_lite::future::Boxed<()> = Box::pin(async move { done(work.await) });
-        self.0.runtime.as_ref().expect("the bucket is open").spawn(task);
+        self.shared.runtime.as_ref().expect("the bucket is open").spawn(task);
+    }
+
+    fn retry<T: Send + 'static, W: Work<T>>(
+        &self,
+        verb: Verb,
+        request: impl Fn(Arc<Shared>) -> W,
+    ) -> Result<T, Failure> {
+        let (began, mut backoff) = (Instant::now(), BACKOFF_MAX / 16);
+        // A store that has never answered more likely has another address than an outage.
+        let has_answered = || self.counts().iter().any(|(_, it)| it.requests > it.failures);
+        loop {
+            match self.wait(request(self.shared.clone())) {
+                result if began.elapsed() >= self.retry_for => return result,
+                Err(Failure::Busy(_)) => {}
+                Err(Failure::Away(_)) if !matches!(verb, Verb::Put) && has_answered() => {}
+                result => return result,
+            }
+            std::thread::sleep(backoff);
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
     }
 
     fn wait<T: Send + 'static>(&self, work: impl Work<T>) -> Result<T, Failure> {
@@ -304,7 +347,7 @@ impl Drop for Shared {
 
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0.address)
+        write!(f, "{}", self.shared.address)
     }
 }
 

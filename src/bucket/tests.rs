@@ -107,6 +107,14 @@ fn only_an_absent_object_is_missing() {
         (404, "NoSuchBucket", "Refused", "create the bucket"),
         (404, "", "Refused", "--bucket-endpoint"),
         (403, "AccessDenied", "Refused", "check the keys"),
+        (403, "SecondLevelDomainForbidden", "Refused", "virtual-host"),
+        (403, "InvalidObjectState", "Refused", "archive class"),
+        (
+            400,
+            "InvalidRequest</Code><Message>with Object Lock parameters",
+            "Refused",
+            "Object Lock",
+        ),
         (301, "PermanentRedirect", "Refused", "--bucket-region far-1"),
     ] {
         let body = format!("<Code>{code}</Code><Region>far-1</Region><Token>SECRET</Token>");
@@ -138,9 +146,30 @@ fn google_tells_an_absent_object_too() {
 fn a_get_is_repeated_and_a_put_is_not() {
     let (url, heads) = mock(|number| (if number < 2 { 503 } else { 200 }, "yes".into()));
     let bucket = open(&format!("s3://b?endpoint={url}"), KEYS);
-    fails(bucket.put("x", "1".into()), "Away", "503");
+    fails(bucket.put("x", "1".into()), "Busy", "503");
     assert_eq!(heads.try_iter().count(), 1);
     assert_eq!(bucket.get("x", None).unwrap(), "yes");
+}
+
+#[test]
+fn a_patient_bucket_outlasts_a_busy_store_but_repeats_no_put_that_may_go_on() {
+    let statuses = [503, 503, 200, 503, 503, 503, 503, 503, 200, 504, 200];
+    let (url, _) = mock(move |number| (statuses[number], "yes".into()));
+    let bucket = open(&format!("s3://b?endpoint={url}"), KEYS).patient();
+    bucket.put("x", "1".into()).unwrap();
+    assert_eq!(bucket.get("x", None).unwrap(), "yes");
+    fails(bucket.put("x", "1".into()), "Away", "504");
+}
+
+#[test]
+fn foreign_keys_are_left_out_of_a_listing() {
+    let rows = ["p//a", "p/b&#39;", "p/../c", "p/d&#x1;", "p/e/", "p/f", "p/g\th"].map(|key| {
+        let time = "<LastModified>2001-01-01T00:00:00Z</LastModified>";
+        format!("<Contents><Key>{key}</Key><Size>1</Size>{time}</Contents>")
+    });
+    let (url, _) = mock(move |_| (200, format!("<Result>{}</Result>", rows.concat())));
+    let listed = open(&format!("s3://b/p?endpoint={url}"), KEYS).list("").unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.name)), ["b'", "f"]);
 }
 
 /// Google's S3 API refuses or ignores conditions, a signed encoding and deletes in bulk.

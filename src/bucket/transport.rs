@@ -13,7 +13,7 @@ use std::{fmt, io};
 use futures_lite::StreamExt;
 use http_body_util::BodyExt;
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, USER_AGENT};
-use hyper::{Method, StatusCode, Uri};
+use hyper::{Method, Request, StatusCode, Uri};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
@@ -28,14 +28,21 @@ use object_store::client::{
 use hutong_tls::client::{ClientSettings, ClientTls};
 
 use super::failure::{Failure, PATIENCE, patience_for, within};
+use super::listing;
+use super::upload::{UNSEEN_BYTES, Upload, while_moving};
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 /// Some stores close an idle connection after 5 s. A PUT that met this moment would fail.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
+const NEEDS_VIRTUAL_HOST: &str = "this store needs virtual-host addresses, and Hutong sends \
+                                  path-style ones: allow those, or use another store";
+const IS_LOCKED: &str = "the bucket has Object Lock or a retention policy, and Hutong must delete \
+                         its objects: use a bucket without one";
+
 /// Sends requests to one server, and keeps the connections.
-type Route = Arc<dyn Fn(HttpRequest) -> ResponseFuture + Send + Sync>;
+type Route = Arc<dyn Fn(Request<Upload>) -> ResponseFuture + Send + Sync>;
 
 #[derive(Clone)]
 pub struct Transport {
@@ -62,17 +69,22 @@ impl Transport {
         let (length, mut patience) = (request.body().content_length(), PATIENCE / 2);
         if matches!(*request.method(), Method::PUT | Method::POST) {
             request.headers_mut().insert(CONTENT_LENGTH, length.into());
-            patience = patience_for(length);
+            patience = patience_for(length.min(UNSEEN_BYTES));
         }
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("hutong"));
-        let sent = self.route(&uri, host)?(request);
+        let has_moved = Arc::new(tokio::sync::Notify::new());
+        let sent =
+            self.route(&uri, host)?(request.map(|body| Upload::new(body, has_moved.clone())));
         let sent = async { sent.await.map_err(|error| unreached(&server, &error)) };
-        let mut response = within(patience, sent).await?.map(|body| {
+        let mut response = while_moving(patience, &has_moved, sent).await?.map(|body| {
             let broken = |error| HttpError::new(HttpErrorKind::Interrupted, error);
             HttpResponseBody::new(body.map_err(broken))
         });
         if !response.status().is_success() {
-            return Err(judge(&server, is_store, response).await);
+            return within(PATIENCE, async { Err(judge(&server, is_store, response).await) }).await;
+        }
+        if let Some(tags) = listing::tags(&uri).filter(|_| is_store) {
+            return listing::sifted(response, tags).await;
         }
         // Some stores send a range with the status 200. The library checks that it is ours.
         if response.headers().contains_key(CONTENT_RANGE) {
@@ -123,7 +135,7 @@ fn new_route(uri: &Uri, tls: Option<ClientTls>) -> Result<Route, &'static str> {
 fn route_by(connector: impl Connect + Clone + Send + Sync + 'static) -> Route {
     let mut builder = Client::builder(TokioExecutor::new());
     let client = builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector);
-    Arc::new(move |request: HttpRequest| client.request(request))
+    Arc::new(move |request: Request<Upload>| client.request(request))
 }
 
 type Cause<'a> = &'a (dyn Error + 'static);
@@ -172,15 +184,26 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
     };
     let (status, code) = (head.status.as_u16(), field("x-ms-error-code", "<Code>").unwrap_or(""));
     let says = format!("{server} answers {}", format!("{status} {code}").trim_end());
+    let message = text.split("<Message>").nth(1).and_then(|rest| rest.split('<').next());
+    let message = message.unwrap_or_default().to_lowercase();
     let cure = match (status, code) {
         (408 | 429 | 500.., _)
         | (_, "RequestTimeout" | "SlowDown" | "Throttling" | "OperationAborted")
         | (_, "IncompleteBody" | "XAmzContentSHA256Mismatch" | "IDPCommunicationError") => {
-            return Failure::Away(format!("{says}: it is busy or failing, so try again later"));
+            // The store behind a gateway may still work on the request.
+            let kind = if matches!(status, 502 | 504) { Failure::Away } else { Failure::Busy };
+            return kind(format!("{says}: it is busy or failing, so try again later"));
         }
         _ if !is_store => "check the role or identity that --bucket-credentials stands for",
         (404, "NoSuchKey" | "BlobNotFound") => return Failure::absent(),
         (416, _) => return Failure::too_short(),
+        (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden")
+        | (_, "VirtualHostDomainRequired" | "InvalidPathAccess") => NEEDS_VIRTUAL_HOST,
+        _ if message.contains("virtual") && message.contains("host") => NEEDS_VIRTUAL_HOST,
+        (_, "ObjectLocked" | "RetentionPolicyNotMet" | "MissingContentMD5") => IS_LOCKED,
+        _ if ["object lock", "worm ", "immutable"].iter().any(|it| message.contains(it)) => {
+            IS_LOCKED
+        }
         (404, _) => "create the bucket, or check its name and --bucket-endpoint",
         (300..=399, _) | (_, "AuthorizationHeaderMalformed") => {
             match field("x-amz-bucket-region", "<Region>") {
@@ -190,7 +213,9 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
         }
         (_, "RequestTimeTooSkewed") => "set this machine's clock",
         (_, "ExpiredToken") => "renew the keys",
-        (_, "InvalidObjectState" | "BlobArchived") => "bring the object back from the archive",
+        (_, "InvalidObjectState" | "BlobArchived") => {
+            "the object is in an archive class: bring it back, and remove the lifecycle rule"
+        }
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken") => "check the keys",
         (401 | 403, _) => "check the keys, and that they may put, get, list and delete there",
         _ => "check --bucket-endpoint, --bucket-region and the keys",
@@ -204,7 +229,9 @@ impl HttpService for Transport {
         let may_repeat = request.method() != Method::PUT;
         // The library repeats a request after the first kind, and never after the second.
         self.send(request).await.map_err(|failure| match failure {
-            Failure::Away(_) if may_repeat => HttpError::new(HttpErrorKind::Request, failure),
+            Failure::Away(_) | Failure::Busy(_) if may_repeat => {
+                HttpError::new(HttpErrorKind::Request, failure)
+            }
             _ => HttpError::new(HttpErrorKind::Unknown, failure),
         })
     }
