@@ -32,9 +32,10 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
     // takes complete frames, and the findings about the bucket that a shard passes on. From
-    // `metadata`, only the nodes, the groups and the first settings are needed. `duplex` is needed
-    // by a shard that must ask other nodes before it can start. From `replica`, a backup needs the
-    // vote files, and its tests the members of a group.
+    // `metadata`, a node needs its cluster's layout and first settings, and a backup the deleted
+    // topics and the bucket's settings. `duplex` is needed by a shard that must ask other nodes
+    // before it can start. From `replica`, a backup needs the vote files, and its tests the members
+    // of a group.
     (
         "node/",
         &[
@@ -44,9 +45,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "kafka::bucket_fields",
             "kafka::frame",
             "limits",
-            "metadata::first_settings",
-            "metadata::layout",
-            "metadata::placement",
+            "metadata",
             "model",
             "packs",
             "replica::members",
@@ -71,6 +70,10 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "shard::peers",
         ],
     ),
+    // It must know the defaults of the settings that delete records.
+    ("cli/apply/order", &["metadata", "model", "security"]),
+    // It works on a bucket, without a cluster.
+    ("cli/bucket.rs", &["packs"]),
     ("lib.rs", CORE),
     // All others are clients like any other.
     ("", &["kafka", "limits", "model", "security"]),

@@ -26,7 +26,7 @@ apply:
   file: ""
   # A secret whose keys are the names of that file's password files.
   passwords: ""
-  # The kinds to delete if the file lacks them: topics, settings, users, acls, quotas.
+  # The kinds to delete if the file lacks them: topics, settings, users, acls, quotas. A topic with records stays.
   delete: []
 
 # Secrets of your own, or of cert-manager. A job makes those that aren't named.

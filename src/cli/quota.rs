@@ -133,7 +133,8 @@ struct RemoveArgs {
 
 /// Runs one of the quota commands.
 pub fn run(args: &QuotaArgs) -> Result<()> {
-    let cluster = &mut args.connect.connect()?;
+    let leaves_catalog = matches!(args.command, QuotaCommand::List(_));
+    let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     match &args.command {
         QuotaCommand::Set(args) => set(cluster, args),
         QuotaCommand::List(args) => list(cluster, args),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
+use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
@@ -61,16 +63,34 @@ pub fn acls(
     principal: Option<&str>,
     resource: Option<(ResourceKind, &str)>,
 ) -> Result<BTreeSet<Acl>> {
-    let request = DescribeAclsRequest::default()
+    describe_acls(cluster, &acl_filter(principal, resource))
+}
+
+/// All ACLs. Hutong tells them to a super user even while they are off.
+pub fn stored_acls(cluster: &mut Cluster) -> Result<BTreeSet<Acl>> {
+    describe_acls(
+        cluster,
+        &acl_filter(None, None).with_unknown_tagged_field(EVEN_IF_OFF_TAG, Bytes::new()),
+    )
+}
+
+fn acl_filter(
+    principal: Option<&str>,
+    resource: Option<(ResourceKind, &str)>,
+) -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
         .with_principal_filter(principal.map(text))
         .with_resource_type_filter(resource.map_or(ANY, |(kind, _)| kind.code()))
         .with_resource_name_filter(resource.map(|(_, name)| text(name)))
         .with_pattern_type_filter(resource.map_or(ANY, |_| MATCH))
         .with_host_filter(None)
         .with_operation(ANY)
-        .with_permission_type(ANY);
+        .with_permission_type(ANY)
+}
+
+fn describe_acls(cluster: &mut Cluster, request: &DescribeAclsRequest) -> Result<BTreeSet<Acl>> {
     // The controller is the first to know of a change.
-    let answer = cluster.controller()?.send(&request)?;
+    let answer = cluster.controller()?.send(request)?;
     if ErrorCode(answer.error_code) == ErrorCode::SECURITY_DISABLED {
         return Err(AclsOff.into());
     }
@@ -94,7 +114,24 @@ fn known(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Acl> {
 
 /// Adds ACLs. Returns the outcome for each.
 pub fn add_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> {
-    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
+    create_acls(cluster, CreateAclsRequest::default(), acls)
+}
+
+/// Like [`add_acls`]. Hutong takes them from a super user even while ACLs are off.
+pub fn store_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> {
+    create_acls(
+        cluster,
+        CreateAclsRequest::default().with_unknown_tagged_field(EVEN_IF_OFF_TAG, Bytes::new()),
+        acls,
+    )
+}
+
+fn create_acls(
+    cluster: &mut Cluster,
+    request: CreateAclsRequest,
+    acls: &[Acl],
+) -> Result<Vec<Result<()>>> {
+    let request = request.with_creations(acls.iter().map(creation).collect());
     let answer = cluster.ask_controller(&request, |answer| {
         answer.results.iter().map(|result| result.error_code).collect()
     })?;

@@ -5,7 +5,7 @@
 //! for its metadata again.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
@@ -15,10 +15,12 @@ use kafka_protocol::protocol::Request;
 
 use super::login::{Login, LoginArgs};
 use crate::connection::{Connection, Endpoint, error_name};
+use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
 pub use hutong_protocol::kafka::text;
 use hutong_protocol::model::units::seconds;
+use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 
 /// How often the controller is looked for. It may just be moving.
@@ -52,6 +54,15 @@ impl ConnectArgs {
     /// Connects and logs in.
     pub fn connect(&self) -> anyhow::Result<Cluster> {
         self.connector()?()
+    }
+
+    /// The same for a command that decides by what it reads, if it `makes_changes`.
+    pub fn connect_for(&self, makes_changes: bool) -> anyhow::Result<Cluster> {
+        let mut cluster = self.connect()?;
+        if makes_changes {
+            cluster.turn_to_up_to_date()?;
+        }
+        Ok(cluster)
     }
 
     /// A function that connects and logs in. A password is only asked for once.
@@ -112,13 +123,71 @@ impl Cluster {
         Cluster::connect_as(&known, self.timeout, &self.login)
     }
 
-    /// Whether a user can log in with a password. `None` unless this client has logged in with one.
+    /// The user as whom this client has logged in with a password.
+    pub fn user(&self) -> Option<&str> {
+        self.login.user()
+    }
+
+    /// Whether a user can log in with a password, by both SCRAM mechanisms. `None` unless this
+    /// client has logged in with one.
     pub fn takes_password(&self, user: &str, password: &Secret) -> anyhow::Result<Option<bool>> {
-        let Some(login) = self.login.for_user(user, password.clone()) else { return Ok(None) };
-        match Connection::open_first_as(&self.bootstrap, self.timeout, &login) {
-            Err(error) if !error.is_refusal() => Err(error.into()),
-            opened => Ok(Some(opened.is_ok())),
+        for hash in Hash::ALL {
+            let Some(login) = self.login.for_user(hash, user, password.clone()) else {
+                return Ok(None);
+            };
+            match Connection::open_as(&self.seed.at, self.timeout, &login) {
+                Err(error) if error.is_refusal() => return Ok(Some(false)),
+                opened => drop(opened?),
+            }
         }
+        Ok(Some(true))
+    }
+
+    /// Makes later reads go to a broker that knows of all changes. A node that was removed or is
+    /// cut off still answers, with what it knew last.
+    pub fn turn_to_up_to_date(&mut self) -> anyhow::Result<()> {
+        let request = metadata_request(Some(&[]), false)
+            .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
+        // Kafka doesn't tell.
+        let will_do = |answer: MetadataResponse| {
+            answer.unknown_tagged_fields.get(&UP_TO_DATE_TAG).is_none_or(|told| told[..] == [1])
+        };
+        let (began, mut failure) = (Instant::now(), None);
+        for tried in 1..=CONTROLLER_TRIES {
+            let first = self.send_metadata(&request).map(will_do);
+            if matches!(first, Ok(true)) {
+                return Ok(());
+            }
+            // Each broker that is asked names the others, and its controller.
+            let mut asked = vec![self.seed.at.clone()];
+            while let Some(at) =
+                self.next_to_ask(&asked).filter(|_| began.elapsed() < 2 * self.timeout)
+            {
+                let opened = match self.controller.map(|id| self.dialer(id)) {
+                    Some(Ok(dialer)) if dialer.at == at => {
+                        dialer.open().map_err(|why| failure = Some(why))
+                    }
+                    _ => Connection::open_as(&at, self.timeout, &self.login).map_err(drop),
+                };
+                asked.push(at);
+                let Ok(other) = opened else { continue };
+                self.seed = other;
+                if self.send_metadata(&request).is_ok_and(will_do) {
+                    return Ok(());
+                }
+            }
+            if self.seed.broken_at().is_some() {
+                first?;
+            }
+            std::thread::sleep(CONTROLLER_PAUSE * tried);
+        }
+        Err(failure.unwrap_or_else(|| anyhow!("the cluster has no controller now")))
+    }
+
+    fn next_to_ask(&self, asked: &[Endpoint]) -> Option<Endpoint> {
+        let controller = self.controller.and_then(|id| self.brokers.get(&id));
+        let mut known = controller.into_iter().chain(&self.bootstrap).chain(self.brokers.values());
+        known.find(|at| !asked.contains(at)).cloned()
     }
 
     /// Lets `ask` wait at most this long for each broker that is asked for metadata.

@@ -109,9 +109,45 @@ fn a_topic_is_never_left_with_a_default_that_the_file_does_not_mean() {
                 groups.billing.hutong.order = 'key'";
     assert_eq!(
         shop.apply(text, "--delete settings").ok(),
-        "alter topic shop.orders: retention.ms from the default to 3d\n\
+        "alter topic shop.orders: retention.ms from the default to 3d, max.message.bytes from 4MiB \
+         to the default\n\
          alter the cluster: log.retention.ms from 3d to 1h\n\
-         alter topic shop.orders: max.message.bytes from 4MiB to the default\n\
-         3 changes made\n"
+         2 changes made\n"
     );
+}
+
+#[test]
+fn acls_are_made_right_before_they_count_again() {
+    let shop = Shop::new();
+    shop.run("hutong acl disable").ok();
+    let text = "cluster.hutong.authorizer = true\n\
+                acls = [{ principal = 'bob', allow = ['read'], topic = 'shop.orders' }]";
+    let ran = shop.apply(text, "--delete acls");
+    let said = ran.ok();
+    let verbs = Vec::from_iter(said.lines().filter_map(|line| line.split(' ').next()));
+    assert_eq!(verbs, ["add", "delete", "delete", "alter", "4"]);
+    assert!(!shop.run("hutong acl list").ok().contains("alice"));
+}
+
+#[test]
+fn a_password_is_set_for_both_mechanisms_and_may_be_the_own_one() {
+    let shop = Shop::new();
+    shop.run("hutong user create bob --new-password-file pw --mechanism SCRAM-SHA-512").ok();
+    let text = "users.bob.password-file = 'pw'\nusers.admin.password-file = 'alice.password'";
+    assert_eq!(
+        shop.apply(text, "").ok(),
+        "set the password of user bob\nset the password of user admin\n2 changes made\n"
+    );
+    let again = "HUTONG_PASSWORD=$(<alice.password) hutong apply next.toml";
+    shop.run(again).expect_line(0, "nothing to change");
+}
+
+#[test]
+fn the_file_of_a_rollback_deletes_only_empty_topics() {
+    let shop = Shop::new();
+    shop.run("hutong topic create empty; echo record | hutong produce used").ok();
+    let ran = shop.run("hutong apply shop.toml --delete empty-topics");
+    ran.expect(0, "delete topic empty, which is empty\n1 change made");
+    ran.expect(0, "topic used stays");
+    assert_eq!(shop.run("hutong consume used --until-end").ok(), "record\n");
 }

@@ -5,7 +5,8 @@
 {{- if .Values.apply.file }}
 {{- $suffix := print "-" (include "hutong.applyFile" .) }}
 {{- $apply := list "apply" "/work/$(WANTED_FILE)" }}
-{{- with .Values.apply.delete }}{{ $apply = append $apply (print "--delete=" (join "," .)) }}{{ end }}
+{{- /* A rollback runs the job of an older file, which lacks the newer topics. */}}
+{{- with .Values.apply.delete }}{{ $apply = append $apply (print "--delete=" (join "," . | replace "topics" "empty-topics")) }}{{ end }}
 {{- $commands = append $commands $apply }}
 {{- $sources := list (dict "configMap" (dict "name" (print (include "hutong.name" .) $suffix))) }}
 {{- with .Values.apply.passwords }}{{ $sources = append $sources (dict "secret" (dict "name" .)) }}{{ end }}

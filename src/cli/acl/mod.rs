@@ -81,7 +81,8 @@ enum AclCommand {
 
 /// Runs one of the ACL commands.
 pub fn run(args: &AclArgs) -> Result<()> {
-    let connect = || args.connect.connect();
+    let leaves_catalog = matches!(args.command, AclCommand::List(_) | AclCommand::Explain(_));
+    let connect = || args.connect.connect_for(!leaves_catalog);
     match &args.command {
         AclCommand::Allow(args) => add::run(&args.acls(Permission::Allow)?, &mut connect()?),
         AclCommand::Deny(args) => add::run(&args.acls(Permission::Deny)?, &mut connect()?),

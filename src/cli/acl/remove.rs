@@ -11,6 +11,7 @@ use super::words::{Resource, Resources, operation, principal};
 use crate::cli::output::print;
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
+use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// How many ACLs one request removes. Brokers limit that.
@@ -94,10 +95,11 @@ fn remove(cluster: &mut Cluster, acls: &[&Acl]) -> Result<()> {
     results.try_for_each(|(acl, it)| it.with_context(|| format!("can't remove the ACL '{acl}'")))
 }
 
-/// Removes exactly these ACLs. Returns the outcome for each.
+/// Removes exactly these ACLs, even while ACLs are off. Returns the outcome for each.
 pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()>>> {
-    let request =
-        DeleteAclsRequest::default().with_filters(acls.iter().copied().map(filter).collect());
+    let request = DeleteAclsRequest::default()
+        .with_unknown_tagged_field(EVEN_IF_OFF_TAG, Default::default())
+        .with_filters(acls.iter().copied().map(filter).collect());
     let answer = cluster.ask_controller(&request, |answer| {
         answer.filter_results.iter().map(|result| result.error_code).collect()
     })?;

@@ -47,7 +47,7 @@ pub struct User {
 }
 
 /// Values as a broker takes them, by their whole names.
-#[derive(Clone, Default, PartialEq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "Table", into = "Table")]
 pub struct Settings(pub BTreeMap<String, String>);
 

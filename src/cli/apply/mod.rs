@@ -5,14 +5,19 @@
 //! - `rules`: its ACLs and quotas
 //! - `current`: reads topics and settings from a cluster
 //! - `plan`: the steps from a cluster to a file
+//! - `plan_rights`: those for users and ACLs
+//! - `order`: the order in which they are safe
 
 mod current;
 mod file;
+mod order;
 mod plan;
+mod plan_rights;
 mod rules;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -21,10 +26,14 @@ use super::complain;
 use super::output::{plural, print};
 use file::{File, User};
 use hutong_client::access::{self, AclsOff};
-use hutong_client::cluster::ConnectArgs;
+use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::settings;
 use hutong_protocol::model::text::printable;
+use plan::{Purpose, Step};
+
+/// The pause before a cluster is read back again.
+const READ_BACK_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 #[command(
@@ -52,6 +61,7 @@ pub struct ApplyArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Kind {
     Topics,
+    EmptyTopics,
     Settings,
     Users,
     Acls,
@@ -70,7 +80,7 @@ pub struct ExportArgs {
     connect: ConnectArgs,
 }
 
-/// Checks all steps, and then takes them.
+/// Checks all steps, takes them, and reads the cluster back.
 pub fn run(args: &ApplyArgs) -> Result<()> {
     const UNCHANGED: &str = "nothing was changed";
     let wanted = File::read(&args.file).map_err(UsageError)?;
@@ -80,19 +90,26 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
         "the file is empty, so all would be deleted"
     );
     let cluster = &mut args.connect.connect()?;
-    let steps = plan::steps(cluster, &wanted, &args.delete).context(UNCHANGED)?;
+    let steps = plan::steps(cluster, &wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
     for step in &steps {
-        (step.take)(cluster, true).with_context(|| format!("{UNCHANGED}: can't {}", step.title))?;
+        (step.take)(cluster, true)
+            .with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
     }
-    let count = plural(steps.len(), "change");
-    for (made, step) in steps.iter().enumerate() {
+    let (count, mut made) = (plural(steps.iter().map(|step| step.titles.len()).sum(), "change"), 0);
+    for step in &steps {
         if !args.dry_run {
             (step.take)(cluster, false).with_context(|| {
-                format!("stopped after {made} of {count}: can't {}", step.title)
+                format!("stopped after {made} of {count}: can't {}", title(step))
             })?;
         }
+        made += step.titles.len();
         // A reader that has gone, as `head` does, must not leave the work half done.
-        let _ = print(&format!("{}\n", printable(&step.title)));
+        step.titles.iter().for_each(|title| _ = print(&format!("{}\n", printable(title))));
+    }
+    if !args.dry_run && !steps.is_empty() {
+        read_back(cluster, &wanted, args).with_context(|| {
+            format!("{count} made, but the cluster can't be seen to be as the file says")
+        })?;
     }
     print(&match args.dry_run {
         _ if steps.is_empty() => "nothing to change\n".into(),
@@ -101,9 +118,31 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
     })
 }
 
+fn title(step: &Step<'_>) -> String {
+    let others = (step.titles.len() > 1).then(|| format!(" and {} more", step.titles.len() - 1));
+    format!("{}{}", step.titles[0], others.unwrap_or_default())
+}
+
+/// Fails unless nothing is left to do. Kafka's brokers learn of a change a little later.
+fn read_back(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
+    let began = Instant::now();
+    while let Some(left) = plan::steps(cluster, wanted, &args.delete, Purpose::ReadBack)?.first() {
+        ensure!(
+            began.elapsed() < args.connect.timeout(),
+            "run the command again to {}",
+            title(left)
+        );
+        std::thread::sleep(READ_BACK_PAUSE);
+    }
+    Ok(())
+}
+
 /// Prints all that the user may see of a cluster.
 pub fn export(args: &ExportArgs) -> Result<()> {
     let cluster = &mut args.connect.connect()?;
+    if let Err(why) = cluster.turn_to_up_to_date() {
+        complain(&format!("the export may be out of date: {why:#}"));
+    }
     let acls = match access::acls(cluster, None, None) {
         Err(error) if error.is::<AclsOff>() => {
             complain("ACLs are off, so none is exported");

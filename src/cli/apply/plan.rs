@@ -5,24 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
 use super::file::{File, Settings, Topic, with_unit};
+use super::order::settings::{AllSettings, between};
 use super::{Kind, current};
-use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings, SUPER_USERS};
-use crate::cli::acl::remove_acls;
+use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::cli::complain;
 use crate::cli::output::plural;
 use crate::cli::settings::{Setting, changes, warn_of_idle};
-use crate::cli::user::credentials;
-use hutong_client::access::{self, AclsOff, Mechanisms};
+use hutong_client::access;
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{self, Of};
 use hutong_client::topic::change::{self, NewTopic};
-use hutong_protocol::security::acl::Permission;
-use hutong_protocol::security::names::principal_of;
-use hutong_protocol::security::scram::{Hash, ITERATIONS_DEFAULT};
-use hutong_protocol::security::secret::Secret;
 
 /// A cluster takes these settings only apart from others. They are never deleted, because that
 /// would open the cluster, or lock its administrators out.
@@ -34,80 +29,142 @@ const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// Makes a change. With `true`, it only fails if the cluster would refuse.
 type Take<'a> = Box<dyn Fn(&mut Cluster, bool) -> Result<()> + 'a>;
 
-/// One change.
+/// Changes that are made together.
 pub struct Step<'a> {
-    /// It begins with a verb.
-    pub title: String,
+    /// One for each change. It begins with a verb.
+    pub titles: Vec<String>,
     pub take: Take<'a>,
 }
 
-struct Plan<'a> {
-    file: &'a File,
-    delete: &'a [Kind],
-    steps: Vec<Step<'a>>,
+/// Why a plan is made.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    Change,
+    /// To see that nothing is left. It leaves out what no cluster tells, such as passwords.
+    ReadBack,
 }
 
-/// All steps in their order.
+pub(super) struct Plan<'a> {
+    pub file: &'a File,
+    delete: &'a [Kind],
+    pub purpose: Purpose,
+    pub steps: Vec<Step<'a>>,
+}
+
+/// All steps in their order, from the state that an up-to-date node has.
 pub(super) fn steps<'a>(
     cluster: &mut Cluster,
     file: &'a File,
     delete: &'a [Kind],
+    purpose: Purpose,
 ) -> Result<Vec<Step<'a>>> {
-    let mut plan = Plan { file, delete, steps: Vec::new() };
+    cluster.turn_to_up_to_date()?;
+    let mut plan = Plan { file, delete, purpose, steps: Vec::new() };
     let is_used = !file.cluster.0.is_empty() || plan.deletes(Kind::Settings);
-    let mut old = if is_used { current::cluster(cluster)? } else { Settings::default() };
-    // A cluster doesn't tell that these were set to their defaults.
-    for (name, default) in OF_ACCESS.into_iter().zip(["false", "false", ""]) {
-        old.0.entry(name.into()).or_insert(default.into());
-    }
-    let of_cluster = |plan: &mut Plan<'a>, is_next: fn(&str) -> bool| {
-        let [mut old, mut new] = [old.clone(), file.cluster.clone()];
-        old.0.retain(|name, _| is_next(name));
-        new.0.retain(|name, _| is_next(name));
-        plan.settings(|_| Of::Cluster, "", &old, &new);
-    };
-    // A topic must have its own retention before a shorter default could delete its records. And it
-    // must keep that until a longer default is there.
+    let old = if is_used { current::cluster(cluster)? } else { Settings::default() };
     let topics = current::topics(cluster, |name| file.topics.contains_key(name))?;
     for (name, new) in &file.topics {
-        topics.get(name).map_or(Ok(()), |old| plan.alter(name, old, new))?;
+        topics.get(name).map_or(Ok(()), |old| plan.partitions(cluster, name, old, new))?;
     }
-    of_cluster(&mut plan, |name| !OF_ACCESS.contains(&name));
-    plan.topics(cluster, topics)?;
+    plan.cluster_and_topic_settings(cluster, &old, &topics)?;
+    for (name, new) in file.topics.iter().filter(|(name, _)| !topics.contains_key(*name)) {
+        plan.create(name, new);
+    }
+    plan.delete_topics(cluster)?;
     plan.groups(cluster)?;
     plan.quotas(cluster)?;
-    of_cluster(&mut plan, |name| name == AUTHORIZER || name == ALLOW_EVERYONE);
-    plan.acls(cluster)?;
-    plan.super_users(&old.0[SUPER_USERS])?;
-    // This may change the command's own password.
-    plan.users(cluster)?;
+    plan.rights(cluster, &old)?;
     Ok(plan.steps)
 }
 
 impl<'a> Plan<'a> {
-    fn deletes(&self, kind: Kind) -> bool {
+    pub fn deletes(&self, kind: Kind) -> bool {
         self.delete.contains(&kind)
     }
 
+    pub fn warn(&self, line: &str) {
+        if self.purpose == Purpose::Change {
+            complain(line);
+        }
+    }
+
     fn add(&mut self, title: String, take: impl Fn(&mut Cluster, bool) -> Result<()> + 'a) {
-        self.steps.push(Step { title, take: Box::new(take) });
+        self.steps.push(Step { titles: vec![title], take: Box::new(take) });
     }
 
     /// For a request that a cluster can't check beforehand.
-    fn add_unchecked(&mut self, title: String, take: impl Fn(&mut Cluster) -> Result<()> + 'a) {
-        self.add(title, move |cluster, only_check| if only_check { Ok(()) } else { take(cluster) });
+    pub fn add_unchecked(
+        &mut self,
+        titles: Vec<String>,
+        take: impl Fn(&mut Cluster) -> Result<()> + 'a,
+    ) {
+        let take =
+            move |cluster: &mut _, only_check| if only_check { Ok(()) } else { take(cluster) };
+        self.steps.push(Step { titles, take: Box::new(take) });
     }
 
-    fn settings(&mut self, of: fn(&str) -> Of<'_>, name: &str, old: &Settings, new: &Settings) {
-        let set =
-            new.0.iter().filter(|(key, new)| !old.0.get(*key).is_some_and(|it| is_same(it, new)));
+    /// The settings that something has in the end, if the file names these.
+    fn target(
+        &self,
+        cluster: &mut Cluster,
+        of: Of<'_>,
+        old: &Settings,
+        named: &Settings,
+    ) -> Result<Settings> {
+        let is_apart = |key: &str| of == Of::Cluster && OF_ACCESS.contains(&key);
+        let (mut target, mut changed) = (old.clone(), named.clone());
+        target.0.retain(|key, _| {
+            !self.deletes(Kind::Settings)
+                || named.0.contains_key(key)
+                || current::is_state(key)
+                || is_apart(key)
+        });
+        changed.0.retain(|key, new| {
+            !is_apart(key) && !old.0.get(key).is_some_and(|it| is_same(it, new))
+        });
+        if self.purpose == Purpose::ReadBack {
+            // A cluster may not store a setting that has no effect.
+            let unstored = named
+                .0
+                .keys()
+                .filter(|key| changed.0.contains_key(*key) && !old.0.contains_key(*key));
+            for (key, _) in settings::without_effect(cluster, of, unstored.map(String::as_str))? {
+                changed.0.remove(key);
+            }
+        }
+        target.0.extend(changed.0);
+        Ok(target)
+    }
+
+    fn cluster_and_topic_settings(
+        &mut self,
+        cluster: &mut Cluster,
+        old: &Settings,
+        topics: &BTreeMap<String, Topic>,
+    ) -> Result<()> {
+        let topics = topics.iter().map(|(name, topic)| (name.clone(), topic.settings.clone()));
+        let before = AllSettings { cluster: old.clone(), topics: topics.collect() };
+        let mut after = before.clone();
+        after.cluster = self.target(cluster, Of::Cluster, old, &self.file.cluster)?;
+        for (name, own) in &mut after.topics {
+            *own = self.target(cluster, Of::Topic(name), own, &self.file.topics[name].settings)?;
+        }
+        for step in between(&before, &after) {
+            match step.topic {
+                Some(name) => self.settings(|it| Of::Topic(it), &name, &step.old, &step.new),
+                None => self.settings(|_| Of::Cluster, "", &step.old, &step.new),
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the old settings by exactly the new ones.
+    pub fn settings(&mut self, of: fn(&str) -> Of<'_>, name: &str, old: &Settings, new: &Settings) {
+        let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
         let set = Vec::from_iter(
             set.map(|(key, value)| Setting { key: key.into(), value: value.into() }),
         );
-        let stays = |key: &str| {
-            new.0.contains_key(key) || current::is_state(key) || OF_ACCESS.contains(&key)
-        };
-        let unset = old.0.keys().filter(|key| self.deletes(Kind::Settings) && !stays(key));
+        let unset = old.0.keys().filter(|key| !new.0.contains_key(*key));
         let (unset, name) = (Vec::from_iter(unset.cloned()), name.to_owned());
         let words = Vec::from_iter(changes(&set, &unset).map(|(key, new)| {
             let shown = |it: Option<&str>| it.map_or("the default".into(), |it| with_unit(key, it));
@@ -128,10 +185,24 @@ impl<'a> Plan<'a> {
         });
     }
 
-    /// Adds partitions and settings to a topic.
-    fn alter(&mut self, name: &'a str, old: &Topic, new: &Topic) -> Result<()> {
+    /// Checks the replicas of a topic, and adds partitions to it.
+    fn partitions(
+        &mut self,
+        cluster: &mut Cluster,
+        name: &'a str,
+        old: &Topic,
+        new: &Topic,
+    ) -> Result<()> {
+        // A topic gets more replicas by itself when the cluster grows.
         if let (Some(has), Some(wanted)) = (old.replication_factor, new.replication_factor) {
-            ensure!(has == wanted, "topic {name} has replication-factor {has}, which can't change");
+            ensure!(
+                has >= wanted
+                    || current::replicas_for(cluster, name, wanted) == Some(has.get().into()),
+                "topic {name} has replication-factor {has}, which can't change"
+            );
+            if has != wanted {
+                self.warn(&format!("topic {name} keeps its replication-factor {has}"));
+            }
         }
         if let (Some(has), Some(wanted)) = (old.partitions, new.partitions) {
             ensure!(
@@ -146,42 +217,34 @@ impl<'a> Plan<'a> {
                 });
             }
         }
-        let both =
-            Settings(old.settings.0.clone().into_iter().chain(new.settings.0.clone()).collect());
-        self.settings(|it| Of::Topic(it), name, &old.settings, &both);
         Ok(())
     }
 
-    /// Creates and deletes topics, and deletes the settings of those that were altered.
-    fn topics(
-        &mut self,
-        cluster: &mut Cluster,
-        mut altered: BTreeMap<String, Topic>,
-    ) -> Result<()> {
-        for (name, new) in &self.file.topics {
-            match altered.remove(name) {
-                Some(Topic { mut settings, .. }) => {
-                    settings.0.extend(new.settings.0.clone());
-                    self.settings(|it| Of::Topic(it), name, &settings, &new.settings);
-                }
-                None => self.create(name, new),
-            }
-        }
-        if !self.deletes(Kind::Topics) {
+    fn delete_topics(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let spares_records = !self.deletes(Kind::Topics);
+        if spares_records && !self.deletes(Kind::EmptyTopics) {
             return Ok(());
         }
         ensure!(!self.file.topics.is_empty(), "the file has no topic, so all would be deleted");
         // Such names belong to brokers and tools, as `_schemas` does.
         let goes = |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
         for name in current::topics(cluster, goes)?.into_keys() {
-            self.add_unchecked(
-                format!("delete topic {name} with all its records"),
-                move |cluster| {
-                    change::delete(cluster, std::slice::from_ref(&name))?
-                        .into_iter()
-                        .try_for_each(|it| it.1)
-                },
-            );
+            if spares_records && current::has_records(cluster, &name)? {
+                self.warn(&format!(
+                    "topic {name} stays although the file lacks it, since it has records"
+                ));
+                continue;
+            }
+            let records = if spares_records { ", which is empty" } else { " with all its records" };
+            self.add_unchecked(vec![format!("delete topic {name}{records}")], move |cluster| {
+                ensure!(
+                    !spares_records || !current::has_records(cluster, &name)?,
+                    "it has just got records"
+                );
+                change::delete(cluster, std::slice::from_ref(&name))?
+                    .into_iter()
+                    .try_for_each(|it| it.1)
+            });
         }
         Ok(())
     }
@@ -218,12 +281,9 @@ impl<'a> Plan<'a> {
         }
         let old = current::groups(cluster, ids.iter())?;
         for id in &ids {
-            self.settings(
-                |it| Of::Group(it),
-                id,
-                old.get(id).unwrap_or(none),
-                new.get(id).unwrap_or(none),
-            );
+            let old = old.get(id).unwrap_or(none);
+            let new = self.target(cluster, Of::Group(id), old, new.get(id).unwrap_or(none))?;
+            self.settings(|it| Of::Group(it), id, old, &new);
         }
         Ok(())
     }
@@ -252,111 +312,10 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
-
-    fn acls(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let new = BTreeSet::from_iter(self.file.acls.iter().flat_map(|it| it.0.clone()));
-        if new.is_empty() && !self.deletes(Kind::Acls) {
-            return Ok(());
-        }
-        let turned = self.file.cluster.0.get(AUTHORIZER).map(|it| is_same(it, "true"));
-        let old = match access::acls(cluster, None, None) {
-            Err(error) if error.is::<AclsOff>() => None,
-            old => Some(old?),
-        };
-        if !turned.unwrap_or(old.is_some()) {
-            ensure!(new.is_empty(), "the file has ACLs, so write {AUTHORIZER} = true in [cluster]");
-            return Ok(());
-        } else if old.is_none() && self.deletes(Kind::Acls) {
-            complain("ACLs can't be read while they are off, so only the next run deletes any");
-        }
-        let old = old.unwrap_or_default();
-        let gone = old.difference(&new).filter(|_| self.deletes(Kind::Acls));
-        let mut all = Vec::from_iter(
-            new.difference(&old).chain(gone).map(|it| (new.contains(it), it.clone())),
-        );
-        // A denial comes first and goes last, so that nobody gets past it meanwhile.
-        all.sort_by_key(|(is_new, acl)| (!is_new, *is_new != (acl.permission == Permission::Deny)));
-        for (is_new, acl) in all {
-            let verb = if is_new { "add" } else { "delete" };
-            self.add_unchecked(format!("{verb} ACL '{acl}'"), move |cluster| match is_new {
-                true => access::add_acls(cluster, std::slice::from_ref(&acl))?.remove(0),
-                false => remove_acls(cluster, &[&acl])?.remove(0),
-            });
-        }
-        Ok(())
-    }
-
-    /// Only adds super users, so that no slip locks the administrators out.
-    fn super_users(&mut self, old: &str) -> Result<()> {
-        let Some(new) = self.file.cluster.0.get(SUPER_USERS) else { return Ok(()) };
-        ensure!(
-            !new.replace(' ', "").contains(",User:"),
-            "{SUPER_USERS} needs semicolons between its principals"
-        );
-        let of = |list: &str| {
-            let all =
-                BTreeSet::from_iter(list.split(';').map(str::trim).filter(|it| !it.is_empty()));
-            Settings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
-        };
-        let both = of(&format!("{old};{new}"));
-        if both != of(new) {
-            complain("super users that the file lacks stay, until 'hutong user super NAME --undo'");
-        }
-        self.settings(|_| Of::Cluster, "", &of(old), &both);
-        Ok(())
-    }
-
-    fn users(&mut self, cluster: &mut Cluster) -> Result<()> {
-        if self.file.users.is_empty() && !self.deletes(Kind::Users) {
-            return Ok(());
-        }
-        let mut old = access::users(cluster, None)?;
-        for (name, user) in &self.file.users {
-            let (verb, before, password) = match (old.remove(name), &user.password) {
-                (None, None) => bail!("user {name} is new, and needs a password-file"),
-                (Some(_), None) => continue,
-                (None, Some(password)) => ("create", Mechanisms::new(), password),
-                (Some(before), Some(password)) => match cluster.takes_password(name, password)? {
-                    Some(false) => ("set the password of", before, password),
-                    Some(true) => continue,
-                    None => {
-                        complain(&format!(
-                            "user {name} keeps its password: log in with one to check it"
-                        ));
-                        continue;
-                    }
-                },
-            };
-            let iterations = before.values().copied().max().unwrap_or(ITERATIONS_DEFAULT);
-            let after = Mechanisms::from(Hash::ALL.map(|hash| (hash, iterations)));
-            self.add_unchecked(format!("{verb} user {name}"), move |cluster| {
-                credentials::replace(cluster, name, &before, &after, password)
-            });
-        }
-        if self.deletes(Kind::Users) {
-            let access = AccessSettings::read(cluster)?;
-            let promoted = self.file.cluster.0.get(SUPER_USERS).cloned();
-            let promoted = AccessSettings([(SUPER_USERS.into(), promoted)].into());
-            let stays =
-                |principal: &str| access.is_super(principal) || promoted.is_super(principal);
-            for (name, before) in old.into_iter().filter(|it| !stays(&principal_of(&it.0))) {
-                self.add_unchecked(format!("delete user {name}"), move |cluster| {
-                    credentials::replace(
-                        cluster,
-                        &name,
-                        &before,
-                        &Mechanisms::new(),
-                        &Secret::default(),
-                    )
-                });
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Whether two values mean the same. A broker may write numbers and lists in its own way.
-fn is_same(a: &str, b: &str) -> bool {
+pub(super) fn is_same(a: &str, b: &str) -> bool {
     let plain = |item: &str| match (item.parse::<i64>(), item.parse::<f64>()) {
         (Ok(whole), _) => whole.to_string(),
         (_, Ok(number)) => number.to_string(),

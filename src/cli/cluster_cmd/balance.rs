@@ -49,8 +49,13 @@ impl Cluster<'_> {
     /// Shows the plan, and has a node carry it out. Returns it if anything moves.
     fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
         let found = self.look()?;
-        let mut up = found.nodes.iter().filter(|node| node.problem.is_none());
-        let asked = up.find(|node| node.state != NodeState::Leaving).context("no node answers")?;
+        let up = found.nodes.iter().filter(|node| node.problem.is_none());
+        // Any other node may be out of date.
+        let controller = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
+        let asked = up
+            .filter(|node| node.state != NodeState::Leaving)
+            .min_by_key(|node| Some(node.id) != controller)
+            .context("no node answers")?;
         let mut node = self.open(&asked.address)?;
         let level = found.level.unwrap_or(node.hello.levels.current);
         balance::check_level(level).map_err(|why| anyhow!(why))?;

@@ -63,6 +63,16 @@ impl Cluster<'_> {
                 self.add(&AddArgs { node, wait: args.wait })?;
             }
         }
+        // An earlier run may have added a node that has never come.
+        self.wait(&args.wait, "all nodes have their groups", |found| {
+            let mut replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
+            let runs = |id: NodeId| {
+                found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
+            };
+            found.leaderless().is_empty()
+                && replicas.all(|replica| replica.votes)
+                && layout.nodes.keys().all(|id| runs(*id) && found.has_share(*id))
+        })?;
         print(&format!("the cluster has {}\n", plural(peers.len(), "node")))
     }
 }

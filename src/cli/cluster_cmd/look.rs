@@ -77,9 +77,10 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
             node.health.add(NodeHealth::of(directory).unwrap_or_default());
         }
     }
-    let (level, layout) = tell_more(&mut nodes, login);
-    let cluster_id = printable(&described.cluster_id);
     let (groups, bucket) = (search.groups(), bucket.collect());
+    let controller = groups.first().and_then(|first| Some(first.led.as_ref()?.node));
+    let (level, layout) = tell_more(&mut nodes, controller, login);
+    let cluster_id = printable(&described.cluster_id);
     Ok(Found { cluster_id, level, nodes, groups, layout, advice: Vec::new(), bucket })
 }
 
@@ -111,7 +112,11 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
 
 /// Kafka's protocol has no fields for a node's state and release, so this asks for them in the
 /// nodes' own protocol. Returns the cluster's level and layout, unless all nodes refuse visitors.
-fn tell_more(nodes: &mut [Node], login: &Login) -> (Option<FeatureLevel>, Option<Layout>) {
+fn tell_more(
+    nodes: &mut [Node],
+    controller: Option<i32>,
+    login: &Login,
+) -> (Option<FeatureLevel>, Option<Layout>) {
     let dialer = login.dialer();
     let (mut layout, mut level) = (None, None);
     for node in nodes.iter_mut().filter(|node| node.problem.is_none()) {
@@ -123,7 +128,10 @@ fn tell_more(nodes: &mut [Node], login: &Login) -> (Option<FeatureLevel>, Option
         // The level never falls, and a node that has just started may not know it yet. So the
         // highest one counts.
         level = level.max(Some(client.hello().levels.current));
-        layout = layout.or_else(|| client.layout().ok()?);
+        // Any other node may be out of date.
+        if layout.is_none() || controller == Some(node.id) {
+            layout = client.layout().ok().flatten().or(layout);
+        }
     }
     if let Some(layout) = &layout {
         for node in nodes {

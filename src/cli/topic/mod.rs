@@ -45,7 +45,11 @@ enum TopicCommand {
 
 /// Runs one of the topic commands.
 pub fn run(args: TopicArgs) -> anyhow::Result<()> {
-    let cluster = &mut args.connect.connect()?;
+    let leaves_catalog = matches!(
+        args.command,
+        TopicCommand::List(_) | TopicCommand::Describe(_) | TopicCommand::Trim(_)
+    );
+    let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     let (outcome, names) = match args.command {
         TopicCommand::Create(args) => return create::run(cluster, &args),
         TopicCommand::List(args) => return list::run(cluster, &args),

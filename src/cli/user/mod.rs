@@ -41,7 +41,8 @@ enum UserCommand {
 
 /// Runs one of the user commands.
 pub fn run(args: &UserArgs) -> anyhow::Result<()> {
-    let cluster = &mut args.connect.connect()?;
+    let leaves_catalog = matches!(args.command, UserCommand::List(_) | UserCommand::Describe(_));
+    let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     match &args.command {
         UserCommand::Create(args) => change::create(cluster, args),
         UserCommand::Password(args) => change::password(cluster, args),

@@ -114,7 +114,7 @@ impl ClientError {
 
 /// A connection, and the API versions that its broker knows.
 pub struct Connection {
-    at: Endpoint,
+    pub(crate) at: Endpoint,
     stream: ClientStream,
     login: Login,
     /// When the session began and how long it lasts, if the broker limits it.

@@ -31,6 +31,15 @@ impl Credentials {
         }
     }
 
+    /// The user, unless a token stands for it.
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Credentials::Scram(scram) => Some(&scram.user),
+            Credentials::Plain { user, .. } => Some(user),
+            Credentials::Bearer(_) => None,
+        }
+    }
+
     /// Begins an exchange, and returns its first message.
     pub fn begin(&self) -> Result<(Exchange, Vec<u8>), String> {
         let (awaited, message) = match self {

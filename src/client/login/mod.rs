@@ -24,6 +24,7 @@ use crate::command_line::UsageError;
 use crate::connection::{ClientError, Connection, Endpoint};
 use exchange::Credentials;
 use hutong_protocol::security::names::{Mechanism, Protocol};
+use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::{ClientStream, ClientTls};
 use hutong_tls::dialer::Dialer;
@@ -79,13 +80,18 @@ impl Login {
         Login { credentials: Some(credentials), ..Login::default() }
     }
 
-    /// The same login for another user, if it is one by password.
-    pub(crate) fn for_user(&self, user: &str, password: Secret) -> Option<Login> {
-        let mechanism = self.mechanism().filter(|it| *it != Mechanism::OauthBearer)?;
+    /// A login by SCRAM for another user, if this is one by password.
+    pub(crate) fn for_user(&self, hash: Hash, user: &str, password: Secret) -> Option<Login> {
+        self.mechanism().filter(|it| *it != Mechanism::OauthBearer)?;
         Some(Login {
-            credentials: Login::of(mechanism, user, password).credentials,
+            credentials: Login::of(Mechanism::Scram(hash), user, password).credentials,
             ..self.clone()
         })
+    }
+
+    /// The user, if it is a login by password.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.credentials.as_ref()?.user()
     }
 
     /// The TLS client, if connections use TLS.

@@ -20,6 +20,7 @@
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
 //! - `bucket_fields`: those in which DescribeLogDirs tells of the bucket
 //! - `node_health`: the one in which it tells of a hung disk, a failed link or an old catalog
+//! - `admin_fields`: those by which commands make sure of what they read and change
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -29,6 +30,7 @@
 //! - `record_batch`, `record_check`, `compression`: read the header of a batch, count its records,
 //!   and decompress them
 
+pub mod admin_fields;
 pub mod api;
 pub mod authorized_operations;
 mod batch_builder;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::{
@@ -20,6 +21,7 @@ use crate::metadata::access::AccessChange;
 use crate::metadata::{Command, ReceiptChange};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Response, text};
+use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
@@ -56,8 +58,9 @@ macro_rules! filter_of {
 }
 
 impl<P: Page> Admin<'_, P> {
-    fn may_use_acls(&self) -> Result<(), Refusal> {
-        if !self.control.catalog.access().authorizer {
+    fn may_use_acls(&self, tags: &BTreeMap<i32, Bytes>) -> Result<(), Refusal> {
+        let is_on = self.control.catalog.access().authorizer;
+        if !(is_on || tags.contains_key(&EVEN_IF_OFF_TAG) && self.rights().is_super()) {
             return Err((ErrorCode::SECURITY_DISABLED, "ACLs are off: 'hutong acl enable'"));
         }
         self.has_right()
@@ -83,7 +86,7 @@ impl<P: Page> Admin<'_, P> {
             }
             return self.connections.respond(ticket, &response);
         }
-        match self.may_use_acls().and(filter_of!(request)) {
+        match self.may_use_acls(&request.unknown_tagged_fields).and(filter_of!(request)) {
             Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
             Ok(filter) => {
                 let acls = self.control.catalog.access().acls.of(filter.principal);
@@ -98,7 +101,7 @@ impl<P: Page> Admin<'_, P> {
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             return self.change_receipts(ticket, field);
         }
-        let allowed = self.may_use_acls();
+        let allowed = self.may_use_acls(&request.unknown_tagged_fields);
         let (mut acls, level) = (Vec::new(), self.control.catalog.level());
         let results = request.creations.iter().map(|creation| {
             let mut result = AclCreationResult::default().with_error_code(PENDING);
@@ -128,7 +131,7 @@ impl<P: Page> Admin<'_, P> {
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.
     pub(crate) fn delete_acls(&mut self, ticket: Ticket, request: &DeleteAclsRequest) {
-        let allowed = self.may_use_acls();
+        let allowed = self.may_use_acls(&request.unknown_tagged_fields);
         let all = &self.control.catalog.access().acls;
         let mut acls = BTreeSet::new();
         let (mut comparisons, mut room) = (0, ACLS_PER_CHANGE_MAX);

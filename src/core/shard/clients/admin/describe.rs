@@ -22,6 +22,7 @@ use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
+use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::api::{
     add_transaction_version, api_versions_response, is_valid_software_name,
 };
@@ -32,7 +33,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
-use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId, ListenerId, TopicId};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
 
@@ -137,11 +138,35 @@ impl<P: Page> Admin<'_, P> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             )
             .with_topics(topics);
+        self.tell_if_up_to_date(&request, &mut response);
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
             let memory = self.memory(named.is_none());
             response.unknown_tagged_fields.insert(MIRROR_TAG, memory.encode().into());
         }
         self.connections.respond(ticket, &response);
+    }
+
+    fn tell_if_up_to_date(&self, request: &MetadataRequest, response: &mut MetadataResponse) {
+        if request.unknown_tagged_fields.contains_key(&UP_TO_DATE_TAG) {
+            let is_up_to_date =
+                self.is_up_to_date() && *response.controller_id == self.cluster.own_id();
+            response
+                .unknown_tagged_fields
+                .insert(UP_TO_DATE_TAG, vec![is_up_to_date.into()].into());
+        }
+    }
+
+    /// Whether this shard leads group 0. A follower that hears its leader will do for clients that
+    /// can't reach that one.
+    fn is_up_to_date(&self) -> bool {
+        self.groups.get(CATALOG_GROUP).is_some_and(|group| match group.log.replica.is_leader() {
+            true => group.log.is_serving(),
+            false => {
+                group.is_current()
+                    && group.hears_leader()
+                    && self.cluster.other_leader(CATALOG_GROUP).is_some()
+            }
+        })
     }
 
     fn memory(&self, with_topics: bool) -> Memory {
