@@ -3,15 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Error, ensure};
+use anyhow::{Error, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::cli::UsageError;
 use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
 use hutong_bucket::{Address, Bucket, Options};
-use hutong_node::bucket::claims::{self, ADOPTION, ALIVE_MS, CLUSTER, Claim, ClaimName, now_ms};
-use hutong_node::bucket::collector;
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
+use hutong_core::packs::{adoption, collector};
+use hutong_node::backup::stored::Stored;
+use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 
 // How a bucket is reached.
 #[derive(Debug, Args)]
@@ -38,7 +40,8 @@ impl StoreArgs {
             ca: self.bucket_ca.clone(),
             credentials: self.bucket_credentials.clone(),
         };
-        Bucket::open(&Address::parse(address, &options).map_err(UsageError)?).map_err(Error::msg)
+        let address = Address::parse(address, &options).map_err(UsageError)?;
+        Ok(Bucket::open(&address).map_err(Error::msg)?.patient())
     }
 
     /// Opens a place, unless it is a plain directory.
@@ -88,7 +91,7 @@ struct StatusArgs {
     about = "Let a cluster take over the objects and backups of an owner that is gone",
     long_about = "Let a cluster take over the objects and backups of an owner that is gone.\n\n\
                   Until then nothing of that owner is deleted. Afterwards, all that the cluster \
-                  doesn't need goes.\n\n\
+                  doesn't need goes. So the cluster must be a restore of that owner.\n\n\
                   Example:\n\n  \
                   hutong bucket adopt s3://records/shop 5c1e0a9d3b7f2e48 --by 90d4be11a67c35f2"
 )]
@@ -102,6 +105,12 @@ struct AdoptArgs {
     /// The owner of the cluster that runs, as its log names it
     #[arg(long, value_name = "OWNER", value_parser = owner)]
     by: u64,
+    /// Only say what would be deleted
+    #[arg(long)]
+    dry_run: bool,
+    /// Go on even if the cluster lacks that owner's records, which are then deleted for good
+    #[arg(long)]
+    give_up_records: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -117,26 +126,26 @@ fn owner(text: &str) -> Result<u64, &'static str> {
 pub fn run(args: &BucketArgs) -> anyhow::Result<()> {
     match &args.command {
         BucketCommand::Status(args) => status(&args.store.open(&args.bucket)?, args.json),
-        BucketCommand::Adopt(args) => adopt(&args.store.open(&args.bucket)?, args.gone, args.by),
+        BucketCommand::Adopt(args) => adopt(&args.store.open(&args.bucket)?, args),
     }
 }
 
 fn age(name: &ClaimName) -> String {
-    format!("{} ago", human_age(Duration::from_millis((now_ms() - name.made_at_ms).max(0) as u64)))
+    format!("{} ago", human_age(Duration::from_millis((now_ms() - name.time_ms()).max(0) as u64)))
 }
 
 fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
-    let (names, needs) = collector::needs(bucket)?;
+    let (names, needs) = collector::needs(&mut ClaimsIn(bucket))?;
     let (mut wanted, mut owners, mut rows) = (Vec::new(), Vec::new(), Vec::new());
     let newest = |owner: u64, is_it: fn(&ClaimName) -> bool| {
         names.iter().rfind(|it| it.owner == owner && is_it(it))
     };
     for &owner in needs.keys() {
-        for name in newest(owner, |it| it.kind == CLUSTER)
+        for name in newest(owner, |it| it.kind == ClaimKind::Cluster)
             .into_iter()
             .chain(newest(owner, ClaimName::is_backup))
         {
-            let claim = name.read(bucket)?;
+            let claim = Claim::read(bucket, name)?;
             wanted.extend(
                 claim
                     .packs()
@@ -145,7 +154,7 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
             );
         }
     }
-    let objects = collector::objects(bucket)?;
+    let objects = claims::objects(bucket)?;
     let missing = std::collections::BTreeSet::from_iter(
         wanted.into_iter().filter(|it| !objects.contains_key(it)),
     );
@@ -154,7 +163,8 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
         let alone =
             held.clone().filter(|(name, _)| needs.values().filter(|it| it.has(name)).count() == 1);
         let (bytes, alone): (u64, u64) = (held.map(|it| it.1).sum(), alone.map(|it| it.1).sum());
-        let (last, owner) = (newest(owner, |it| it.kind == CLUSTER), format!("{owner:016x}"));
+        let (last, owner) =
+            (newest(owner, |it| it.kind == ClaimKind::Cluster), format!("{owner:016x}"));
         owners.push(json!({
             "owner": owner, "claimed_at_ms": last.map(|it| it.made_at_ms),
             "bytes": bytes, "bytes_alone": alone,
@@ -182,31 +192,53 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
         )
     })?;
     let Some(first) = missing.first() else { return Ok(()) };
-    anyhow::bail!(
-        "it lacks {}, first {first}: look for a lifecycle rule",
-        plural(missing.len(), "object")
-    )
+    bail!("it lacks {}, first {first}: look for a lifecycle rule", plural(missing.len(), "object"))
 }
 
-fn adopt(bucket: &Bucket, gone: u64, by: u64) -> anyhow::Result<()> {
+/// Says what an adoption deletes, and refuses one that may delete the last copy of records.
+fn check_successor(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
+    let AdoptArgs { gone, by, .. } = *args;
+    let mut found = adoption::examine(&mut ClaimsIn(bucket), &claims::objects(bucket)?, gone, by)?;
+    print(&format!(
+        "with this adoption, {} of {gone:016x} and {} in {} are deleted\n",
+        plural(found.backups, "automatic backup"),
+        human_bytes(found.bytes),
+        plural(found.objects, "object")
+    ))?;
+    if args.give_up_records {
+        return Ok(());
+    }
+    let newest = |owner: u64| Stored::open_in(bucket.clone(), &format!("{owner:016x}"));
+    let backups = match newest(gone).and_then(|old| Ok((old, newest(by)?))) {
+        Err(why) if found.backups > 0 => bail!(
+            "nothing was changed, since the newest backups of both owners can't be compared \
+             ({why:#}): if {by:016x} has none, make one with 'hutong cluster backup {bucket}'"
+        ),
+        backups => backups.ok(),
+    };
+    if let Some((old, new)) = backups.as_ref().filter(|_| found.backups > 0) {
+        found.is_behind |= !new.has_had_records_of(old)?;
+    }
+    match found.objection(|| backups.is_some_and(|(old, new)| old.is_related_to(&new))) {
+        Some(why) => bail!(
+            "nothing was changed, since {by:016x} {why} {gone:016x}: get its records back with \
+             'hutong cluster restore {bucket} DIR --backup {gone:016x}', or delete them for good \
+             with --give-up-records"
+        ),
+        None => Ok(()),
+    }
+}
+
+fn adopt(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
+    let AdoptArgs { gone, by, .. } = *args;
     // A cluster adopts itself in a new bucket, or after a copy of it has shared its owner.
     if gone != by {
-        let names = claims::list(bucket)?;
-        let last = |owner: u64| {
-            let found =
-                names.iter().filter(|it| it.owner == owner).max_by_key(|it| it.stored_at_ms);
-            found.with_context(|| {
-                format!("{bucket} has no owner {owner:016x}: see 'hutong bucket status'")
-            })
-        };
-        ensure!(
-            last(by)?.stored_at_ms - last(gone)?.stored_at_ms >= ALIVE_MS,
-            "{gone:016x} wrote a claim {}, and may still run: try again when {by:016x} has written \
-             one an hour later",
-            age(last(gone)?)
-        );
+        check_successor(bucket, args)?;
     }
-    ClaimName::of(by, now_ms(), ADOPTION, gone).write(bucket, &Claim::default())?;
+    if args.dry_run {
+        return print("nothing was changed\n");
+    }
+    Claim::default().write(bucket, &ClaimName::of(by, now_ms(), ClaimKind::Adoption, gone))?;
     print(&match gone == by {
         true => format!(
             "{bucket} is now marked for {by:016x}: 'hutong cluster status' shows whether that is \

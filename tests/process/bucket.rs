@@ -4,7 +4,8 @@ use crate::broker::{Broker, Scratch, free_ports};
 use crate::full_disk::SmallDisk;
 use crate::program::{Ran, ask, block, shell};
 use hutong_bucket::{Address, Bucket, Options};
-use hutong_node::bucket::claims::{self, ADOPTION, Claim, ClaimName};
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
+use hutong_node::bucket::claims::{self, Claim};
 
 /// Goes on behind the page, with a node that lacks the packed records on its disk.
 const FAULTS: &str = r#"
@@ -260,13 +261,145 @@ fn a_second_place_reuses_only_a_backup_with_all_commits_and_is_collected_after_a
     let bucket = Bucket::open(&Address::parse(&url, &Options::default()).unwrap()).unwrap();
     let last = claims::list(&bucket).unwrap().pop().unwrap();
     // So it is when a consumer commits between the two places of a cut.
-    let mut claim = last.read(&bucket).unwrap();
+    let mut claim = Claim::read(&bucket, &last).unwrap();
+    assert!(!claim.holdings().last_entries.is_empty());
     claim.has_all_progress = false;
-    last.write(&bucket, &claim).unwrap();
+    claim.write(&bucket, &last).unwrap();
     assert!(!is_reused() && is_reused());
 
     let garbage = "0000000000000007/0/00000000-0000000000000000";
     bucket.put(garbage, "pack".into()).unwrap();
-    ClaimName::of(last.owner, 0, ADOPTION, 7).write(&bucket, &Claim::default()).unwrap();
+    Claim::default().write(&bucket, &ClaimName::of(last.owner, 0, ClaimKind::Adoption, 7)).unwrap();
     assert!(is_reused() && !place.path.join(garbage).exists());
+}
+
+#[test]
+fn an_empty_cluster_adopts_no_records_and_the_advised_restore_has_them_all() {
+    let script = r#"
+        serve --bucket "$store"
+        configure
+        seq 10 | hutong produce events
+        await has_metric 'bucket_ready 1'
+        hutong cluster backup "$store"
+        hutong cluster restore "$store" twin
+        seq 11 1000 | hutong produce events
+        hutong cluster backup "$store"
+        stop
+        # The cluster's own backups are those that an adoption deletes.
+        for claim in bucket/claims/*-backup-*; do mv $claim ${claim/-backup-/-automatic-}; done
+        owner=${claim:14:16}
+        touch --date '2 days ago' bucket/claims/*
+        others() { ls bucket/claims | grep automatic | cut -c 1-16 | grep -v $owner | uniq; }
+
+        # A twin of an older backup has other records at the same offsets.
+        data=twin serve --bucket "$store"
+        seq 2000 | hutong produce events
+        await others
+        hutong cluster backup "$store"
+        stop
+        hutong bucket adopt "$store" $owner --by $(others) 2>refusal && exit 1
+        grep -q 'lacks records of the newest backup' refusal
+        rm bucket/claims/$(others)-*
+
+        data=empty serve --bucket "$store"
+        await says "fallen silent: $owner; 'hutong cluster restore'" cluster status
+        await others
+        stop
+        stranger=$(others)
+        adopt=(bucket adopt "$store" $owner --by)
+        hutong "${adopt[@]}" $stranger 2>refusal && exit 1
+        says 'automatic backup.* are deleted' "${adopt[@]}" $stranger --give-up-records --dry-run
+        [[ $(ls bucket/claims) != *adoption* ]]
+
+        rm bucket/claims/$stranger-*
+        $(grep -o "hutong cluster restore [^']*" refusal)
+        data=DIR serve --bucket "$store"
+        configure hutong.backup.interval.ms=500ms
+        await others
+        hutong "${adopt[@]}" $(others)
+        await test ! -e bucket/$owner
+        hutong consume events --until-end | cmp - <(seq 1000)
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn the_advice_for_a_lost_bucket_keeps_all_records_and_giving_the_bucket_up_ends() {
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.interval.ms=1s
+        hutong topic create events --config remote.storage.enable=true
+        hutong produce events <sent
+        await says 'in the bucket' topic list
+        mv bucket lost; mkdir bucket
+        await says 'has no claim of this cluster' cluster status
+        hutong topic alter events --config local.retention.ms=1s
+        $(grep -o "hutong bucket adopt [^']*" said)
+        await is_freed
+        hutong consume events --until-end | cmp - sent
+
+        # A second place gets anew what is damaged there.
+        mkdir second
+        back_up() { hutong cluster backup "file://$PWD/second" --bucket "$store" --keep 1; }
+        await hutong bucket status "$store"
+        back_up
+        for object in second/*/0/* second/*/files/*/*; do
+            printf rot | dd of=$object bs=1 seek=10 conv=notrunc status=none
+        done
+        back_up 2>damage
+        grep -q '/0/.* is damaged; the new backup is whole' damage
+        hutong cluster verify "file://$PWD/second"
+    "#;
+    let without = r#"
+        stop
+        serve
+        hutong consume events --until-end >read
+        [[ -s read ]]
+        tail -n $(wc -l <read) sent | cmp - read
+    "#;
+    let giving_up = block("docs/operate/bucket.md", 4);
+    run(&format!("{FUNCTIONS}{script}{giving_up}{without}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn a_deleted_topic_leaves_the_automatic_backups_and_its_neighbour_stays_whole() {
+    let script = r#"
+        serve --bucket "$store"
+        configure hutong.backup.interval.ms=1s hutong.bucket.{grace,erase}.ms=1s
+        seq -f PERSONAL%0999.0f 1000 | hutong produce people
+        hutong produce events <sent
+        await grep -r '/dense-' bucket/claims
+        grep -qr PERSONAL bucket
+        hutong topic delete people
+        is_erased() { grep -qr PERSONAL bucket; (($? == 1)); }
+        await is_erased
+        stop
+        hutong cluster restore "$store" restored
+        data=restored serve --bucket "$store"
+        hutong consume events --until-end | cmp - sent
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn no_records_leave_the_disk_for_a_rotten_pack_or_an_empty_mount_point() {
+    let script = r#"
+        serve --bucket "$store"
+        configure
+        hutong topic create events --config remote.storage.enable=true
+        hutong produce events <sent
+        await says 'in the bucket' topic list
+        packs=(bucket/*/0/00000000-*)
+        printf rot | dd of="${packs[0]}" bs=1 seek=100000 conv=notrunc status=none
+        hutong cluster backup "$store" 2>verdict && exit 1
+        grep -q "isn't whole: .* is damaged" verdict
+        mv bucket/claims unmounted
+        hutong topic alter events --config local.retention.ms=1s
+        await grep 'has no claim' log
+        is_freed && exit 1
+        mv -T unmounted bucket/claims
+        await is_freed
+        hutong consume events --until-end | cmp - sent
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
 }

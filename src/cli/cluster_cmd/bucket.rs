@@ -53,8 +53,9 @@ pub(super) fn text(found: &Found) -> Option<String> {
     });
     let silent = Some(silent_owners(found)).filter(|it| !it.is_empty()).map(|owners| {
         format!(
-            "it keeps the objects of owners that have fallen silent: {}; if they are gone for \
-             good, run 'hutong bucket adopt'",
+            "it keeps the objects of owners that have fallen silent: {}; 'hutong cluster restore' \
+             gets their records back, and 'hutong bucket adopt' gives an owner to the cluster that \
+             was restored from it",
             list(&owners)
         )
     });

@@ -124,10 +124,18 @@ impl Writer {
         self.buffer.extend(self.directory.encode(self.group));
     }
 
+    /// Takes the front of a file in memory, so that it needn't all stay there.
+    pub fn take_front(&mut self) -> Vec<u8> {
+        self.seal();
+        let bytes = self.buffer.len() - self.buffer.len() % ENTRY_ALIGN_BYTES;
+        self.directory.file_bytes += bytes as u64;
+        self.buffer.drain(..bytes).collect()
+    }
+
     /// Ends a file in memory.
     pub fn into_bytes(mut self, cleaned: Vec<(PartitionKey, Cleaned)>) -> (Directory, Vec<u8>) {
         self.end(cleaned);
-        (Directory { file_bytes: self.buffer.len() as u64, ..self.directory }, self.buffer)
+        (Directory { file_bytes: self.bytes(), ..self.directory }, self.buffer)
     }
 
     /// Puts the file on disk.

@@ -165,7 +165,7 @@ impl Catalog {
 
     /// Whether a partition was deleted. If it isn't in the catalog, it may also be one that is
     /// still to come.
-    pub(crate) fn was_deleted(&self, key: PartitionKey) -> bool {
+    pub fn was_deleted(&self, key: PartitionKey) -> bool {
         key.0 < self.next_key && !self.by_key.contains_key(&key)
     }
 

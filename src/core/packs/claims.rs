@@ -4,12 +4,116 @@
 //! holds all that its groups may still add. So an object that no claim holds never counts again,
 //! and a late or a second collector does no harm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
+use crate::packs::claim_names::{ClaimKind, ClaimName};
 use crate::packs::name::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// The sum of the claims of all owners.
+/// The packs, indexes and parts in a bucket, with their sizes.
+pub type Objects = BTreeMap<String, u64>;
+
+/// Why work on a bucket has stopped, as a sentence.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Halt(pub String);
+
+/// A bucket, as the decisions about its claims need it. It is shown as its address. Calls may
+/// block, so no shard makes them.
+pub trait Claims: fmt::Display {
+    /// The claims of all owners, oldest first.
+    fn list(&mut self) -> Result<Vec<ClaimName>, Halt>;
+
+    /// `None` if the claim has gone since it was listed.
+    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt>;
+
+    /// Writes a claim of the kind `Split`.
+    fn note_split(&mut self, owner: u64) -> Result<(), Halt>;
+
+    /// Deletes a claim, or any other object.
+    fn delete(&mut self, object: &str) -> Result<(), Halt>;
+}
+
+/// The contents of a claim, as far as they decide anything.
+#[derive(Clone, Debug, Default)]
+pub struct Holdings {
+    pub spans: Vec<(RaftGroupId, Span)>,
+    /// For a cluster that runs, the next number of each group.
+    pub next: Option<BTreeMap<RaftGroupId, u32>>,
+    /// The parts of a backup's files.
+    pub parts: Objects,
+    /// The term and the index of a backup's last entry in each group.
+    pub last_entries: BTreeMap<RaftGroupId, (u64, u64)>,
+}
+
+impl Holdings {
+    /// Its packs and indexes.
+    pub fn packs(&self) -> impl Iterator<Item = Name> {
+        self.spans.iter().flat_map(|(group, span)| span.names(*group))
+    }
+
+    /// Those that a bucket lacks.
+    pub fn missing_packs<'a>(&'a self, objects: &'a Objects) -> impl Iterator<Item = Name> + 'a {
+        self.packs().filter(|name| !objects.contains_key(&name.to_string()))
+    }
+
+    /// Whether a bucket has all its parts.
+    pub fn has_parts(&self, objects: &Objects) -> bool {
+        self.parts.iter().all(|(name, bytes)| objects.get(name) == Some(bytes))
+    }
+
+    /// Whether both have another object under the same number, which no single history does.
+    pub(super) fn contradicts(&self, other: &Holdings) -> bool {
+        let ends =
+            BTreeMap::from_iter(other.spans.iter().map(|(group, it)| ((*group, it.last), it)));
+        self.spans.iter().any(|&(group, own)| {
+            let later = ends.range((group, own.first)..=(group, u32::MAX)).map(|(_, it)| it);
+            let mut same_numbers = later.take_while(|it| it.first <= own.last);
+            same_numbers.any(|it| (it.owner, it.token) != (own.owner, own.token))
+        })
+    }
+
+    /// Whether its cluster has numbered more objects in some group than the other one.
+    pub(super) fn is_ahead_of(&self, other: &Holdings) -> bool {
+        self.next.iter().flatten().any(|(group, next)| *next > other.next_of(*group))
+    }
+
+    pub(super) fn next_of(&self, group: RaftGroupId) -> u32 {
+        self.next.as_ref().and_then(|next| next.get(&group)).copied().unwrap_or(0)
+    }
+}
+
+/// The sum of some claims.
+#[derive(Debug, Default)]
+pub struct Needs {
+    packs: Held,
+    parts: BTreeSet<String>,
+    /// The folders of the backups that are being made.
+    folders: Vec<String>,
+}
+
+impl Needs {
+    pub fn add(&mut self, name: &ClaimName, held: Holdings) {
+        held.spans.iter().for_each(|(group, span)| self.packs.add(*group, *span));
+        held.next.iter().for_each(|next| self.packs.add_future(name.owner, next));
+        self.parts.extend(held.parts.into_keys());
+        let is_unfinished = matches!(name.kind, ClaimKind::Begun | ClaimKind::Attempt);
+        self.folders.extend(is_unfinished.then(|| name.folder()));
+    }
+
+    /// Whether an object must stay.
+    pub fn has(&self, object: &str) -> bool {
+        match Name::parse(object) {
+            Some(name) => self.packs.has(name),
+            None => {
+                self.parts.contains(object) || self.folders.iter().any(|it| object.starts_with(it))
+            }
+        }
+    }
+}
+
+/// The packs and indexes among them.
 #[derive(Debug, Default)]
 pub struct Held {
     /// The first name of each span, with its last number. They don't overlap.

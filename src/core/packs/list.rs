@@ -1,5 +1,7 @@
 //! All packed blocks of a group. Only its leader has this list, and a follower whose consumers ask
 //! for packed records. It is filled from the indexes, and follows the journal meanwhile.
+//!
+//! Records of a lost pack are uploaded again. Where packs overlap, the later one counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -28,6 +30,8 @@ pub struct Use {
     pub bytes: u32,
     pub live_bytes: u32,
     pub live_blocks: u32,
+    /// The object has at least this many bytes.
+    pub length: u32,
 }
 
 impl PackList {
@@ -83,16 +87,49 @@ impl PackList {
 
     fn add(&mut self, pack: &Pack, store: &Store) {
         let mut used = Use { bytes: pack.bytes, ..Use::default() };
+        let mut whole_blocks = 0;
         for (key, block) in pack.blocks.iter().filter(|(key, _)| store.ends.contains_key(key)) {
-            self.remove(*key, block.first..block.next);
-            self.rows.entry(*key).or_default().insert(*block);
-            used.live_bytes += block.bytes;
-            used.live_blocks += 1;
+            let (at, bytes) = block.extent();
+            used.length = used.length.max((at + bytes as u64) as u32);
+            for offsets in self.gaps(*key, block.first..block.next, |other| other > pack.number) {
+                let piece = block.within(offsets.clone());
+                self.remove(*key, offsets);
+                self.rows.entry(*key).or_default().insert(piece);
+                used.live_bytes += block.bytes;
+                used.live_blocks += 1;
+                whole_blocks += usize::from(piece == *block);
+            }
         }
-        if pack.has_deleted || (used.live_blocks as usize) < pack.blocks.len() {
+        if pack.has_deleted || whole_blocks < pack.blocks.len() {
             self.with_deleted.insert(pack.number);
         }
         self.packs.insert(pack.number, used);
+    }
+
+    /// The parts of these offsets that lie in no pack whose number `counts`.
+    pub fn gaps(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        mut counts: impl FnMut(u32) -> bool,
+    ) -> Vec<Range<Offset>> {
+        let (mut gaps, mut next) = (Vec::new(), offsets.start);
+        let blocks = self.blocks_from(key, next).take_while(|block| block.first < offsets.end);
+        for block in blocks.filter(|block| counts(block.file.0)) {
+            gaps.extend((next < block.first).then_some(next..block.first));
+            next = block.next;
+        }
+        gaps.extend((next < offsets.end).then_some(next..offsets.end));
+        gaps
+    }
+
+    /// Forgets the packs whose blocks are all trimmed, in a list from which nothing is dropped.
+    pub(crate) fn forget_unused(&mut self) {
+        for number in std::mem::take(&mut self.with_deleted) {
+            if self.packs[&number].live_blocks == 0 {
+                self.packs.remove(&number);
+            }
+        }
     }
 
     /// Forgets the records before a partition's log start.
@@ -101,6 +138,8 @@ impl PackList {
     }
 
     fn remove(&mut self, key: PartitionKey, offsets: Range<Offset>) {
+        let across = self.find(key, offsets.start).filter(|block| block.first < offsets.start);
+        let head = across.map(|block| Block { next: offsets.start, ..*block });
         let Some(row) = self.rows.get_mut(&key) else { return };
         row.remove(offsets, |number, bytes| {
             let Some(used) = self.packs.get_mut(&number) else { return };
@@ -108,6 +147,13 @@ impl PackList {
             used.live_blocks -= u32::from(bytes.is_some());
             self.with_deleted.insert(number);
         });
+        if let Some(head) = head
+            && let Some(used) = self.packs.get_mut(&head.file.0)
+        {
+            row.insert(head);
+            used.live_bytes += head.bytes;
+            used.live_blocks += 1;
+        }
     }
 
     /// A partition's blocks, from the first one that ends behind `offset`.

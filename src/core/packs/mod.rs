@@ -9,8 +9,16 @@
 //! - `store`: what every member knows: the objects that count, and the packed ends
 //! - `list`, `row`: all packed blocks, on the members that read them
 //! - `claims`: which objects a collector must leave alone
+//! - `claim_names`: the kinds of claims, and what their names tell of owners
+//! - `collector`: deletes old claims, and the objects that no claim holds
+//! - `backups`: which backup is the newest
+//! - `adoption`: what it costs if one owner takes another over
 
+pub mod adoption;
+pub mod backups;
+pub mod claim_names;
 pub mod claims;
+pub mod collector;
 mod list;
 mod name;
 pub mod record;

@@ -18,6 +18,10 @@ use hutong_protocol::model::time::Wallclock;
 /// The first bytes of an index, with its version.
 const INDEX_MAGIC: &[u8] = b"HTPI\x01";
 
+/// A pack with records from lost ones "replaces" this number, which no object has. So it moves no
+/// packed end, and the lost packs still count for their other records.
+pub const NO_PACK: u32 = u32::MAX;
+
 /// A change of a group's packs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {

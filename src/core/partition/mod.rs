@@ -183,7 +183,7 @@ impl Partition {
     }
 
     /// The leader epoch of the record at an offset.
-    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<Term> {
+    pub fn epoch_at(&self, offset: Offset) -> Option<Term> {
         self.epochs.iter().rfind(|epoch| epoch.offset <= offset).map(|epoch| epoch.term)
     }
 

@@ -1,6 +1,5 @@
 //! A backup in a bucket: finds it, checks its objects, and downloads its files.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -12,12 +11,12 @@ use super::live_source::Pace;
 use super::parts::sha256;
 use super::scratch::Scratch;
 use super::target::Target;
-use crate::bucket::claims::{self, Claim, ClaimName, Part, SPLIT};
-use crate::bucket::collector;
-use hutong_bucket::Bucket;
+use crate::bucket::claims::{self, Claim, ClaimsIn, Part};
+use hutong_bucket::{Bucket, Failure};
 use hutong_core::dense::Directory;
-use hutong_core::packs::Name;
+use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::record::decode_index;
+use hutong_core::packs::{Name, backups};
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 use hutong_protocol::model::text::printable;
 
@@ -31,7 +30,7 @@ pub struct InBucket {
 }
 
 /// Reads a pack or an index, and checks all of it.
-pub(super) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
+pub(crate) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
     let object = bucket.get(&name.to_string(), None)?;
     let mut read = |at: u64, into: &mut [u8]| {
         into.copy_from_slice(
@@ -47,32 +46,25 @@ pub(super) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
     Ok(object)
 }
 
+/// Reads a part of a file, and checks it.
+pub(super) fn read_part(bucket: &Bucket, part: &Part) -> Result<Bytes> {
+    let bytes = bucket.get(&part.name, None)?;
+    ensure!(sha256(&bytes) == part.sha256, "{} in {bucket} is damaged", printable(&part.name));
+    Ok(bytes)
+}
+
+/// Whether one of these two reads has failed because of the object, and not of the store.
+pub(crate) fn is_damage(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), None | Some(Failure::Missing(_)))
+}
+
 impl InBucket {
     /// Finds the newest backup whose name begins like this.
     pub(super) fn find(bucket: Bucket, wanted: &str) -> Result<InBucket> {
-        let all = claims::list(&bucket)?;
-        let mut found =
-            Vec::from_iter(all.iter().filter(|it| it.is_backup() && it.text.starts_with(wanted)));
-        let such = if wanted.is_empty() { "" } else { " such" };
-        let name = found
-            .pop()
-            .with_context(|| format!("{bucket} has no{such} backup: see 'hutong bucket status'"))?
-            .clone();
-        ensure!(
-            BTreeSet::from_iter(found.iter().map(|it| it.owner))
-                .is_subset(&claims::family(&all, name.owner)),
-            "{bucket} has the backups of several owners: name one with --backup, as 'hutong bucket \
-             status' shows them"
-        );
-        ensure!(
-            found.is_empty() || claims::since_adoption(&all, name.owner).all(|it| it.kind != SPLIT),
-            "two clusters have made backups as the owner {:016x}, since one is a copy of the \
-             other's data directories: give the whole name of one with --backup",
-            name.owner
-        );
+        let name = backups::choose(&mut ClaimsIn(&bucket), wanted)?;
         let folder = Scratch::new()?;
         Ok(InBucket {
-            claim: name.read(&bucket)?,
+            claim: Claim::read(&bucket, &name)?,
             bucket,
             name,
             scratch: Target::at(&folder.files())?,
@@ -81,20 +73,16 @@ impl InBucket {
     }
 
     fn read_part(&self, part: &Part, pace: &mut Pace<'_>) -> Result<Bytes> {
-        let (bucket, bytes) = (&self.bucket, self.bucket.get(&part.name, None)?);
-        pace.count(bytes.len() as u64);
-        ensure!(
-            sha256(&bytes) == part.sha256,
-            "{} in {bucket} is damaged: restore another backup, and delete this object, so that no \
-             later backup shares it",
-            printable(&part.name)
-        );
-        Ok(bytes)
+        pace.count(part.bytes);
+        read_part(&self.bucket, part).map_err(|error| match is_damage(&error) {
+            true => anyhow::anyhow!("{error}: restore another backup, or make a new one"),
+            false => error,
+        })
     }
 
     /// The packs and indexes that the bucket lacks.
     pub fn missing_packs(&self) -> Result<Vec<Name>> {
-        Ok(self.claim.missing_packs(&collector::objects(&self.bucket)?).collect())
+        Ok(self.claim.missing_packs(&claims::objects(&self.bucket)?).collect())
     }
 
     /// Reads all objects.

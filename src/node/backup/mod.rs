@@ -27,7 +27,7 @@ mod dense_file;
 #[cfg(test)]
 mod dense_tests;
 pub mod first_start;
-mod in_bucket;
+pub(crate) mod in_bucket;
 mod journal_copy;
 mod live_source;
 mod parts;

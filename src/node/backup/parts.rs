@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,13 +25,45 @@ use hutong_bucket::Bucket;
 use hutong_core::dense::block::bytes_of;
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::writer::Writer;
-use hutong_core::dense::{Block, Class};
+use hutong_core::dense::{Block, Class, Directory};
 use hutong_core::journal::page::align_up;
+use hutong_core::metadata::Catalog;
+use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// How many names a part is tried under.
 const ATTEMPTS: u32 = 3;
+
+/// The origin of a file that has only needed blocks ends with this, and the number of deleted ones.
+const WITHOUT: &str = " without ";
+
+/// What the checkpoints of a backup say about the blocks of its dense files.
+#[derive(Default)]
+pub(super) struct Needed {
+    log_starts: BTreeMap<PartitionKey, Offset>,
+    packed_ends: BTreeMap<PartitionKey, Offset>,
+    catalog: Option<Catalog>,
+}
+
+impl Needed {
+    pub fn add(&mut self, state: Checkpoint) {
+        for partition in state.partitions.iter() {
+            self.log_starts.insert(partition.key, partition.log_start());
+            self.packed_ends.insert(partition.key, state.stores.packs.end(partition.key));
+        }
+        self.catalog = self.catalog.take().or(state.catalog);
+    }
+
+    fn is_deleted(&self, (key, block): &(PartitionKey, Block)) -> bool {
+        self.log_starts.get(key).is_some_and(|start| block.next <= *start)
+            || self.catalog.as_ref().is_some_and(|catalog| catalog.was_deleted(*key))
+    }
+
+    fn has(&self, keyed @ (key, block): &(PartitionKey, Block)) -> bool {
+        !self.is_deleted(keyed) && self.packed_ends.get(key).is_none_or(|end| block.next > *end)
+    }
+}
 
 /// The uploads of one backup.
 pub(super) struct Uploader<'a> {
@@ -44,6 +77,8 @@ pub(super) struct Uploader<'a> {
     dense: BTreeMap<String, StoredFile>,
     /// The files of this backup so far.
     pub files: BTreeMap<String, StoredFile>,
+    /// Whether each dense file that may have deleted records is written anew without them.
+    pub erases: bool,
 }
 
 pub(super) fn sha256(bytes: &[u8]) -> String {
@@ -58,13 +93,24 @@ impl<'a> Uploader<'a> {
         budget: Arc<DiskBudget>,
     ) -> Self {
         let (parts, dense, files) = Default::default();
-        Uploader { bucket, folder, count: 0, part_bytes, budget, parts, dense, files }
+        Uploader {
+            bucket,
+            folder,
+            count: 0,
+            part_bytes,
+            budget,
+            parts,
+            dense,
+            files,
+            erases: false,
+        }
     }
 
     /// Notes a file that the bucket has whole.
     pub fn share(&mut self, file: &StoredFile) {
         self.parts.extend(file.parts.iter().map(|part| (part.sha256.clone(), part.clone())));
-        self.dense.extend(file.origin.clone().map(|origin| (origin, file.clone())));
+        let original = file.origin.as_ref().and_then(|origin| origin.split(WITHOUT).next());
+        self.dense.extend(original.map(|original| (original.into(), file.clone())));
     }
 
     /// Uploads a file of the scratch folder, which has only zeros behind `used`.
@@ -121,56 +167,48 @@ impl<'a> Uploader<'a> {
         Ok(self.parts[&sha256].clone())
     }
 
-    /// Uploads what a dense file has behind the offsets that `from` names. Returns its damaged
-    /// blocks.
+    /// Uploads at least the needed blocks of a dense file. Returns its damaged blocks.
     pub fn dense(
         &mut self,
         original: &Original<'_>,
         origin: String,
-        from: impl Fn(PartitionKey) -> Offset,
+        needed: &Needed,
         room: &Room,
         pace: &mut Pace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>> {
-        let Original { group, id, file, bytes, .. } = *original;
+        let Original { group, id, bytes, .. } = *original;
         let (path, name) = (
             dense_path(room.path(), group, id),
             dense_path(Path::new(""), group, id).display().to_string(),
         );
-        let (mut piece, mut rotten) = (AlignedMemory::zeroed(PIECE_BYTES), Vec::new());
+        let mut rotten = Vec::new();
         let Some(directory) = original.directory(pace)? else { return Ok(rotten) };
-        let mut read = |at, into: &mut [u8]| {
-            read_paced(file, at, into, &mut piece, pace).map_err(|it| it.to_string())
-        };
-        let needed = Vec::from_iter(
-            directory.blocks.iter().copied().filter(|(key, it)| it.next > from(*key)),
-        );
-        let needed_bytes = bytes_of(needed.iter().map(|it| &it.1));
-        if needed.is_empty() {
+        let blocks = Vec::from_iter(directory.blocks.iter().copied().filter(|it| needed.has(it)));
+        let deleted = directory.blocks.iter().filter(|it| needed.is_deleted(it)).count();
+        // A kept segment lists no blocks for the records that were deleted before it was settled.
+        let must_sift = self.erases && (deleted > 0 || directory.class.is_kept());
+        let sifted = format!("{origin}{WITHOUT}{deleted}");
+        let known = self
+            .dense
+            .get(&origin)
+            .filter(|known| !must_sift || known.origin.as_ref() == Some(&sifted));
+        if blocks.is_empty() {
             return Ok(rotten);
-        } else if let Some(known) = self.dense.get(&origin) {
+        } else if let Some(known) = known {
             self.files.insert(name, known.clone());
         } else {
             // A few records of other topics must not send a segment to the bucket a second time.
-            let is_sparse = needed_bytes < (bytes / 2).min(2 * self.part_bytes as u64);
-            let class = if directory.class.is_kept() { Class::Lasting } else { directory.class };
-            let mut writer = is_sparse.then(|| Writer::new(group, id, class).in_memory(0));
-            read_blocks(
-                if is_sparse { &needed } else { &[] },
-                &mut read,
-                |key, block, found| match (found, &mut writer) {
-                    (Ok(found), Some(writer)) => {
-                        writer.add_block(key, block, &found[block.batches(&found)])
-                    }
-                    _ => writer = None,
-                },
-            );
-            let _ = fs::remove_file(&path);
-            match writer.map(|writer| writer.into_bytes(directory.cleaned.clone())) {
-                Some((_, bytes)) => fs::write(&path, bytes).map_err(|it| room.failed(&it))?,
-                None => rotten = copy_file(original, room, pace)?,
+            let is_sparse = bytes_of(blocks.iter().map(|it| &it.1))
+                < (bytes / 2).min(2 * self.part_bytes as u64);
+            let is_sifted = (must_sift || is_sparse)
+                && copy_blocks(original, &directory, &blocks, room, pace)
+                    .map_err(|error| room.failed(&error))?;
+            if !is_sifted {
+                let _ = fs::remove_file(&path);
+                rotten = copy_file(original, room, pace)?;
             }
             let stored = self.file(room.path(), &name, u64::MAX, pace)?;
-            stored.origin = rotten.is_empty().then_some(origin);
+            stored.origin = rotten.is_empty().then_some(if is_sifted { sifted } else { origin });
             let stored = stored.clone();
             self.share(&stored);
         }
@@ -179,4 +217,31 @@ impl<'a> Uploader<'a> {
             File::create(path).and_then(|it| it.write_all_at(&end, bytes - end.len() as u64));
         kept.map(|()| rotten).map_err(|error| room.failed(&error))
     }
+}
+
+/// Writes a dense file with only these blocks of another. Returns whether all could be read.
+fn copy_blocks(
+    &Original { group, id, file, .. }: &Original<'_>,
+    directory: &Directory,
+    blocks: &[(PartitionKey, Block)],
+    room: &Room,
+    pace: &mut Pace<'_>,
+) -> std::io::Result<bool> {
+    room.check(bytes_of(blocks.iter().map(|(_, block)| block)))?;
+    let mut copy = File::create(dense_path(room.path(), group, id))?;
+    let class = if directory.class.is_kept() { Class::Lasting } else { directory.class };
+    let mut writer = Writer::new(group, id, class).in_memory(0);
+    let (mut piece, mut is_whole) = (AlignedMemory::zeroed(PIECE_BYTES), Ok(true));
+    let mut read = |at, into: &mut [u8]| {
+        read_paced(file, at, into, &mut piece, pace).map_err(|error| error.to_string())
+    };
+    read_blocks(blocks, &mut read, |key, block, found| match (found, &is_whole) {
+        (Ok(found), Ok(true)) => {
+            writer.add_block(key, block, &found[block.batches(&found)]);
+            is_whole = copy.write_all(&writer.take_front()).map(|()| true);
+        }
+        (Err(_), Ok(_)) => is_whole = Ok(false),
+        _ => {}
+    });
+    copy.write_all(&writer.into_bytes(directory.cleaned.clone()).1).and(is_whole)
 }

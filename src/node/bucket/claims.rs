@@ -1,50 +1,21 @@
 //! Claims: the objects `claims/OWNER-TIME-KIND-RANDOM`, which say what a cluster or a backup needs.
 //! Each is a line with a checksum, and JSON. None is ever changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::data_dir::random;
-use hutong_bucket::Bucket;
+use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::checksum;
-use hutong_core::packs::claims::Held;
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects};
+use hutong_core::packs::collector::owner_of;
 use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
-
-/// The kinds of claims. That of a running cluster holds all that it may still add.
-pub const CLUSTER: &str = "cluster";
-/// A backup that a command is making, and one that the cluster is.
-pub const BEGUN: &str = "begun";
-pub const ATTEMPT: &str = "attempt";
-/// A backup that a command has made, and one that the cluster has.
-pub const BACKUP: &str = "backup";
-pub const AUTOMATIC: &str = "automatic";
-/// Its owner has taken over the one that stands in the place of RANDOM.
-pub const ADOPTION: &str = "adoption";
-/// Two clusters were found to have its owner. Neither deletes anything, until one adopts itself.
-pub const SPLIT: &str = "split";
-
-/// An owner that has written a claim within this time may still run.
-pub const ALIVE_MS: i64 = 3_600_000;
-
-/// The packs, indexes and parts in a bucket, with their sizes.
-pub type Objects = BTreeMap<String, u64>;
-
-/// A claim as the bucket lists it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClaimName {
-    /// Without the folder.
-    pub text: String,
-    pub owner: u64,
-    /// When it was made by its writer's clock, and stored by the bucket's.
-    pub made_at_ms: i64,
-    pub stored_at_ms: i64,
-    pub kind: String,
-    pub random: u64,
-}
 
 /// The objects of a claim. A later release may add fields, and this one then deletes nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -81,14 +52,8 @@ pub struct Part {
     pub sha256: String,
 }
 
-/// The sum of some claims.
-#[derive(Debug, Default)]
-pub struct Needs {
-    packs: Held,
-    parts: BTreeSet<String>,
-    /// The folders of the backups that are being made.
-    folders: Vec<String>,
-}
+/// The claims in a real bucket, for the decisions of `core/packs`.
+pub struct ClaimsIn<'a>(pub &'a Bucket);
 
 /// The time in milliseconds since 1970.
 pub fn now_ms() -> i64 {
@@ -98,87 +63,32 @@ pub fn now_ms() -> i64 {
 /// The claims of all owners, oldest first.
 pub fn list(bucket: &Bucket) -> Result<Vec<ClaimName>> {
     let listed = bucket.list("claims")?.into_iter();
-    let mut all = Vec::from_iter(listed.filter_map(|it| {
-        let text = it.name.strip_prefix("claims/")?;
-        let [owner, time, kind, random] = Vec::from_iter(text.split('-'))[..] else { return None };
-        let hex = |digits| u64::from_str_radix(digits, 16).ok();
-        let name = ClaimName::of(hex(owner)?, time.parse().ok()?, kind, hex(random)?);
-        (name.text == text).then_some(ClaimName { stored_at_ms: it.modified_ms, ..name })
-    }));
-    all.sort_by_key(|name| name.made_at_ms);
+    let mut all =
+        Vec::from_iter(listed.filter_map(|it| ClaimName::parse(&it.name, it.modified_ms)));
+    all.sort_by_key(|name| (name.time_ms(), name.made_at_ms));
     Ok(all)
 }
 
-/// An owner and all that it has taken over.
-pub fn family(all: &[ClaimName], owner: u64) -> BTreeSet<u64> {
-    let mut family = BTreeSet::from([owner]);
-    while let Some(name) = all.iter().find(|it| {
-        it.kind == ADOPTION && family.contains(&it.owner) && !family.contains(&it.random)
-    }) {
-        family.insert(name.random);
-    }
-    family
+/// Lists the packs, indexes and parts. Whatever else lies in the bucket is left alone.
+pub fn objects(bucket: &Bucket) -> Result<Objects> {
+    let all = bucket.list("")?.into_iter().filter(|it| owner_of(&it.name).is_some());
+    Ok(all.map(|it| (it.name, it.bytes)).collect())
 }
 
-/// The claims of an owner since an operator last said that only one cluster has it.
-pub(crate) fn since_adoption(all: &[ClaimName], owner: u64) -> impl Iterator<Item = &ClaimName> {
-    let own = all.iter().filter(move |it| it.owner == owner);
-    let adoptions = own.clone().filter(|it| it.kind == ADOPTION && it.random == owner);
-    let since = adoptions.map(|it| it.stored_at_ms).max();
-    own.filter(move |it| Some(it.stored_at_ms) > since)
+/// A name that was never used.
+pub fn new_name(owner: u64, kind: ClaimKind) -> Result<ClaimName> {
+    Ok(ClaimName::of(owner, now_ms(), kind, u64::from_ne_bytes(random()?)))
 }
 
-/// The other owners that have stopped writing claims, and that nobody has taken over.
-pub(crate) fn silent_owners(all: &[ClaimName], owner: u64) -> Vec<u64> {
-    let mut last = BTreeMap::<u64, i64>::new();
-    for name in all {
-        let at = last.entry(name.owner).or_default();
-        *at = name.stored_at_ms.max(*at);
-    }
-    let own = last.get(&owner).copied().unwrap_or_default();
-    let is_adopted = |other| all.iter().any(|it| it.kind == ADOPTION && it.random == other);
-    last.retain(|other, at| own - *at >= ALIVE_MS && !is_adopted(*other));
-    last.into_keys().collect()
-}
-
-impl ClaimName {
-    /// The name with these parts.
-    pub fn of(owner: u64, made_at_ms: i64, kind: &str, random: u64) -> ClaimName {
-        let (text, kind) = (format!("{owner:016x}-{made_at_ms}-{kind}-{random:016x}"), kind.into());
-        ClaimName { text, owner, made_at_ms, stored_at_ms: 0, kind, random }
+impl Claim {
+    pub fn write(&self, bucket: &Bucket, name: &ClaimName) -> Result<()> {
+        let json = serde_json::to_string(self)?;
+        let text = format!("{:08x}\n{json}", checksum(json.as_bytes()));
+        Ok(bucket.put(&name.object(), text.into())?)
     }
 
-    /// A name that was never used.
-    pub fn new(owner: u64, kind: &str) -> Result<ClaimName> {
-        Ok(ClaimName::of(owner, now_ms(), kind, u64::from_ne_bytes(random()?)))
-    }
-
-    pub fn object(&self) -> String {
-        format!("claims/{}", self.text)
-    }
-
-    pub fn is_backup(&self) -> bool {
-        self.kind == BACKUP || self.kind == AUTOMATIC
-    }
-
-    /// Whether it shows that this is the bucket of its owner, and no other place for its backups.
-    pub fn is_home(&self) -> bool {
-        self.kind == CLUSTER || (self.kind == ADOPTION && self.random == self.owner)
-    }
-
-    /// Where the parts of a begun backup go.
-    pub fn folder(&self) -> String {
-        format!("{:016x}/files/{:016x}/", self.owner, self.random)
-    }
-
-    pub fn write(&self, bucket: &Bucket, claim: &Claim) -> Result<()> {
-        let json = serde_json::to_string(claim)?;
-        Ok(bucket
-            .put(&self.object(), format!("{:08x}\n{json}", checksum(json.as_bytes())).into())?)
-    }
-
-    pub fn read(&self, bucket: &Bucket) -> Result<Claim> {
-        let (name, bytes) = (self.object(), bucket.get(&self.object(), None)?);
+    pub fn read(bucket: &Bucket, name: &ClaimName) -> Result<Claim> {
+        let (name, bytes) = (name.object(), bucket.get(&name.object(), None)?);
         let parts = bytes
             .split_at_checked(9)
             .filter(|(sum, json)| *sum == format!("{:08x}\n", checksum(json)).as_bytes());
@@ -187,9 +97,7 @@ impl ClaimName {
         serde_json::from_slice(json)
             .with_context(|| format!("{name} in {bucket} is of a later release"))
     }
-}
 
-impl Claim {
     /// Holds these objects of a group.
     pub fn hold(&mut self, group: RaftGroupId, spans: impl IntoIterator<Item = Span>) {
         self.spans
@@ -202,20 +110,20 @@ impl Claim {
         })
     }
 
-    /// Whether both have another object under the same number, which no single history does.
-    pub(crate) fn contradicts(&self, other: &Claim) -> bool {
-        let ends = BTreeMap::from_iter(other.spans().map(|(group, it)| ((group, it.last), it)));
-        self.spans().any(|(group, own)| {
-            let later = ends.range((group, own.first)..=(group, u32::MAX)).map(|(_, it)| it);
-            let mut same_numbers = later.take_while(|it| it.first <= own.last);
-            same_numbers.any(|it| (it.owner, it.token) != (own.owner, own.token))
-        })
-    }
-
-    /// Whether its cluster has numbered more objects in some group than the other one.
-    pub(crate) fn is_ahead_of(&self, other: &Claim) -> bool {
-        let known = |group| other.next.as_ref().and_then(|it| it.get(group)).copied();
-        self.next.iter().flatten().any(|(group, next)| *next > known(group).unwrap_or(0))
+    /// The part of it by which `core/packs` decides.
+    pub fn holdings(&self) -> Holdings {
+        let groups = self.contents.iter().filter_map(|contents| contents["groups"].as_object());
+        let last_entries = groups.flatten().filter_map(|(group, held)| {
+            let last = held["last"]["term"].as_u64().zip(held["last"]["index"].as_u64());
+            Some((RaftGroupId(group.parse().ok()?), last?))
+        });
+        let by_group = |(group, next): (&u32, &u32)| (RaftGroupId(*group), *next);
+        Holdings {
+            spans: self.spans().collect(),
+            next: self.next.as_ref().map(|next| next.iter().map(by_group).collect()),
+            parts: self.parts().map(|part| (part.name.clone(), part.bytes)).collect(),
+            last_entries: last_entries.collect(),
+        }
     }
 
     /// Its packs and indexes.
@@ -234,26 +142,34 @@ impl Claim {
     }
 }
 
-impl Needs {
-    pub fn add(&mut self, name: &ClaimName, claim: &Claim) {
-        claim.spans().for_each(|(group, span)| self.packs.add(group, span));
-        if let Some(next) = &claim.next {
-            self.packs.add_future(
-                name.owner,
-                &next.iter().map(|(it, next)| (RaftGroupId(*it), *next)).collect(),
-            );
-        }
-        self.parts.extend(claim.parts().map(|part| part.name.clone()));
-        self.folders.extend(matches!(&*name.kind, BEGUN | ATTEMPT).then(|| name.folder()));
+fn halt(error: impl fmt::Display) -> Halt {
+    Halt(format!("{error:#}"))
+}
+
+impl Claims for ClaimsIn<'_> {
+    fn list(&mut self) -> Result<Vec<ClaimName>, Halt> {
+        list(self.0).map_err(halt)
     }
 
-    /// Whether an object must stay.
-    pub fn has(&self, object: &str) -> bool {
-        match Name::parse(object) {
-            Some(name) => self.packs.has(name),
-            None => {
-                self.parts.contains(object) || self.folders.iter().any(|it| object.starts_with(it))
-            }
+    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt> {
+        match Claim::read(self.0, name) {
+            Err(error) if matches!(error.downcast_ref(), Some(Failure::Missing(_))) => Ok(None),
+            read => read.map(|claim| Some(claim.holdings())).map_err(halt),
         }
+    }
+
+    fn note_split(&mut self, owner: u64) -> Result<(), Halt> {
+        let name = new_name(owner, ClaimKind::Split).map_err(halt)?;
+        Claim::default().write(self.0, &name).map_err(halt)
+    }
+
+    fn delete(&mut self, object: &str) -> Result<(), Halt> {
+        self.0.delete(object).map_err(halt)
+    }
+}
+
+impl fmt::Display for ClaimsIn<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

@@ -1,10 +1,11 @@
 //! Opens a node's bucket, and keeps what is known of its health.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
-use anyhow::{Error, Result};
+use anyhow::{Context, Error, Result};
 
+use crate::bucket::pack_checks::{self, Check};
 use crate::config::Config;
 use hutong_bucket::{Bucket, Failure};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
@@ -17,6 +18,8 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct NodeBucket {
     pub bucket: Bucket,
+    /// Only a directory has them.
+    pub(super) thorough_checks: Option<mpsc::Sender<Check>>,
     health: Arc<Mutex<Health>>,
 }
 
@@ -43,7 +46,9 @@ impl NodeBucket {
         {
             return Err(refusal.into());
         }
-        Ok(Some(NodeBucket { bucket, health: Arc::default() }))
+        let started = bucket.is_directory().then(|| pack_checks::start(bucket.clone()));
+        let thorough_checks = started.transpose().context("can't start a thread for the bucket")?;
+        Ok(Some(NodeBucket { bucket, thorough_checks, health: Arc::default() }))
     }
 
     /// The findings as `hutong cluster status` gets them.

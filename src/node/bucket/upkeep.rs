@@ -11,15 +11,16 @@ use crate::backup::Limits;
 use crate::backup::cluster::objects::{self, Order, Who};
 use crate::backup::cluster::own::OwnShard;
 use crate::backup::cluster::shards::{Shard, Survey};
-use crate::bucket::claims::{self, CLUSTER, ClaimName};
-use crate::bucket::collector;
+use crate::bucket::claims::{self, ClaimsIn};
 use crate::bucket::link::{NodeBucket, PROBE_TIMEOUT};
 use crate::bucket::requests::tell;
 use crate::config::Config;
 use crate::data_dir::random;
 use crate::metrics::NodeFacts;
 use crate::os::host;
-use hutong_core::packs::Name;
+use hutong_bucket::Failure;
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName, silent_owners};
+use hutong_core::packs::{Name, collector};
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::bucket::BucketFacts;
@@ -35,9 +36,6 @@ const SHORT_PAUSE: Duration = Duration::from_secs(2);
 
 /// How long another node may take for an answer. Its disk may have little to spare.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// How many missing objects one round tells the leaders of.
-const LOST_MAX: usize = 100;
 
 /// The folder in the data directory in which a backup's journals are finished.
 const SCRATCH: &str = "bucket-backup";
@@ -157,8 +155,12 @@ impl Upkeep {
     ) -> Result<BucketState, (BucketState, String)> {
         let bucket = &self.link.bucket;
         let away = if before == BucketState::Unproven { before } else { BucketState::Away };
-        let all = claims::list(bucket).map_err(|why| (away, format!("{why:#}")))?;
-        let silent_owners = claims::silent_owners(&all, owner);
+        let all = claims::list(bucket).map_err(|why| {
+            // A bucket that was deleted refuses, and so does one whose keys are gone.
+            let is_refused = matches!(why.downcast_ref(), Some(Failure::Refused(_)));
+            (if is_refused { BucketState::Unproven } else { away }, format!("{why:#}"))
+        })?;
+        let silent_owners = silent_owners(&all, owner);
         let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.owner == owner);
         if !own.iter().any(ClaimName::is_home) {
             let why = format!(
@@ -171,7 +173,7 @@ impl Upkeep {
         // ever. After a failure, the next check tries again.
         let mut needless = others.iter().filter(|it| it.owner == self.candidate);
         let _ = needless.try_for_each(|it| bucket.delete(&it.object()));
-        let newest = own.iter().rfind(|name| name.is_backup()).map_or(0, |name| name.made_at_ms);
+        let newest = own.iter().rfind(|name| name.is_backup()).map_or(0, ClaimName::time_ms);
         let mut health = self.link.health();
         (health.is_ready, health.failed_check, health.silent_owners) = (true, None, silent_owners);
         health.backed_up_at_ms = facts.config.backs_up.then_some(newest);
@@ -227,13 +229,13 @@ impl Upkeep {
         if !*has_claimed {
             let (bucket, (_, claim)) = (&self.link.bucket, self.survey()?.claim()?);
             if claim.packs().next().is_some() {
-                let objects = collector::objects(bucket)?;
+                let objects = claims::objects(bucket)?;
                 ensure!(
                     claim.missing_packs(&objects).count() < claim.packs().count(),
                     "{bucket} has none of this cluster's packs: correct --bucket"
                 );
             }
-            ClaimName::new(self.candidate, CLUSTER)?.write(bucket, &claim)?;
+            claim.write(bucket, &claims::new_name(self.candidate, ClaimKind::Cluster)?)?;
             *has_claimed = true;
         }
         tell(&self.node.shards[0], BucketEvent::NewOwner(self.candidate));
@@ -241,30 +243,34 @@ impl Upkeep {
     }
 
     fn round(&self, owner: u64, facts: &BucketFacts) -> Result<()> {
-        let (bucket, config) = (&self.link.bucket, facts.config);
+        let (bucket, config) = (&self.link.bucket.patient(), facts.config);
         let before = claims::list(bucket)?;
         let is_home = before.iter().any(|it| it.owner == owner && it.is_home());
         ensure!(is_home, "{bucket} has lost the claims of this cluster");
         let found = self.survey()?;
-        let (name, (_, claim)) = (ClaimName::new(owner, CLUSTER)?, found.claim()?);
-        name.write(bucket, &claim)?;
+        let (name, (_, claim)) = (claims::new_name(owner, ClaimKind::Cluster)?, found.claim()?);
+        claim.write(bucket, &name)?;
         let order = Order {
             place: bucket,
-            who: Who::Node(&self.node),
+            who: Who::Node(&self.node, config),
             scratch: &self.node.data_dir.join(SCRATCH),
             limits: Limits::default(),
             part_bytes: self.part_bytes,
         };
         let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
+        for damage in made.iter().flatten().flat_map(|(_, made)| &made.damage) {
+            tracing::warn!("{damage}; the new backup is whole");
+        }
         let collect = || {
-            let objects = collector::objects(bucket)?;
+            let objects = claims::objects(bucket)?;
             // The leaders report these, and upload them again if they can.
-            for Name { group, number, .. } in claim.missing_packs(&objects).take(LOST_MAX) {
+            for Name { group, number, .. } in claim.missing_packs(&objects) {
                 found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
             }
-            collector::check_alone(bucket, owner, &claim, &before)?;
-            collector::expire(bucket, &name, config.grace_ms, config.backs_up)?;
-            collector::collect(bucket, &name, &objects)
+            let claims = &mut ClaimsIn(bucket);
+            collector::check_alone(claims, owner, &claim.holdings(), &before)?;
+            collector::expire(claims, &name, &objects, config.grace_ms, config.backs_up)?;
+            anyhow::Ok(collector::collect(claims, &name, &objects)?)
         };
         match (made.transpose().context("no backup was made"), collect()) {
             (Err(backup), Err(collector)) => bail!("{backup:#}. Besides, {collector:#}"),

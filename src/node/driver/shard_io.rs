@@ -87,7 +87,7 @@ pub struct ShardIo {
     pub syncs: SyncQueue,
     pub helper: FileHelper,
     pub post: Post,
-    pub bucket: RefCell<Option<hutong_bucket::Bucket>>,
+    pub bucket: RefCell<Option<crate::bucket::link::NodeBucket>>,
     /// When the last turn had finished all its outputs.
     turn_end: Cell<Time>,
     /// Questions of the metrics that wait for an answer.

@@ -80,7 +80,7 @@ struct ShardStart {
     mail: channel::Receiver<ShardMail>,
     mailboxes: Vec<Mailbox>,
     helper: FileHelper,
-    bucket: Option<hutong_bucket::Bucket>,
+    bucket: Option<NodeBucket>,
     security: NodeSecurity,
     news: flume::Sender<News>,
     /// Disconnected when the node must stop, for a shard that isn't open yet.
@@ -304,7 +304,7 @@ fn start_shards(
             mail,
             mailboxes: mailboxes.clone(),
             helper: helper.clone(),
-            bucket: bucket.as_ref().map(|it| it.bucket.clone()),
+            bucket: bucket.clone(),
             security: security.clone(),
             news: news.clone(),
             running: running.clone(),

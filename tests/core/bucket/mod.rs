@@ -3,6 +3,7 @@
 //! A test named `trap_…` shows that a mistake which brokers are known to make isn't made here.
 
 mod freeing;
+mod losses;
 mod memory;
 mod packing;
 mod reading;

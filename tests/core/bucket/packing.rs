@@ -150,7 +150,7 @@ fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_record
         cluster.configure(Some("t"), "local.retention.ms", "-1");
         rest(cluster);
         cluster.assert_said(0, &format!("the object {name} is missing"));
-        cluster.assert_said(0, ". To give it up, trim partition 0 of topic t before ");
+        assert_eq!(cluster.said(0, "of lost objects: offsets 0 to "), usize::from(!is_on_disk));
         assert_eq!(problems(cluster, 0).contains(&name.to_string()), !is_on_disk);
         cluster.configure(Some("t"), "local.retention.ms", "1");
         rest(cluster);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::packs::Name;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
-/// A request. Each gets exactly one event with its result, within minutes.
+/// A request. Each gets exactly one event with its result. One that hangs fails within minutes.
 #[derive(Debug)]
 pub enum BucketRequest {
     /// Upload an object, in one attempt.
@@ -16,6 +16,9 @@ pub enum BucketRequest {
     Get { name: Name },
     /// Read a part of a pack, for consumers.
     Read { name: Name, range: Range<u64>, read: u64 },
+    /// Read the last of a pack's first `length` bytes, to see that it is there and can be read.
+    /// A thorough check also reads the rest, unless the store has checksums of its own.
+    Check { name: Name, length: u64, is_thorough: bool },
 }
 
 /// The result of a request, or news from the node's thread that looks after the bucket.
@@ -33,6 +36,10 @@ pub enum BucketEvent {
     Read {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
+    },
+    Checked {
+        name: Name,
+        result: Result<(), ObjectFailure>,
     },
     State(BucketState),
     Health(BucketHealth),
@@ -59,7 +66,7 @@ pub enum BucketState {
     /// It has none.
     #[default]
     None,
-    /// It has seen no claim of its cluster there. So it packs nothing, and keeps its blocks.
+    /// It is refused, or sees no claim of its cluster. It packs nothing, and keeps its blocks.
     Unproven,
     /// The bucket has a claim of the cluster's owner.
     Ready { owner: u64 },

@@ -34,6 +34,8 @@ pub struct Packed {
     pub list: Option<PackList>,
     /// A follower keeps the list until this time.
     pub list_until: Time,
+    /// The part of that list with the records that this disk has, too. Every member keeps it.
+    pub local: Option<PackList>,
     /// The objects that were found lost, and until when that is believed.
     pub lost: BTreeMap<u32, (Loss, Time)>,
 }
@@ -69,7 +71,10 @@ impl Packed {
             if !store.apply(&record) {
                 continue;
             }
-            self.list.iter_mut().for_each(|list| list.follow(&record, store));
+            self.list
+                .iter_mut()
+                .chain(&mut self.local)
+                .for_each(|list| list.follow(&record, store));
             match record {
                 Record::Added { pack, .. } => {
                     let ends = pack.blocks.iter().filter_map(|it| store.ends.get_key_value(&it.0));

@@ -54,6 +54,8 @@ pub(crate) struct Upkeep {
     removed: Removed,
     next_report: Time,
     next_reminder: Time,
+    /// Whether the log has said that tiered topics have no bucket.
+    lacks_bucket: bool,
 }
 
 /// The records that were deleted since the last log line.
@@ -181,6 +183,18 @@ impl Upkeep {
         }
         self.next_reminder = now + REPORT_INTERVAL;
         Some(Output::Log { level: LogLevel::Warn, line: HELD.into() })
+    }
+
+    /// On a node without a bucket: returns a warning when the first topic becomes a tiered one.
+    pub(crate) fn warn_of_tiering<P>(&mut self, catalog: &Catalog) -> Option<Output<P>> {
+        let tiered = catalog.topics().find(|topic| topic.config.tiering.packs());
+        let was_told = std::mem::replace(&mut self.lacks_bucket, tiered.is_some());
+        let line = format!(
+            "topic {} has remote.storage.enable, but this node has no bucket, so all its records \
+             stay on the disks: start the nodes with --bucket",
+            tiered.filter(|_| !was_told)?.name
+        );
+        Some(Output::Log { level: LogLevel::Warn, line })
     }
 
     /// Returns a log line about deleted records. The first ones are logged at once. Later ones are

@@ -45,7 +45,7 @@ impl<P: Page> Settle<'_, P> {
         'ranges: for (key, offsets) in wanted {
             // What is still in the journal here is given when the member asks again.
             self.urge_settling(key, offsets.end);
-            for (parcel, block) in self.parcels(key, offsets) {
+            for (parcel, block) in self.parcels(from, key, offsets) {
                 if bytes >= SETTLED_ANSWER_BYTES || parcels.len() == SETTLED_QUESTION_ITEMS_MAX {
                     next = parcel.offsets.start;
                     break 'ranges;
@@ -63,6 +63,7 @@ impl<P: Page> Settle<'_, P> {
     /// Empty parcels for what this node knows of these offsets, each with its block.
     fn parcels(
         &self,
+        asker: NodeId,
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> impl Iterator<Item = (Parcel, Option<Block>)> {
@@ -81,11 +82,10 @@ impl<P: Page> Settle<'_, P> {
             dropped: Offset(0),
             batches: Bytes::new(),
         };
-        // And that these are in the bucket.
-        let packed = Parcel::packed(
-            key,
-            start..self.group.log.stores.packs.end(key).clamp(start, offsets.end),
-        );
+        // And that these are in the bucket. The leader knows that, and only asks if they are lost.
+        let is_rescue = self.group.log.replica.leader() == Some(asker);
+        let packed_end = if is_rescue { start } else { self.group.log.stores.packs.end(key) };
+        let packed = Parcel::packed(key, start..packed_end.clamp(start, offsets.end));
         let start = packed.offsets.end;
         let purged = manifest.cleaned(key).map_or(Offset(0), Cleaned::purged);
         let dropped = manifest.cleaned(key).map_or(Offset(0), |cleaned| cleaned.dropped);

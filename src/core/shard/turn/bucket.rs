@@ -38,9 +38,14 @@ impl<P: Page> Shard<P> {
                     Some(Trouble::Damage) => it.on_lost(name.number, Loss::Damaged),
                 });
             }
+            BucketEvent::Checked { name, result } => {
+                _ = self.settle(name.group, now, |it| it.on_pack_checked(name.number, result))
+            }
             BucketEvent::State(state) => {
                 self.config.bucket = state;
-                self.groups.iter_mut().for_each(|group| group.log.settled.plan_now());
+                for index in self.groups.indexes() {
+                    self.settle(self.groups.at(index).log.id, now, |it| it.on_bucket_state());
+                }
             }
             BucketEvent::Health(health) => self.admin_requests.bucket = health,
             BucketEvent::DiskIsShort => {

@@ -3,6 +3,7 @@
 
 use crate::journal::page::Page;
 use crate::replicated::Store;
+use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
@@ -68,6 +69,9 @@ impl<P: Page> Shard<P> {
         self.outputs.extend(self.upkeep.look_at_evidence(self.gate.waited(now.time)));
         if self.groups.get(CATALOG_GROUP).is_some() {
             self.outputs.extend(self.upkeep.remind_of_hold(catalog, now.time));
+            if self.config.bucket == BucketState::None {
+                self.outputs.extend(self.upkeep.warn_of_tiering(catalog));
+            }
         }
         self.want_evidence(now.time);
         // If the last check's evidence hasn't come, journals must be trimmed and settled without.

@@ -123,9 +123,15 @@ impl<P: Page> Shard<P> {
                     || pins.contains_key(&backup)
                     || pins.values().any(|it| *it <= now.time) =>
             {
-                pins.insert(backup, now.time.after_ms(ms.min(PIN_MS_MAX)));
+                let is_new =
+                    pins.insert(backup, now.time.after_ms(ms.min(PIN_MS_MAX))).is_none() && ms > 0;
                 pins.retain(|_, until| now.time < *until);
                 for group in self.groups.iter_mut() {
+                    // Backups leave out the records that a checkpoint knows to be deleted.
+                    let applied = group.log.applied().end;
+                    if is_new && applied > group.log.checkpoint.position {
+                        group.log.checkpoint.hurry(applied);
+                    }
                     group.log.settled.pinned_until = pins.values().copied().max();
                     group.log.settled.plan_now();
                 }

@@ -5,6 +5,7 @@
 //!
 //! - `shards`, `own`: ask the cluster, and the shards of this process
 //! - `objects`: a backup into a bucket
+//! - `shared_objects`: checks what it shares with earlier ones
 //! - `group`: copies one group
 //! - `place`: the directory with the backups
 //! - `earlier`: the last of them
@@ -15,6 +16,7 @@ pub mod objects;
 pub(crate) mod own;
 pub(super) mod place;
 pub(crate) mod shards;
+mod shared_objects;
 
 use std::collections::BTreeMap;
 use std::path::Path;

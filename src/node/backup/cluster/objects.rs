@@ -13,28 +13,29 @@ use anyhow::{Context, Result, ensure};
 
 use super::group::GroupCopy;
 use super::shards::{Shard, Survey};
+use super::shared_objects::SharedObjects;
 use super::{Backup, Contents, Made, PAUSE};
 use crate::backup::in_bucket::read_pack;
 use crate::backup::live_source::{Limits, Pace};
-use crate::backup::parts::Uploader;
+use crate::backup::parts::{Needed, Uploader};
 use crate::backup::scratch::Scratch;
 use crate::backup::source::path_of;
 use crate::backup::target::{Final, Target};
-use crate::bucket::claims::{
-    self, ATTEMPT, AUTOMATIC, BACKUP, BEGUN, Claim, ClaimName, Objects, now_ms,
-};
-use crate::bucket::collector;
+use crate::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 use crate::data_dir::{group_files, random};
 use crate::disk::budget::DiskBudget;
 use crate::metrics::NodeFacts;
 use hutong_bucket::Bucket;
+use hutong_core::metadata::BucketConfig;
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName, family};
+use hutong_core::packs::claims::Objects;
+use hutong_core::packs::{backups, collector};
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::limits::{MemorySizes, PIN_MS_MAX};
-use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId};
-use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// How often a backup begins, and how often it renews its pins.
@@ -52,9 +53,29 @@ pub(crate) struct Order<'a> {
 
 /// Who makes it.
 pub(crate) enum Who<'a> {
-    Node(&'a NodeFacts),
+    Node(&'a NodeFacts, BucketConfig),
     /// For another place than the cluster's bucket, a command needs that, to copy the packs.
     Command(Option<&'a Bucket>),
+}
+
+impl Who<'_> {
+    /// The number of an automatic backup's interval.
+    fn round(&self) -> Option<usize> {
+        let Who::Node(_, config) = self else { return None };
+        Some((now_ms() / config.backup_ms.max(1)) as usize)
+    }
+
+    /// Whether this backup shares no file with deleted records. Two automatic ones do so within
+    /// `erase_ms`, since the first may find a checkpoint from before a deletion.
+    fn erases(&self, all: &[ClaimName], owner: u64) -> bool {
+        let Who::Node(_, config) = self else { return false };
+        let period = |time_ms: i64| time_ms / (config.erase_ms / 2).max(1);
+        let last = all.iter().rfind(|it| it.owner == owner && it.kind == ClaimKind::Automatic);
+        // The last one may have begun an interval before the time in its name.
+        last.is_some_and(|last| {
+            period(last.made_at_ms.saturating_sub(config.backup_ms)) != period(now_ms())
+        })
+    }
 }
 
 /// The newest backup of the cluster in the place.
@@ -62,6 +83,8 @@ struct Last {
     name: ClaimName,
     claim: Claim,
     contents: Contents,
+    /// Whether its deleted records must stay out of the next backup.
+    is_erased: bool,
 }
 
 /// The shards that keep their files for a backup, until this is dropped.
@@ -100,31 +123,34 @@ pub fn back_up(
     let (folder, part_bytes, mut read) = (Scratch::new()?, MemorySizes::DEFAULT.packs.pack / 2, 0);
     let scratch = &folder.files();
     let order = Order { place, who: Who::Command(own), scratch, limits: asked.limits, part_bytes };
-    let (name, contents) = make(&order, &|| asked.survey(), &mut |bytes| {
+    let (name, made) = make(&order, &|| asked.survey(), &mut |bytes| {
         read = bytes;
         progress(bytes);
     })?;
-    let objects = collector::objects(place)?;
-    if let Some(lost) = name.read(place)?.missing_packs(&objects).next() {
+    let objects = claims::objects(place)?;
+    let claim = Claim::read(place, &name)?;
+    if let Some(lost) = claim.missing_packs(&objects).next() {
         anyhow::bail!("the backup {} is made, but {place} lacks its pack {lost}", name.text);
     }
     let all = claims::list(place)?;
-    let family = claims::family(&all, name.owner);
-    let older = all
+    if place.is_directory() && all.iter().any(ClaimName::is_home) {
+        let read = claim.packs().try_for_each(|pack| read_pack(place, pack).map(drop));
+        read.with_context(|| format!("the backup {} is made, but isn't whole", name.text))?;
+    }
+    let (family, claims) = (family(&all, name.owner), &mut ClaimsIn(place));
+    let older = backups::newest_first(claims, &all, |it| {
+        it.kind == ClaimKind::Backup && family.contains(&it.owner) && it.text != name.text
+    })?;
+    older
         .iter()
-        .filter(|it| it.kind == BACKUP && family.contains(&it.owner) && it.text != name.text);
-    older.rev().skip(asked.keep.saturating_sub(1)).try_for_each(|it| place.delete(&it.object()))?;
+        .skip(asked.keep.saturating_sub(1))
+        .try_for_each(|it| place.delete(&it.object()))?;
     // The cluster collects in its own bucket.
     if !all.iter().any(|it| it.is_home()) {
-        collector::expire(place, &name, 0, true)?;
-        collector::collect(place, &name, &objects)?;
+        collector::expire(claims, &name, &objects, 0, true)?;
+        collector::collect(claims, &name, &objects)?;
     }
-    Ok(Made {
-        name: format!("the backup {} in {place}", name.text),
-        contents,
-        read,
-        damage: Vec::new(),
-    })
+    Ok(Made { read, ..made })
 }
 
 /// Makes a backup. If it fails, its objects are garbage.
@@ -132,43 +158,47 @@ pub(crate) fn make(
     order: &Order<'_>,
     survey: &dyn Fn() -> Result<Survey>,
     progress: &mut dyn FnMut(u64),
-) -> Result<(ClaimName, Contents)> {
+) -> Result<(ClaimName, Made)> {
     let (place, found, level) = (order.place, survey()?, FeatureLevel::BUCKETS);
     ensure!(
         found.leader(CATALOG_GROUP)?.0.hello().levels.marked >= level,
         "a backup into a bucket needs cluster level {level}: run 'hutong cluster upgrade'"
     );
     let ((owner, mut first), all) = (found.claim()?, claims::list(place)?);
-    let last = last_backup(place, &all, owner, &found);
+    let last = last_backup(order, &all, owner, &found);
     let owner =
         owner.or(last.as_ref().map(|it| it.name.owner)).unwrap_or(u64::from_ne_bytes(random()?));
     let is_home = all.iter().any(|it| it.owner == owner && it.is_home());
     first.files = last.iter().flat_map(|it| it.claim.files.clone()).collect();
-    let is_automatic = matches!(order.who, Who::Node(_));
-    let begun = ClaimName::new(owner, if is_automatic { ATTEMPT } else { BEGUN })?;
-    begun.write(place, &first)?;
+    let is_automatic = matches!(order.who, Who::Node(..));
+    let begun =
+        claims::new_name(owner, if is_automatic { ClaimKind::Attempt } else { ClaimKind::Begun })?;
+    first.write(place, &begun)?;
     let is_there =
         |name: &ClaimName| claims::list(place).map(|all| all.iter().any(|it| it.text == name.text));
     let made = (|| {
         // Its parts were garbage for a moment if it has gone meanwhile.
         let last = last.filter(|it| is_there(&it.name).unwrap_or(false));
-        let objects = collector::objects(place)?;
+        let mut shared = SharedObjects::list(place)?;
+        last.iter().try_for_each(|last| shared.check_parts(&last.claim, order.who.round()))?;
         if !is_home {
-            copy_packs(order, &first, &objects)?;
+            shared.check_packs(&first)?;
+            copy_packs(order, &first, &shared.intact)?;
         }
-        let (mut claim, contents) = copy(order, survey, &begun, last, &objects, progress)?;
+        let (mut claim, contents) = copy(order, survey, &begun, last, &shared.intact, progress)?;
         if !is_home {
-            copy_packs(order, &claim, &collector::objects(place)?)?;
+            copy_packs(order, &claim, &claims::objects(place)?)?;
         }
         claim.contents = Some(serde_json::to_value(&contents)?);
-        let kind = if is_automatic { AUTOMATIC } else { BACKUP };
+        let kind = if is_automatic { ClaimKind::Automatic } else { ClaimKind::Backup };
         let name = ClaimName::of(owner, contents.made_at_ms, kind, begun.random);
-        name.write(place, &claim)?;
+        claim.write(place, &name)?;
         if !is_there(&begun)? {
             place.delete(&name.object())?;
             anyhow::bail!("the backup took longer than hutong.bucket.grace.ms: raise that");
         }
-        Ok((name, contents))
+        let shown = format!("the backup {} in {place}", name.text);
+        Ok((name, Made { name: shown, contents, read: 0, damage: shared.damage }))
     })();
     let _ = place.delete(&begun.object());
     made
@@ -176,7 +206,7 @@ pub(crate) fn make(
 
 /// A cluster without an owner knows its backups by the data directories that they were read from.
 fn last_backup(
-    place: &Bucket,
+    Order { place, who, .. }: &Order<'_>,
     all: &[ClaimName],
     owner: Option<u64>,
     found: &Survey,
@@ -184,7 +214,7 @@ fn last_backup(
     let mut backups =
         all.iter().rev().filter(|it| it.is_backup() && owner.is_none_or(|owner| owner == it.owner));
     backups.find_map(|name| {
-        let claim = name.read(place).ok()?;
+        let claim = Claim::read(place, name).ok()?;
         let contents: Contents = serde_json::from_value(claim.contents.clone()?).ok()?;
         let knows = |shard: &Shard| {
             contents.groups.values().any(|it| it.directory == shard.hello().directory)
@@ -193,6 +223,7 @@ fn last_backup(
             name: name.clone(),
             claim,
             contents,
+            is_erased: who.erases(all, name.owner),
         })
     })
 }
@@ -219,12 +250,12 @@ fn copy(
     objects: &Objects,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(Claim, Contents)> {
-    let budget = if let Who::Node(node) = order.who {
-        node.disk.clone()
-    } else {
-        DiskBudget::new(Default::default())
+    let budget = match order.who {
+        Who::Node(node, _) => node.disk.clone(),
+        Who::Command(_) => DiskBudget::new(Default::default()),
     };
     let mut uploader = Uploader::new(order.place, begun.folder(), order.part_bytes, budget);
+    uploader.erases = last.as_ref().is_some_and(|last| last.is_erased);
     let is_there = |part: &claims::Part| objects.get(&part.name) == Some(&part.bytes);
     let files = last.iter().flat_map(|it| it.claim.files.values());
     files.filter(|file| file.parts.iter().all(is_there)).for_each(|file| uploader.share(file));
@@ -239,7 +270,7 @@ fn copy(
             && groups.map(|(id, it)| (*id, Some(it.last.index), it.last.term)).eq(ends.clone())
     };
     let earlier = match last {
-        Some(last) if is_current(&last) && last.claim.parts().all(is_there) => {
+        Some(last) if is_current(&last) && !last.is_erased && last.claim.parts().all(is_there) => {
             return Ok((last.claim, Contents { made_at_ms, ..last.contents }));
         }
         last => last.map(|last| last.contents),
@@ -257,7 +288,7 @@ fn copy(
             (Target::at(order.scratch)?, Pace::new(order.limits.per_second, &mut renew));
         let (found, mut backup) =
             (survey()?, Backup { target, earlier: None, copies: BTreeMap::new(), pace });
-        if let Who::Node(node) = order.who {
+        if let Who::Node(node, _) = order.who {
             backup
                 .target
                 .spare(&node.data_dir, found.leader(CATALOG_GROUP)?.0.hello().segment_bytes);
@@ -282,18 +313,11 @@ fn copy(
     round()
 }
 
-/// The offset of each partition from which its dense files are needed.
-type Needed = BTreeMap<PartitionKey, Offset>;
-
 impl GroupCopy {
     /// Copies the checkpoint, and holds the dense files that there are after that.
-    fn hold(&mut self, group: RaftGroupId, target: &Target) -> Result<Needed> {
-        let mut needed = Needed::new();
-        if let Some(state) = self.copy_checkpoint(group, target)? {
-            let (all, packs) = (state.partitions.iter(), &state.stores.packs);
-            needed.extend(all.map(|it| (it.key, it.log_start().max(packs.end(it.key)))));
-        }
-        self.dense.hold().map(|_| needed)
+    fn hold(&mut self, group: RaftGroupId, target: &Target, needed: &mut Needed) -> Result<()> {
+        self.copy_checkpoint(group, target)?.into_iter().for_each(|state| needed.add(state));
+        self.dense.hold().map(drop)
     }
 
     fn upload_held(
@@ -306,13 +330,7 @@ impl GroupCopy {
         let directory = self.from.hello().directory;
         self.dense.finish_by(|original, identity| {
             let origin = format!("{directory:x} {} {} {identity:?}", original.group, original.id);
-            uploader.dense(
-                original,
-                origin,
-                |key| needed.get(&key).copied().unwrap_or_default(),
-                &target.room(),
-                pace,
-            )
+            uploader.dense(original, origin, needed, &target.room(), pace)
         })
     }
 }
@@ -326,6 +344,7 @@ impl Backup<'_> {
         earlier: Option<&Contents>,
         uploader: &mut Uploader<'_>,
     ) -> Result<()> {
+        let mut needed = Needed::default();
         for (group, led) in found.leaders(&found.groups()?)? {
             let fit =
                 || found.replicas(group).filter(|(_, cut)| cut.counts).map(|(shard, _)| shard);
@@ -334,7 +353,7 @@ impl Backup<'_> {
             let from = known.or(fit().next()).unwrap_or(found.leader(group)?.0);
             if known.is_none() {
                 let mut copy = GroupCopy::new(from, led, &self.target, None)?;
-                let needed = copy.hold(group, &self.target)?;
+                copy.hold(group, &self.target, &mut needed)?;
                 copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;
             }
             self.copies.insert(group, GroupCopy::new(from, led, &self.target, None)?);
@@ -357,14 +376,16 @@ impl Backup<'_> {
             .map(|it| ((it.from.hello().node, it.from.hello().shard), it.from.clone()));
         pins.borrow_mut().shards = BTreeMap::from_iter(shards).into_values().collect();
         pins.borrow_mut().set(PIN_MS_MAX)?;
-        let needed = self.copies.iter_mut().map(|(group, copy)| copy.hold(*group, &self.target));
-        let needed = needed.collect::<Result<Vec<_>>>()?;
+        let mut needed = Needed::default();
+        for (group, copy) in &mut self.copies {
+            copy.hold(*group, &self.target, &mut needed)?;
+        }
         let appended =
             || Ok(found.packs()?.into_values().map(|it| (it.group, it.appended)).collect());
         let (groups, made_at_ms) = (Vec::from_iter(self.copies.keys().copied()), now_ms());
         let cut = found.cut(&groups, &appended)?;
         ensure!(found.groups()? == groups, "groups keep being added: try again later");
-        for ((group, copy), needed) in self.copies.iter_mut().zip(needed) {
+        for (group, copy) in &mut self.copies {
             copy.follow(cut.ends[group], &mut self.pace)?;
             ensure!(copy.ends_at(cut.ends[group]), "group {group} keeps changing its leader");
             copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;

@@ -151,6 +151,12 @@ pub enum Lie {
     KeepsOwner,
     /// The collector takes no notice of a twin's claim.
     IgnoresTwin,
+    /// The check of a pack passes without a look at the bucket.
+    SkipsPackCheck,
+    /// An adoption takes any cluster for a successor.
+    AdoptsStranger,
+    /// The newest backup is the one with the latest time in its name.
+    DatesBackupsByClock,
     /// A change that turns retention off is confirmed, and the nodes go on with the old one.
     KeepsOldRetention,
     /// The same for compaction.

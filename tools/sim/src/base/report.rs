@@ -239,6 +239,8 @@ counts! {
         gets: "whole objects read",
         failed: "requests failed",
         removed: "objects removed for a while",
+        replaced: "buckets replaced",
+        adoptions: "adoptions",
     }
 }
 

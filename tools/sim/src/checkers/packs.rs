@@ -79,6 +79,27 @@ impl Packs {
         }
     }
 
+    /// The last offset of each block that only lost packs have.
+    pub fn only_in(&self, lost: &BTreeSet<Name>) -> Vec<(RaftGroupId, PartitionKey, Offset)> {
+        let mut found = Vec::new();
+        for &group in self.groups.keys() {
+            let blocks = |is_lost| {
+                self.of(group)
+                    .filter(move |it| lost.contains(&it.name) == is_lost)
+                    .flat_map(|it| &it.written)
+            };
+            for (key, block) in blocks(true) {
+                let last = Offset(block.next.0 - 1);
+                if !blocks(false)
+                    .any(|(other, it)| other == key && (it.first..it.next).contains(&last))
+                {
+                    found.push((group, *key, last));
+                }
+            }
+        }
+        found
+    }
+
     fn of(&self, group: RaftGroupId) -> impl Iterator<Item = &Counting> {
         self.groups.get(&group).into_iter().flat_map(BTreeMap::values)
     }

@@ -1,7 +1,7 @@
 //! The bucket with its faults, and the part of the nodes' threads that look after it: they draw an
 //! owner, tell the shards whether the bucket answers, and collect garbage.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -10,15 +10,17 @@ use crate::base::{BucketStep, Event, Lie, MS, PartitionId, Place, SECOND, Tiers}
 use crate::kafka::{Asked, What};
 use crate::machine::Host;
 use crate::world::World;
+use crate::world::lost_bucket::LostBucket;
+use crate::world::shelf::Shelf;
 use hutong_core::packs::Name;
-use hutong_core::packs::claims::Held;
+use hutong_core::packs::claim_names::ClaimName;
+use hutong_core::packs::claims::{Holdings, Objects};
 use hutong_core::packs::record::{decode_index, encode_index};
 use hutong_core::shard::boundary::bucket::{
     BucketEvent, BucketRequest, BucketState, ObjectFailure,
 };
 use hutong_core::shard::input::Input;
 use hutong_core::shard::log::checkpoint::Checkpoint;
-use hutong_core::shard::peers::backup_wire::GroupPacks;
 use hutong_protocol::model::ids::RaftGroupId;
 
 const TICK: u64 = 200 * MS;
@@ -41,12 +43,11 @@ pub struct Bucket {
     away_until: BTreeMap<usize, u64>,
     /// When each node last got wrong bytes, or asked for an object that was collected.
     misled_at: BTreeMap<usize, u64>,
-    /// The claims with their times, oldest first.
-    claims: VecDeque<(u64, Vec<GroupPacks>)>,
-    /// Garbage that a slow collector has found, and will delete at any later time.
-    doomed: BTreeSet<Name>,
+    pub(super) shelf: Shelf,
+    pub(super) backups: Vec<(ClaimName, Holdings)>,
+    pub(super) lost: Option<LostBucket>,
     /// Objects that somebody has removed. They are put back when the faults stop.
-    removed: BTreeSet<Name>,
+    pub(super) removed: BTreeSet<Name>,
 }
 
 impl World {
@@ -115,6 +116,12 @@ impl World {
             BucketStep::Outage => {}
             BucketStep::Tick => {
                 self.after(TICK, Event::Bucket(step));
+                let may_be_lost =
+                    self.tiers().spoils && self.is_loaded() && self.bucket.lost.is_none();
+                if may_be_lost && self.checks.packs.has_any() && self.random.chance(1) {
+                    self.replace_bucket();
+                }
+                self.check_last_copies()?;
                 (0..self.hosts.len()).try_for_each(|node| self.look_after_bucket(node))?;
             }
         }
@@ -135,6 +142,14 @@ impl World {
                 self.report.bucket.gets += u64::from(!fails);
                 let result = result.and_then(|()| self.download(place.node, name, [0, u64::MAX]));
                 ("got", name, BucketEvent::Got { name, result })
+            }
+            BucketRequest::Check { name, .. } if self.lie == Lie::SkipsPackCheck => {
+                ("checked", name, BucketEvent::Checked { name, result })
+            }
+            BucketRequest::Check { name, length, .. } => {
+                let result =
+                    result.and_then(|()| self.download(place.node, name, [length - 1, length]));
+                ("checked", name, BucketEvent::Checked { name, result: result.map(drop) })
             }
             BucketRequest::Read { name, range, read } => {
                 self.report.bucket.reads += u64::from(!fails);
@@ -177,9 +192,11 @@ impl World {
         let states = Vec::from_iter(host.running().map(|it| it.shard.config().bucket));
         let percent = if host.full_until > self.now { 10 } else { self.tiers().short_percent };
         let is_short = self.is_loaded() && self.random.chance(percent);
+        let has_claim = self.bucket.lost.as_ref().is_none_or(|lost| lost.adopted_at <= self.now);
         // A node notices only some of the outages.
         let state = match (states[0], facts.owner) {
             (BucketState::None, _) => BucketState::Unproven,
+            _ if !is_away && !has_claim => BucketState::Unproven,
             (_, Some(owner)) if !is_away => BucketState::Ready { owner },
             (BucketState::Ready { .. }, Some(_)) if self.random.chance(10) => BucketState::Away,
             (before, _) => before,
@@ -196,33 +213,43 @@ impl World {
                 self.input(Place { node, shard }, Input::Bucket(Box::new(event)));
             }
         }
-        match facts.owner.filter(|_| facts.is_controller && !is_away && self.random.chance(20)) {
+        match facts
+            .owner
+            .filter(|_| facts.is_controller && !is_away && has_claim && self.random.chance(20))
+        {
             Some(owner) => self.collect(owner),
             None => Ok(()),
         }
     }
 
-    /// Writes a claim, and deletes what no claim holds. A deposed leader may speak for its group.
+    pub(super) fn listed_packs(&self) -> Objects {
+        let objects = self.checks.packs.objects.iter();
+        objects.map(|(name, bytes)| (name.to_string(), bytes.len() as u64)).collect()
+    }
+
+    /// Writes a claim, and runs the collector. A deposed leader may speak for its group.
     fn collect(&mut self, owner: u64) -> Result<(), String> {
         let told = self.hosts.iter().flat_map(Host::running).flat_map(|it| it.shard.group_packs());
-        let claim = BTreeMap::from_iter(told.map(|it| (it.group, it))).into_values().collect();
-        let (oldest, mut held) = (self.now.saturating_sub(self.tiers().grace), Held::default());
-        self.bucket.claims.retain(|(at, _)| *at >= oldest);
-        self.bucket.claims.push_back((self.now, claim));
-        for (_, claim) in &self.bucket.claims {
-            claim.iter().for_each(|it| it.spans.iter().for_each(|span| held.add(it.group, *span)));
-            if self.lie != Lie::CollectsUploads {
-                held.add_future(owner, &claim.iter().map(|it| (it.group, it.next)).collect());
-            }
-        }
-        let is_loaded = self.is_loaded();
-        let (packs, doomed) = (&mut self.checks.packs, &mut self.bucket.doomed);
+        let told = BTreeMap::from_iter(told.map(|it| (it.group, it)));
+        let spans = told.values().flat_map(|it| it.spans.iter().map(|span| (it.group, *span)));
+        let next = told.values().map(|it| (it.group, it.next)).collect();
+        let next = (self.lie != Lie::CollectsUploads).then_some(next);
+        let own = Holdings { spans: spans.collect(), next, ..Holdings::default() };
+        let (is_loaded, grace, objects) =
+            (self.is_loaded(), self.tiers().grace, self.listed_packs());
+        let (packs, shelf) = (&mut self.checks.packs, &mut self.bucket.shelf);
         if !is_loaded {
             packs.of_twins.clear();
-        } else if self.lie != Lie::IgnoresTwin {
-            packs.of_twins.iter().for_each(|name| held.add(name.group, name.span()));
         }
-        doomed.extend(packs.objects.keys().filter(|it| !held.has(**it)));
+        // The twins share an owner. Their retention lets packs go, and they run a collector, too.
+        if !packs.of_twins.is_empty() && self.random.chance(10) {
+            packs.of_twins.pop_first();
+        }
+        let held = packs.of_twins.iter().filter(|_| self.lie != Lie::IgnoresTwin);
+        let spans = held.map(|name| (name.group, name.span())).collect();
+        shelf.round(!owner, Holdings { spans, ..Holdings::default() }, &objects, self.now, 0)?;
+        shelf.round(owner, own, &objects, self.now, grace)?;
+        let doomed = &mut shelf.doomed;
         let garbage = doomed.extract_if(.., |_| !is_loaded || self.random.chance(50));
         Vec::from_iter(garbage).into_iter().try_for_each(|name| {
             self.report.bucket.collected += 1;
@@ -232,7 +259,7 @@ impl World {
 
     /// A backup is restored beside the cluster. It claims its objects until the faults stop.
     pub fn start_twin(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
-        let (packs, doomed) = (&mut self.checks.packs, &self.bucket.doomed);
+        let (packs, doomed) = (&mut self.checks.packs, &self.bucket.shelf.doomed);
         let original = packs.objects.keys().next().filter(|_| self.lie == Lie::KeepsOwner);
         for (group, state) in groups {
             if let Some(owner) = state.stores.packs.owner.or(original.map(|it| it.owner)) {
@@ -242,7 +269,7 @@ impl World {
             let names = state.stores.packs.spans().flat_map(|span| span.names(*group));
             packs.of_twins.extend(names.filter(|name| !doomed.contains(name)));
         }
-        Ok(())
+        self.try_succession(groups)
     }
 
     /// Whether a line of the log is about an object that somebody has removed.

@@ -4,19 +4,23 @@
 //! `replies` reads and checks the responses. `storage` does the driver's work on disks, and `jobs`
 //! that on dense files, into which `job_bugs` plants bugs. `repair` mends journals before a start.
 //! `membership` follows the cluster's nodes and groups, `racks` where they are, and `releases` its
-//! level. `bucket` answers the requests to the bucket, and looks after it.
+//! level. `bucket` answers the requests to the bucket, and `shelf` shows it to the collector.
+//! `lost_bucket` replaces it, and `succession` tries restores and adoptions in it.
 
 mod bucket;
 mod connections;
 mod inputs;
 mod job_bugs;
 mod jobs;
+mod lost_bucket;
 mod membership;
 mod racks;
 mod releases;
 mod repair;
 mod replies;
+mod shelf;
 mod storage;
+mod succession;
 
 use std::collections::BTreeMap;
 

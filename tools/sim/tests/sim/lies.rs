@@ -409,6 +409,21 @@ mod packs {
     fn ignoring_the_claim_of_a_twin() {
         breaks(bucket(1), Lie::IgnoresTwin, 2, "a twin needs");
     }
+
+    #[test]
+    fn freeing_blocks_whose_bucket_was_replaced() {
+        breaks(bucket(1), Lie::SkipsPackCheck, 2, "whose pack is lost");
+    }
+
+    #[test]
+    fn letting_an_empty_cluster_adopt() {
+        breaks(bucket(1), Lie::AdoptsStranger, 2, "deletes the last copy");
+    }
+
+    #[test]
+    fn choosing_a_backup_by_its_clock() {
+        breaks(bucket(1), Lie::DatesBackupsByClock, 2, "isn't the newest backup");
+    }
 }
 
 /// Bugs that show while a fault lasts, or after a change of settings.

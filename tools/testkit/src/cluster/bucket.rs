@@ -23,6 +23,7 @@ pub struct Bucket {
     pub puts: Vec<Name>,
     /// The node of each GET, with the bytes that it got.
     pub gets: Vec<(usize, usize)>,
+    pub checks: usize,
 }
 
 impl Bucket {
@@ -77,6 +78,15 @@ impl Cluster {
                 bucket.puts.push(name);
                 let result = bucket.answers().map(|()| _ = bucket.objects.insert(name, bytes));
                 BucketEvent::Put { name, result }
+            }
+            BucketRequest::Check { name, length, .. } => {
+                bucket.checks += 1;
+                let found =
+                    bucket.objects.get(&name).filter(|object| object.len() as u64 >= length);
+                BucketEvent::Checked {
+                    name,
+                    result: bucket.answers().and(found.map(drop).ok_or(ObjectFailure::Missing)),
+                }
             }
             BucketRequest::Get { name } => {
                 BucketEvent::Got { name, result: bucket.get(node, name, [0, u64::MAX]) }

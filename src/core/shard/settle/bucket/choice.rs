@@ -31,11 +31,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// A partition's settled blocks from an offset on, up to the first gap or flaw.
-    pub(super) fn sound_blocks(
-        &self,
-        key: PartitionKey,
-        mut next: Offset,
-    ) -> impl Iterator<Item = Block> {
+    fn sound_blocks(&self, key: PartitionKey, mut next: Offset) -> impl Iterator<Item = Block> {
         let manifest = &self.group.log.settled.manifest;
         manifest.blocks_from(key, next).iter().map_while(move |block| {
             let first = std::mem::replace(&mut next, block.next);

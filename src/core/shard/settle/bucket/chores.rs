@@ -1,5 +1,5 @@
 //! The leader's upkeep of packs: drops those without records, writes those with deleted records
-//! anew, makes indexes, and replaces lost objects if it can. It uploads one object at a time.
+//! anew, and makes indexes. It uploads one object at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,8 +30,8 @@ pub(super) struct Chores {
     /// When the running sweep began. It takes the deleted records out of all packs.
     sweep: Option<Wallclock>,
     to_repack: BTreeSet<u32>,
-    /// Objects that were found lost.
-    pub to_mend: BTreeSet<u32>,
+    /// Indexes that are lost, or that name records in lost packs.
+    pub to_renew: BTreeSet<u32>,
     /// The pack that is written anew next, with its bytes once they have come.
     old: Option<(u32, Option<Bytes>)>,
 }
@@ -118,13 +118,10 @@ impl<P: Page> Settle<'_, P> {
         if let Some((number, bytes)) = chores.old.take_if(|(_, bytes)| bytes.is_some()) {
             self.make_pack(self.blocks_in(number), Some(number), bytes);
         } else if let Some(number) =
-            chores.to_mend.pop_first().or_else(|| chores.sparse_indexes.pop())
+            chores.to_renew.pop_first().or_else(|| chores.sparse_indexes.pop())
         {
-            match store.indexes.get(&number) {
-                Some(index) => self.make_index(&list.contents(index.packs.clone()), Some(number)),
-                None => {
-                    self.make_pack(self.on_disk(number).unwrap_or_default(), Some(number), None)
-                }
+            if let Some(index) = store.indexes.get(&number) {
+                self.make_index(&list.contents(index.packs.clone()), Some(number));
             }
             self.group.log.settled.plan_by(self.now.time + PAUSE / 100);
         } else if chores.old.is_none() && self.may_repack {
@@ -146,7 +143,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// The blocks that count in a pack.
-    pub(super) fn blocks_in(&self, number: u32) -> BTreeMap<PartitionKey, Vec<Block>> {
+    fn blocks_in(&self, number: u32) -> BTreeMap<PartitionKey, Vec<Block>> {
         let packs = self
             .group
             .log
@@ -160,17 +157,6 @@ impl<P: Page> Settle<'_, P> {
             .flat_map(|pack| pack.blocks)
             .for_each(|(key, it)| blocks.entry(key).or_default().push(it));
         blocks
-    }
-
-    /// The blocks on this disk that have the same records, if it has all.
-    fn on_disk(&self, number: u32) -> Option<BTreeMap<PartitionKey, Vec<Block>>> {
-        let local = self.blocks_in(number).into_iter().map(|(key, packed)| {
-            let (first, next) = (packed.first()?.first, packed.last()?.next);
-            let blocks = self.sound_blocks(key, first).take_while(|block| block.first < next);
-            let blocks = Vec::from_iter(blocks.map(|block| block.within(first..next)));
-            (blocks.last()?.next == next).then_some((key, blocks))
-        });
-        local.collect()
     }
 
     /// A pack was read, to be written anew.

@@ -1,5 +1,5 @@
 //! Takes the blocks off this disk whose records are in the bucket: when they pass
-//! `local.retention.*`, or earlier if the disk is 80 % full.
+//! `local.retention.*`, or earlier if the disk is 80 % full. Either needs `checks` of their packs.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,10 +14,15 @@ use crate::partition::index::Retention;
 use crate::queues::QueueId;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::settle::ages::prune;
+use crate::shard::settle::bucket::Work;
+use crate::shard::settle::bucket::checks::Passed;
 use crate::shard::settle::{Allowed, Settle, settings};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
+
+/// How long the check of a pack counts while the bucket answers.
+const CHECK_LIFE: Duration = Duration::from_secs(5);
 
 /// How long the news of a short disk holds.
 const SHORT_FOR: Duration = Duration::from_secs(10);
@@ -94,7 +99,10 @@ impl<P: Page> Settle<'_, P> {
             self.owner().is_some() || (is_short && self.config.bucket == BucketState::Away);
         let is_allowed = may_free && self.allowed == Allowed::Compaction;
         let Some(evidence) = self.evidence.filter(|_| is_allowed) else { return };
-        let (log, freeing) = (&mut self.group.log, &mut self.plan.bucket.freeing);
+        let (is_away, now) = (self.owner().is_none(), self.now.time);
+        let is_recent =
+            |check: Passed| is_away || check.was_thorough && now.since(check.at) <= CHECK_LIFE;
+        let (log, Work { freeing, checks, .. }) = (&mut self.group.log, &mut self.plan.bucket);
         prune(&mut freeing.marks, &log.partitions);
         let has_flaws = log.settled.manifest.files().values().any(|file| !file.flaws.is_empty());
         for partition in log.partitions.within(slots) {
@@ -128,7 +136,7 @@ impl<P: Page> Settle<'_, P> {
                 .filter_map(|id| log.stores.queues.get(id));
             let unfinished = queues.map(|queue| queue.start()).min().unwrap_or(i64::MAX);
             let mut behind = manifest.bytes(key) + partition.journal_bytes_from(manifest.end(key));
-            let freed = blocks.iter().take_while(|block| {
+            let due = blocks.iter().take_while(|block| {
                 behind -= u64::from(block.bytes);
                 let added_at = if block.next <= mark.next { mark.added_at.0 } else { i64::MAX };
                 let is_due = local.drops(behind, block.max_timestamp.min(added_at)) == Some(true);
@@ -136,8 +144,12 @@ impl<P: Page> Settle<'_, P> {
                 block.next <= end.next
                     && (must_go || (is_due && block.next.0 <= unfinished.min(confirmed.0)))
             });
-            if let Some(until) = freed.last().map(|block| block.next) {
-                manifest.forget(key, Offset(0)..until);
+            let (known, start) = ((&log.settled.packed, &log.stores.packs), partition.log_start());
+            let freed = due.map(|block| block.first..block.next).filter(|offsets| {
+                checks.vouch_for(known, key, offsets.start.max(start)..offsets.end, is_recent)
+            });
+            for row in Vec::from_iter(freed).chunk_by(|one, next| one.end == next.start) {
+                manifest.forget(key, row[0].start..row[row.len() - 1].end);
             }
         }
     }

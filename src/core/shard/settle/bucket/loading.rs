@@ -1,5 +1,6 @@
 //! Fills the list of packed blocks from the indexes, on the leader and on a follower whose
-//! consumers ask for packed records.
+//! consumers ask for packed records. The list of local packs only gets the newest indexes, until it
+//! has all blocks of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,6 +25,8 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 #[derive(Debug, Default)]
 pub(super) struct Loading {
     pub asked: BTreeSet<u32>,
+    /// The last of them that the list of local packs has wanted.
+    for_local: Option<u32>,
     /// When each failed read may be repeated.
     failed: BTreeMap<u32, Time>,
 }
@@ -39,19 +42,22 @@ impl<P: Page> Settle<'_, P> {
         }
         if now >= packed.list_until || is_filling {
             packed.list = None;
-            return;
+        } else {
+            packed.list.get_or_insert_with(|| PackList::new(&log.stores.packs));
         }
-        let list = packed.list.get_or_insert_with(|| PackList::new(&log.stores.packs));
+        let lacks_block = std::mem::take(&mut self.plan.bucket.checks.lacks_block) && !is_filling;
         loading.failed.retain(|_, again| now < *again);
         // A lost index must not keep the others from being read.
         let resting = loading.failed.keys().filter(|it| !packed.lost.contains_key(it)).count();
         let room = READS_MAX.saturating_sub(loading.asked.len() + resting);
-        let wanted = list
-            .lacking
-            .iter()
-            .filter(|it| !loading.asked.contains(it) && !loading.failed.contains_key(it));
+        let is_due = |it: &&u32| !loading.asked.contains(it) && !loading.failed.contains_key(it);
+        let for_local = packed.local.as_ref().filter(|_| lacks_block && loading.asked.is_empty());
+        let for_local = for_local.and_then(|list| list.lacking.iter().rfind(is_due));
+        let for_all = packed.list.iter().flat_map(|list| &list.lacking).filter(is_due);
+        let wanted = for_all.filter(|it| Some(*it) != for_local).chain(for_local);
         let names =
             Vec::from_iter(wanted.filter_map(|it| log.stores.packs.name(log.id, *it)).take(room));
+        loading.for_local = for_local.copied().or(loading.for_local);
         loading.asked.extend(names.iter().map(|name| name.number));
         loading.failed.values().for_each(|again| log.settled.plan_by(*again));
         names.into_iter().for_each(|name| self.request(BucketRequest::Get { name }));
@@ -63,6 +69,12 @@ impl<P: Page> Settle<'_, P> {
             log.settled.packed.lost.remove(&name.number);
             if let Some(list) = &mut log.settled.packed.list {
                 list.on_index(name.number, &packs, &log.stores.packs);
+            }
+            if let Some(local) = &mut log.settled.packed.local
+                && self.plan.bucket.loading.for_local == Some(name.number)
+            {
+                local.on_index(name.number, &packs, &log.stores.packs);
+                log.settled.plan_now();
             }
         } else {
             self.plan.bucket.loading.failed.insert(name.number, self.now.time + PAUSE);

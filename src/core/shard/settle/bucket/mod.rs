@@ -4,13 +4,17 @@
 //! - `choice`: which records go into the next pack
 //! - `uploads`: the objects on their way, and their records for the journal
 //! - `freeing`: which packed records leave this disk
+//! - `checks`: the evidence for that
+//! - `rescue`: uploads the records of lost objects again
 //! - `loading`: fills the list of packed blocks from the indexes
 //! - `chores`: drops packs, and writes them and their indexes anew
 
+mod checks;
 mod choice;
 mod chores;
 mod freeing;
 mod loading;
+mod rescue;
 mod uploads;
 
 use std::collections::BTreeSet;
@@ -28,7 +32,7 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::packed::Loss;
 use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::settle::notes::ForBucket;
-use crate::shard::settle::{Allowed, Backoff, COMPLAINT_PAUSE, Settle, named};
+use crate::shard::settle::{Allowed, Backoff, COMPLAINT_PAUSE, PAUSE, Settle};
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
@@ -38,8 +42,8 @@ pub(super) use freeing::leaves_soon;
 /// How long an object counts as lost, unless it is found lost again.
 const LOST_FOR: Duration = Duration::from_secs(1800);
 
-/// How many partitions of a lost pack the log names. A full pack has no more large blocks.
-const NAMED_MAX: usize = 128;
+/// How many lost objects of a group the log names.
+const NAMED_MAX: usize = 100;
 
 /// The state of a group's work with the bucket.
 #[derive(Debug, Default)]
@@ -48,6 +52,7 @@ pub(super) struct Work {
     pub in_use: BTreeSet<DenseId>,
     lead: Lead,
     freeing: freeing::Freeing,
+    checks: checks::Checks,
     loading: loading::Loading,
     /// Numbers aren't used again, so that the report of a job that was given up fits no upload.
     next_number: u32,
@@ -68,6 +73,7 @@ struct Lead {
     waiting: choice::Waiting,
     uploads: uploads::Uploads,
     chores: chores::Chores,
+    rescue: rescue::Rescue,
     not_before: Time,
     backoff: Backoff,
 }
@@ -103,6 +109,13 @@ impl<P: Page> Settle<'_, P> {
             let (key, start) = (partition.key, partition.log_start());
             let Some(end) = log.stores.packs.ends.get(&key) else { continue };
             log.settled.packed.list.iter_mut().for_each(|list| list.trim(key, start));
+            if let Some(local) = &mut log.settled.packed.local {
+                let oldest = log.settled.manifest.blocks_from(key, start).first();
+                let first = oldest.map_or(partition.journal_from(), |block| block.first).max(start);
+                local.trim(key, first);
+                self.plan.bucket.checks.lacks_block |=
+                    oldest.is_some() && first < end.next && local.find(key, first).is_none();
+            }
             notes.emptied.extend((end.next <= start).then_some(key));
         }
         self.free_blocks(slots.clone());
@@ -127,6 +140,7 @@ impl<P: Page> Settle<'_, P> {
             .packed
             .lost
             .retain(|it, (_, until)| now < *until && log.stores.packs.counts(*it));
+        self.plan_checks();
         self.load_list(leads);
         self.count_unpacked(&notes);
         if !leads || self.group.log.refuses_packs() {
@@ -139,6 +153,7 @@ impl<P: Page> Settle<'_, P> {
             self.drop_packs(&notes.emptied);
         }
         if self.allowed == Allowed::Compaction && self.has_come(self.plan.bucket.lead.not_before) {
+            self.rescue();
             if has_room {
                 self.begin_chore();
             }
@@ -176,29 +191,25 @@ impl<P: Page> Settle<'_, P> {
     pub(crate) fn on_lost(&mut self, number: u32, loss: Loss) {
         let log = &mut self.group.log;
         let Some(name) = log.stores.packs.name(log.id, number) else { return };
-        self.plan.bucket.lead.chores.to_mend.insert(number);
-        if log.settled.packed.lost.insert(number, (loss, self.now.time + LOST_FOR)).is_none() {
-            log.settled.plan_now();
+        let (work, lost) = (&mut self.plan.bucket, &mut log.settled.packed.lost);
+        work.checks.on_lost(number, lost.is_empty() && loss == Loss::Missing);
+        work.lead
+            .chores
+            .to_renew
+            .extend(log.stores.packs.indexes.contains_key(&number).then_some(number));
+        if lost.insert(number, (loss, self.now.time + LOST_FOR)).is_some() {
+            return;
+        }
+        let is_named = lost.len() <= NAMED_MAX;
+        work.lead.rescue = rescue::Rescue::default();
+        log.settled.plan_by(self.now.time + PAUSE / 100);
+        if is_named {
             let line = format!(
-                "the object {name} is {} in the bucket. Unless the leader can write it anew, its \
-                 consumers get KAFKA_STORAGE_ERROR: check --bucket, or put the object back{}",
-                loss.name(),
-                self.trims_past(number)
+                "the object {name} is {} in the bucket. Its records stay on the disks that have \
+                 them, and are uploaded again: check --bucket, and look for a lifecycle rule",
+                loss.name()
             );
             self.log(LogLevel::Error, &line);
-        }
-    }
-
-    /// Says how to give up the records of a pack, if this member has the list of them.
-    fn trims_past(&self, number: u32) -> String {
-        let all = self.blocks_in(number);
-        let trims = all.iter().take(NAMED_MAX).filter_map(|(key, blocks)| {
-            Some(format!("{} before {}", named(self.catalog, *key), blocks.last()?.next))
-        });
-        let more = (all.len() > NAMED_MAX).then(|| format!("{} partitions in all", all.len()));
-        match Vec::from_iter(trims.chain(more)).join(", ") {
-            trims if trims.is_empty() => trims,
-            trims => format!(". To give it up, trim {trims}"),
         }
     }
 

@@ -1,0 +1,72 @@
+//! The claims in the bucket, on which the product's own collector runs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::base::MS;
+use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects};
+use hutong_core::packs::{Name, collector};
+
+/// The claims, oldest first, and the collector's verdicts.
+#[derive(Clone, Debug, Default)]
+pub struct Shelf {
+    pub claims: Vec<(ClaimName, Holdings)>,
+    /// Garbage that a slow collector has found, and will delete at any later time.
+    pub doomed: BTreeSet<Name>,
+    is_split: bool,
+}
+
+impl Shelf {
+    /// Writes a cluster's claim, and collects.
+    pub fn round(
+        &mut self,
+        owner: u64,
+        own: Holdings,
+        objects: &Objects,
+        now: u64,
+        grace: u64,
+    ) -> Result<(), String> {
+        let name =
+            ClaimName::of(owner, (now / MS) as i64, ClaimKind::Cluster, self.claims.len() as u64);
+        let failed = |Halt(why)| format!("packs: the collector stops: {why}");
+        let before = self.list().map_err(failed)?;
+        self.claims.push((name.clone(), own.clone()));
+        match collector::check_alone(self, owner, &own, &before) {
+            // The claim lacks a group's leader, or has the words of a deposed one.
+            Err(_) if !self.is_split => return Ok(()),
+            checked => checked.map_err(failed)?,
+        }
+        collector::expire(self, &name, objects, (grace / MS) as i64, false).map_err(failed)?;
+        collector::collect(self, &name, objects).map_err(failed)
+    }
+}
+
+impl fmt::Display for Shelf {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("the simulated bucket")
+    }
+}
+
+impl Claims for Shelf {
+    fn list(&mut self) -> Result<Vec<ClaimName>, Halt> {
+        Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
+    }
+
+    fn read(&mut self, wanted: &ClaimName) -> Result<Option<Holdings>, Halt> {
+        Ok(self.claims.iter().find(|(name, _)| name == wanted).map(|(_, held)| held.clone()))
+    }
+
+    fn note_split(&mut self, _: u64) -> Result<(), Halt> {
+        self.is_split = true;
+        Ok(())
+    }
+
+    fn delete(&mut self, object: &str) -> Result<(), Halt> {
+        match Name::parse(object) {
+            Some(name) => _ = self.doomed.insert(name),
+            None => self.claims.retain(|(name, _)| name.object() != object),
+        }
+        Ok(())
+    }
+}
