@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 
-use super::cursor::{COPY_ANEW, Cursor, damaged};
+use super::cursor::{Cursor, KEEP_COPY, damaged};
 use super::fetch::peek;
 use super::survey::{Ends, Pair, Part};
 use crate::cluster::Cluster;
@@ -137,8 +137,8 @@ fn begin(part: &Part, ends: Ends, tombstone_ms: Option<i64>, skips_lost: bool) -
     let Ends { source_start, end, source_end, .. } = ends;
     if source_end < end {
         return Err(Trouble::Stopped(format!(
-            "the source has gone back to offset {source_end}, and the copy ends at {end}: keep the \
-             copy with 'hutong mirror promote --force', or {COPY_ANEW}"
+            "the source has gone back to offset {source_end}, and the copy ends at {end}: \
+             {KEEP_COPY}"
         )));
     }
     let lost = ((1..source_start).contains(&end) && !part.key.0.ends_with(PURGED)).then(|| {
@@ -237,7 +237,7 @@ fn compare(sound: &mut Sound, fetched: &Fetched) -> Result<(), Trouble> {
     if last != sound.last && !may_be_removed {
         return Err(Trouble::Stopped(format!(
             "the source has other records than the copy at offset {offset}, so it has lost records \
-             that it had served: {COPY_ANEW}"
+             that it had served: {KEEP_COPY}"
         )));
     }
     Ok(())

@@ -18,10 +18,15 @@ use hutong_protocol::limits::{
 };
 
 /// The cure for a copy that can't be trusted to be the beginning of its source.
-pub(super) const COPY_ANEW: &str = "delete the topic at the target to have it copied anew";
+const COPY_ANEW: &str = "delete the topic at the target to have it copied anew";
+
+/// The cure if the copy may be the last one of some records.
+pub(super) const KEEP_COPY: &str = "keep the copy with 'hutong mirror promote --force'. If you \
+    delete it instead, it is copied anew, and the records that only it has are lost";
 /// The cure for a batch that can't be copied.
-pub(super) const TRIM: &str =
-    "delete it at the source with 'hutong topic trim', and start the mirror with --skip-lost";
+pub(super) const TRIM: &str = "give up this and all earlier records of the partition, in both \
+    clusters: run 'hutong topic trim' with --partition at the source, and start the mirror with \
+    --skip-lost";
 
 /// How far the copy of a partition has come.
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,7 +97,7 @@ impl Cursor {
         );
         ensure!(
             header.base_offset >= self.end || self.tombstone_ms.is_some(),
-            "the source has other records than the copy before offset {next}: {COPY_ANEW}"
+            "the source has other records than the copy before offset {next}: {KEEP_COPY}"
         );
         Ok(())
     }

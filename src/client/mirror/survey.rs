@@ -21,10 +21,11 @@ const MARK_BYTES_MAX: usize = 1024;
 /// Why a topic is [`State::Deleted`].
 pub const DELETED: &str =
     "it was promoted and then deleted, so only 'hutong mirror run --anew' copies it again";
-const GONE: &str = "the source has no such topic any more, or hides it: delete the copy, or keep \
-                    it with 'hutong mirror promote --force'";
+const GONE: &str = "the source has no such topic any more, or hides it: keep the copy with \
+                    'hutong mirror promote --force', or delete it with all its records";
 const REMADE: &str = "the source's topic isn't the one that was copied, but was made anew or is of \
-                      another cluster: delete the copy to have it copied anew";
+                      another cluster: keep the copy with 'hutong mirror promote --force', or \
+                      delete it with all its records to have the new one copied";
 
 /// The two clusters.
 pub struct Pair {

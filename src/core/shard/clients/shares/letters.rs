@@ -32,7 +32,7 @@ impl<P: Page> Sharing<'_, P> {
                 return Err(Some(format!("set {enable} for topic {name}")));
             }
             Some(it) if it.config.is_mirror => {
-                return Err(Some(format!("run 'hutong mirror promote {name}'")));
+                return Err(Some(format!("run 'hutong mirror promote {name}' with --from")));
             }
             Some(it) if it.config.compaction.is_some() => {
                 return Err(Some(format!("set cleanup.policy=delete for topic {name}")));
