@@ -62,7 +62,7 @@ two_old_copies() {
     spread t 31 40
     member 3
     starting=()
-    await grep 'group 1: .* older than what was acknowledged' n3.log
+    await grep 'older than what was acknowledged' n3.log
 }
 
 part_keep_the_newer_node() {

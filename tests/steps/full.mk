@@ -37,6 +37,7 @@ $(call script,packages-examples,tests/packages settings mirror compose testconta
 $(foreach part,page secrets life bucket,$(call step,kubernetes-$(part),$(both),tests/kubernetes/run $(part)))
 $(call step,packages-tools,$(both),tests/packages tools)
 $(foreach store,garage seaweedfs azurite,$(call script,bucket-$(store),tests/bucket/run $(store)))
+$(call script,bucket-trouble,tests/bucket/trouble)
 $(call script,advice,tests/advice/run)
 $(call script,browser,tests/browser/run)
 $(call script,released,tests/released/open)
