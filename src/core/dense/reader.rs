@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::dense::gather::Gather;
 use crate::dense::jobs::Stop;
+use crate::dense::storage::read_around_bad_sectors;
 use crate::dense::{Block, Storage};
 use hutong_protocol::limits::DENSE_MERGE_FILES;
+use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// A read of this size costs a disk hardly more than one of a small block. Jobs mostly need the
@@ -52,7 +54,11 @@ impl BlockReader {
             return Some(0);
         };
         self.buffer.resize(read.bytes, 0);
-        if storage.read(group, first.file, read.at, &mut self.buffer).is_ok() {
+        // A bad sector must only spoil the block that lies in it, which then fails its checksum.
+        let from_file = |at, into: &mut [u8]| storage.read(group, first.file, at, into);
+        if read_around_bad_sectors(read.at, &mut self.buffer, from_file, IoFailure::is_bad_sector)
+            .is_ok()
+        {
             sweep.fill(&read, &self.buffer);
         }
         self.sweep = Some(sweep);

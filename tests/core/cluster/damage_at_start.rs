@@ -29,6 +29,23 @@ fn a_node_does_not_start_without_what_is_damaged_behind_its_checkpoint() {
     }
 }
 
+#[test]
+fn the_first_entry_of_another_journal_is_replaced() {
+    let (mut cluster, leader, [away, _]) = filled(0);
+    let first = Position(ENTRY_ALIGN_BYTES as u64);
+    let stray = Cluster::start(1).block(0, first);
+    cluster.run_ms(4000);
+    cluster.kill(away);
+    // A start only reads that entry if the first checkpoint was never written.
+    cluster.disk(away).checkpoint = None;
+    cluster.put_block(away, first, &stray);
+    assert!(!cluster.opens(away));
+    assert_eq!(cluster.repair_at_start(away, leader), Some(Ok(Repaired::Entries(1))));
+    cluster.restart(away);
+    cluster.run_ms(1500);
+    cluster.assert_journals_agree();
+}
+
 /// There are so few entries that the last ones may have been in progress at the same time.
 #[test]
 fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() {

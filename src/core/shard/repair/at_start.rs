@@ -288,7 +288,9 @@ impl DamageAtStart {
             if there.crc == here.crc {
                 return Ok(None);
             }
-            if there.header.term == here.term {
+            // No checksum comes before a journal's first entry, so that of another group fits here.
+            let may_be_stray = there.header.index.0 == 1 && at + 1 == last;
+            if there.header.term == here.term && !may_be_stray {
                 return Err(format!(
                     "its journal has another entry at position {position} than lies here, and \
                      both are of term {}: compare the nodes with 'hutong journal verify --against'",

@@ -9,6 +9,9 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
+/// How far a failed read may have reached. A consumer's chunk goes on to the start of an entry.
+const SEARCH_BYTES: u64 = 2 * READ_CHUNK_BYTES as u64;
+
 impl Repairs {
     /// The disk could not read the chunk that begins with the entry at `from`. If other nodes may
     /// have the lost entry, it is searched for. Until then, whoever reads the chunk gets an error.
@@ -55,7 +58,7 @@ impl<P: Page> Repair<'_, P> {
                 let reading = Reading::Unreadable { look, from };
                 return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
-            Looked::Entries { heads, end, .. } if end.0 < from.0 + READ_CHUNK_BYTES as u64 => {
+            Looked::Entries { heads, end, .. } if end.0 < from.0 + SEARCH_BYTES => {
                 let previous_crc = heads.last().map(|head| head.crc);
                 return self.look_on(JournalPlace { at: end, previous_crc, ..place }, from);
             }

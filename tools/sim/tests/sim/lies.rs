@@ -106,7 +106,7 @@ mod groups {
 
     #[test]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 18, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 21, "belongs to");
     }
 }
 
@@ -231,7 +231,7 @@ mod transactions {
 
     #[test]
     fn a_decision_that_is_answered_before_it_is_durable() {
-        breaks(transactions(1), Lie::DecidesEarly, 1, "commits by an answer, aborts by a marker");
+        breaks(transactions(1), Lie::DecidesEarly, 3, "commits by an answer, aborts by a marker");
     }
 
     #[test]
@@ -392,7 +392,7 @@ mod packs {
 
     #[test]
     fn searching_only_the_disk() {
-        breaks(bucket(1), Lie::SearchesDiskAlone, 2, "a search for");
+        breaks(bucket(1), Lie::SearchesDiskAlone, 5, "a search for");
     }
 
     #[test]
@@ -412,7 +412,7 @@ mod packs {
 
     #[test]
     fn freeing_blocks_whose_bucket_was_replaced() {
-        breaks(bucket(1), Lie::SkipsPackCheck, 2, "whose pack is lost");
+        breaks(bucket(1), Lie::SkipsPackCheck, 18, "whose pack is lost");
     }
 
     #[test]
