@@ -3,6 +3,7 @@
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::release::PEER_PROTOCOL;
 use hutong_testkit::{Cluster, Outcome};
 
 #[test]
@@ -56,14 +57,18 @@ fn a_leader_that_has_never_followed_notices_its_wrong_clock() {
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
 }
 
-#[test]
-fn a_clock_that_has_heard_no_other_deletes_nothing() {
-    // Nodes of this version don't tell their time.
-    let mut cluster = Cluster::with_topic_and(3, |node, config| {
+/// A cluster in which node 0 hears no clock, because the others don't tell their time.
+fn beside_silent_clocks() -> Cluster {
+    Cluster::with_topic_and(3, |node, config| {
         if node > 0 {
             config.release.protocol = 9;
         }
-    });
+    })
+}
+
+#[test]
+fn a_clock_that_has_heard_no_other_deletes_nothing() {
+    let mut cluster = beside_silent_clocks();
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
     cluster.commit_offset(0, "t", 1);
     cluster.kill(0);
@@ -98,4 +103,31 @@ fn assert_dates_nothing_too_old(mut cluster: Cluster) {
     cluster.run_coarsely_ms(25_000);
     assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(1));
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 1);
+}
+
+#[test]
+fn a_leader_that_hears_no_clock_dates_nothing_far_before_what_it_has_seen() {
+    // The clock jumps back while the node runs, after a crash, or after a stop with a checkpoint.
+    for end in [None, Some(Cluster::kill as fn(&mut Cluster, usize)), Some(Cluster::stop)] {
+        let mut cluster = beside_silent_clocks();
+        cluster.configure(Some("t"), "message.timestamp.type", "LogAppendTime");
+        cluster.run_ms(1000);
+        end.inspect(|end| end(&mut cluster, 0));
+        cluster.set_ahead(0, -30);
+        end.inspect(|_| cluster.restart(0));
+        cluster.run_coarsely_ms(10_000);
+        assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
+        cluster.commit_offset(0, "t", 1);
+
+        // Right clocks that hear each other would now delete what is a month old.
+        cluster.set_ahead(0, 0);
+        for node in 0..3 {
+            cluster.kill(node);
+            cluster.reconfigure(node, |config| config.release.protocol = PEER_PROTOCOL);
+            cluster.restart(node);
+        }
+        cluster.run_coarsely_ms(25_000);
+        assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(1));
+        assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 1);
+    }
 }

@@ -3,6 +3,9 @@
 //! With a clock that is days ahead, this node would delete everybody's records as too old. With one
 //! that is days behind, it would date records and offsets so that the next leader deletes them. So
 //! nodes tell each other their time. A node that wasn't heard lately agrees with nobody.
+//!
+//! A member of a cluster may hear no clock for a while: it is cut off, or the other nodes run an
+//! older release. It then dates nothing far before a time that it has seen pass.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +22,10 @@ const READING_LIFE: Duration = Duration::from_secs(25);
 pub(crate) struct Clocks {
     /// What each node's clock said last, and when that was by this node's steady clock.
     readings: BTreeMap<NodeId, Now>,
-    /// The [`origin`] of each reading, in ascending order.
+    /// The [`origin`] of each reading, in ascending order. Without readings, it holds `remembered`.
     origins: Vec<i64>,
+    /// The latest origin that [`Clocks::remember`] has got since the last reading.
+    remembered: Option<i64>,
     /// How many other nodes make a majority with this one.
     others_needed: usize,
     /// The date of records and offsets in this turn.
@@ -69,7 +74,18 @@ impl Clocks {
     /// Notes what the clock of another node says. `members` are all nodes of the cluster.
     pub fn heard(&mut self, node: NodeId, says: Wallclock, members: &[NodeId]) {
         self.readings.insert(node, Now { wallclock: says, ..self.own });
+        self.remembered = None;
         self.forget_old(members);
+    }
+
+    /// Notes that a clock has shown this time already: this node's own, or that of a leader whose
+    /// entry lies here. It stands in for one other clock as long as none is heard.
+    pub fn remember(&mut self, shown: Wallclock, members: &[NodeId]) {
+        if self.readings.is_empty() && members.len() > 1 {
+            let shown = origin(Now { wallclock: shown, ..self.own });
+            self.remembered = self.remembered.max(Some(shown));
+            self.forget_old(members);
+        }
     }
 
     /// Forgets old readings, and those of nodes that aren't `members`.
@@ -77,7 +93,7 @@ impl Clocks {
         let now = self.own.time;
         self.readings
             .retain(|node, read| members.contains(node) && now.since(read.time) < READING_LIFE);
-        self.origins = self.readings.values().copied().map(origin).collect();
+        self.origins = self.readings.values().copied().map(origin).chain(self.remembered).collect();
         self.origins.sort_unstable();
         self.others_needed = members.len() / 2;
     }
@@ -167,6 +183,23 @@ mod tests {
             let now = clocks.begin_turn(at(5, 0));
             assert_eq!(clocks.for_dates(now).wallclock, at(5, expected).wallclock, "{others:?}");
         }
+    }
+
+    #[test]
+    fn a_remembered_time_gives_the_date_until_a_clock_is_heard() {
+        let mut clocks = Clocks::default();
+        let date = |clocks: &mut Clocks| {
+            let now = clocks.begin_turn(at(5, -FAR));
+            assert_eq!(now, at(5, -FAR), "a memory is no majority");
+            clocks.for_dates(now).wallclock
+        };
+        clocks.remember(at(0, 0).wallclock, &MEMBERS[..1]);
+        assert_eq!(date(&mut clocks), at(5, -FAR).wallclock, "a single node believes its clock");
+        clocks.remember(at(5, 0).wallclock, &MEMBERS);
+        clocks.remember(at(5, -FAR).wallclock, &MEMBERS);
+        assert_eq!(date(&mut clocks), at(5, 0).wallclock);
+        clocks.heard(NodeId(2), at(5, -FAR).wallclock, &MEMBERS);
+        assert_eq!(date(&mut clocks), at(5, -FAR).wallclock);
     }
 
     #[test]

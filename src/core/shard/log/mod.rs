@@ -115,6 +115,8 @@ pub struct Log<P> {
     pub waits_for_room: bool,
     /// Votes that Raft has asked to write to the vote file, and that aren't there yet.
     votes: Votes,
+    /// The latest date of an entry that came from the disk or from another leader.
+    pub(crate) replayed_date: Wallclock,
 }
 
 /// The writes of the vote file. Only one is under way at a time, since a crash during two could
@@ -180,6 +182,7 @@ impl<P: Page> Log<P> {
             space,
             waits_for_room: false,
             votes: Votes::default(),
+            replayed_date: Wallclock(0),
         }
     }
 

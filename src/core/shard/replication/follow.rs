@@ -312,6 +312,7 @@ impl<P: Page> RaftGroup<P> {
         };
         let head = EntryHead::read(&staged.bytes, place.position).expect("it was checked");
         let appended = self.log.journal.adopt(&head, &staged.bytes)?;
+        self.log.replayed_date = self.log.replayed_date.max(head.header.appended_at);
         let entry = Entry::of_page(&staged.bytes, place.position);
         let entry = replay(&entry, &mut self.log.partitions, now.time, is_deleted);
         self.log.metrics.entry(0, place.bytes);

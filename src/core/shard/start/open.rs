@@ -30,7 +30,7 @@ use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 /// A group that was recovered.
 pub struct Opened<P> {
@@ -136,7 +136,7 @@ fn open_replayed<P: Page>(
     if replica.is_alone() {
         replica.campaign();
     }
-    let group = RaftGroup::new(LogParts {
+    let mut group = RaftGroup::new(LogParts {
         memory: config.memory,
         id: group,
         journal,
@@ -148,6 +148,7 @@ fn open_replayed<P: Page>(
         checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
         entries: found.entries,
     });
+    group.log.replayed_date = found.latest_date;
     Opened { group, catalog: found.catalog, notes }
 }
 
@@ -308,6 +309,8 @@ pub struct Replayed {
     /// The entries after the checkpoint.
     pub entries: VecDeque<AppendedEntry>,
     raft: Vec<(Term, Descriptor)>,
+    /// The latest date of these entries.
+    latest_date: Wallclock,
     /// Where the journal ends.
     pub recovered: Recovered,
     /// The entry behind that end, if it is damaged and not just unfinished.
@@ -334,8 +337,9 @@ pub fn replay_group(
     source: &mut dyn SegmentSource,
 ) -> Result<Replayed, String> {
     let Checkpoint { applied, mut partitions, stores, members, catalog } = checkpoint_of(files)?;
-    let (mut entries, mut raft) = (VecDeque::new(), Vec::new());
+    let (mut entries, mut raft, mut latest_date) = (VecDeque::new(), Vec::new(), Wallclock(0));
     let visit = |entry: &Entry<'_>| {
+        latest_date = latest_date.max(entry.header.appended_at);
         let position = entry.header.position;
         let bytes = (entry.end().0 - position.0) as u32;
         raft.push((entry.header.term, Descriptor { position, bytes, crc: entry.crc }));
@@ -353,6 +357,7 @@ pub fn replay_group(
         members,
         entries,
         raft,
+        latest_date,
         recovered,
         damaged_tail,
         unreadable,

@@ -154,6 +154,7 @@ impl<P: Page> Shard<P> {
         if group.log.is_serving() {
             let leader = Leader { node, term };
             if self.cluster.leading(id) != Some(leader) {
+                self.clocks.remember(group.log.replayed_date, self.cluster.members());
                 self.learn_leader(id, leader);
                 self.peers.tell_leads(id, term);
             }

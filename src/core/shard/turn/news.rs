@@ -33,6 +33,7 @@ impl<P: Page> Shard<P> {
         if self.next_news <= now {
             self.next_news = now + NEWS_INTERVAL;
             self.peers.tell_clock(self.clocks.own.wallclock);
+            self.clocks.remember(self.clocks.own.wallclock, self.cluster.members());
             // Every shard tells this, since a firewall may have closed the port of shard 0 alone.
             let catalog = self.control.mark();
             catalog.into_iter().for_each(|mark| self.peers.tell_catalog(mark));
