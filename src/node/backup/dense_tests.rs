@@ -157,7 +157,7 @@ fn a_copy_has_no_remains_and_is_not_made_again_when_the_node_erases_them() {
 }
 
 /// A file in which this byte can't be read.
-struct WithBadSector(fs::File, u64);
+pub(super) struct WithBadSector(pub fs::File, pub u64);
 
 impl OpenFile for WithBadSector {
     fn identity(&self) -> io::Result<Identity> {

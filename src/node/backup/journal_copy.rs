@@ -10,7 +10,9 @@ use super::segment_writer::SegmentWriter;
 use super::source::Source;
 use super::target::{Room, Target};
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
-use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, recover};
+use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
+use hutong_core::journal::salvage::Salvage;
+use hutong_core::journal::tail::{DamagedTail, damaged_tail};
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
@@ -264,6 +266,8 @@ impl JournalCopy {
         let files = JournalFiles { group, node, segment_bytes, segments, truncation, flushed };
         let (writer, last) = (&mut self.writer, &mut self.last);
         let mut source = LiveSource::new(&*self.from, segment_bytes, pace, &frontier);
+        // A bad sector must only stop the copy if it lies in an entry.
+        let mut source = Salvage::new(&mut source, segment_bytes);
         let walked = recover(&files, end, chain, &mut source, |entry| {
             let position = entry.header.position;
             // Without a chain, recovery accepts any whole entry. It must be the first of all.
@@ -287,8 +291,9 @@ impl JournalCopy {
         }
         (self.end, self.chain) = (end, chain);
         self.bytes += bytes;
+        let walked = walked.and_then(|recovered| check_tail(&files, &recovered, &mut source));
         Ok(match walked {
-            Ok(_) => Walked::End,
+            Ok(()) => Walked::End,
             Err(error @ RecoverError::Damaged { .. }) => Walked::Gap(error),
             Err(error) => Walked::Failed(error),
         })
@@ -312,4 +317,21 @@ impl JournalCopy {
             }
         }
     }
+}
+
+/// Fails if a bad sector hides the next entry, so that the journal only seems to end.
+fn check_tail(
+    files: &JournalFiles<'_>,
+    recovered: &Recovered,
+    source: &mut Salvage<'_>,
+) -> Result<(), RecoverError> {
+    if source.unreadable.is_empty() {
+        return Ok(());
+    }
+    let Some(DamagedTail { position, sign, .. }) = damaged_tail(files, recovered, source)? else {
+        return Ok(());
+    };
+    let (group, segment) = (files.group, SegmentId(position.0 / files.segment_bytes));
+    let problem = format!("the entry at position {position} is damaged: {sign}");
+    Err(RecoverError::Segment { group, segment, problem })
 }

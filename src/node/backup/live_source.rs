@@ -201,6 +201,21 @@ impl SegmentSource for LiveSource<'_, '_> {
         })
     }
 
+    /// Another node doesn't tell the kind of its error. So a block is a bad sector if the header of
+    /// its segment can still be read.
+    fn read_block(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<bool, String> {
+        match self.read(group, segment, at, into) {
+            Ok(()) => Ok(true),
+            Err(why) => self.read(group, segment, 0, into).map(|()| false).map_err(|_| why),
+        }
+    }
+
     fn window_bytes(&self) -> u64 {
         PIECE_BYTES as u64
     }

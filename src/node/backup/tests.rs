@@ -3,11 +3,14 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use super::dense_tests::WithBadSector;
 use super::journal_copy::JournalCopy;
 use super::live_source::Pace;
-use super::source::Directory;
+use super::source::{self, Directory, OpenFile, Source};
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
@@ -16,6 +19,7 @@ use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
 use hutong_core::replica::members::Members;
 use hutong_core::replica::vote::{Vote, VoteFile};
+use hutong_core::shard::boundary::files::{GroupFile, Listing};
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::log::marker::marker;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, SegmentId};
@@ -190,6 +194,53 @@ fn a_journal_is_copied_to_its_end_or_to_an_entry_and_on_from_there() {
     assert!(!go_on(&mut copy, Some(18)), "it is there already");
     assert!(!go_on(&mut copy, None));
     assert_eq!((node.copied(), copy.bytes()), (vec![0, 1, 2, 3, 4], 30 * 4096));
+}
+
+/// A data directory in which this byte of the journal can't be read.
+struct BadSectorAt(PathBuf, Position);
+
+impl fmt::Display for BadSectorAt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.display().fmt(f)
+    }
+}
+
+impl Source for BadSectorAt {
+    fn node(&self) -> NodeId {
+        NODE
+    }
+
+    fn list(&self, group: RaftGroupId) -> anyhow::Result<Listing> {
+        source::list(&self.0, group)
+    }
+
+    fn open(&self, group: RaftGroupId, file: GroupFile) -> io::Result<Box<dyn OpenFile>> {
+        let BadSectorAt(data_dir, Position(bad)) = self;
+        let opened = File::open(source::path_of(data_dir, group, file))?;
+        Ok(match file == GroupFile::Segment(SegmentId(bad / SEGMENT_BYTES)) {
+            true => Box::new(WithBadSector(opened, bad % SEGMENT_BYTES)),
+            false => Box::new(opened),
+        })
+    }
+}
+
+#[test]
+fn a_bad_sector_only_stops_a_copy_if_it_may_hide_an_entry() {
+    // Three entries lie in the first segment, and two in the second one.
+    for (block, is_harmless) in [(2, false), (4, true), (7, true), (10, false), (13, true)] {
+        let mut node = Running::with(3);
+        node.journal.expect(Position(SEGMENT_BYTES + 4096), 4096);
+        node.append(2);
+        let data_dir = node.top.join("data");
+        let target = Target::make(&data_dir, SEGMENT_BYTES, &node.top.join("copy")).unwrap();
+        let from = Rc::new(BadSectorAt(data_dir, Position(block * 4096)));
+        let mut copy = JournalCopy::new(from, NODE, SEGMENT_BYTES, GROUP, &target).unwrap();
+        copy.patience = Duration::ZERO;
+        match copy.go_on(None, &mut Pace::new(None, &mut |_| ())) {
+            Ok(_) => assert!(is_harmless && node.copied() == [0, 1], "block {block}"),
+            Err(why) => assert!(!is_harmless && why.to_string().contains("damaged"), "{why}"),
+        }
+    }
 }
 
 #[test]
