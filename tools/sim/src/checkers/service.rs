@@ -6,15 +6,15 @@
 //!   reaches a node that knows of that.
 //!
 //! Both times count from when the faults last changed, since each change may cost an election.
-//! They don't run beside a node of a release that sends no news, for which the manual promises
-//! neither.
+//! They don't run while a link is down beside a node of a release that sends no news, since the
+//! manual promises neither then.
 
 use std::collections::BTreeSet;
 
 use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
 use crate::kafka::Topic;
-use crate::machine::Host;
+use crate::machine::{Host, Running};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
@@ -38,8 +38,9 @@ impl Checker<'_> {
     /// The time from which there are only faults that last, and always the same ones.
     fn steady_since(&self) -> u64 {
         let mut shards = self.hosts.iter().flat_map(Host::running);
-        if shards.any(|running| running.shard.config().release.protocol < RequestKind::News.since())
-        {
+        let sends_no_news =
+            |running: &Running| running.shard.config().release.protocol < RequestKind::News.since();
+        if self.hosts.iter().any(|host| !host.unheard.is_empty()) && shards.any(sends_no_news) {
             return self.now;
         }
         self.hosts.iter().map(Host::troubled_until).fold(self.checks.upset_until, u64::max)

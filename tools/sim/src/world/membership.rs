@@ -24,8 +24,7 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 10] = [
-    "this node is out of date",
+const PASSING: [&str; 9] = [
     visit::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
@@ -263,7 +262,12 @@ impl World {
     ///
     /// # Errors
     /// If it is invalid, or if the change was refused without a reason.
-    pub fn changed(&mut self, change: &Change, frame: &Bytes) -> Result<Reply, String> {
+    pub fn changed(
+        &mut self,
+        node: usize,
+        change: &Change,
+        frame: &Bytes,
+    ) -> Result<Reply, String> {
         let answer = visit::answer(frame.get(4..).unwrap_or_default());
         let answer = answer.map_err(|_| format!("responses: nonsense in answer to {change:?}"))?;
         self.trace.event(self.now, &[22], || format!("  {change:?}: {answer:?}"));
@@ -276,8 +280,11 @@ impl World {
                 let mut layouts = self.checks.consensus.layouts().iter();
                 let follows =
                     |layout: &Layout| made_to(change, layout).is_err_and(|refusal| refusal == why);
+                let is_passing = PASSING.iter().any(|passing| why.contains(passing))
+                    || why.contains("this node is out of date")
+                        && self.now < self.hosts[node].outdated_until;
                 // A node that was disconnected may still follow an old layout.
-                if !PASSING.iter().any(|passing| why.contains(passing)) && !layouts.any(follows) {
+                if !is_passing && !layouts.any(follows) {
                     return Err(format!(
                         "membership: {change:?} was refused without reason: {why}"
                     ));

@@ -118,7 +118,7 @@ impl World {
             What::Configure | What::Promote | What::ChangePolicy { .. } => {
                 self.altered(asked, &response(version, frame)?)
             }
-            What::Change(change) => self.changed(change, frame),
+            What::Change(change) => self.changed(asked.place.node, change, frame),
             What::Access | What::Subscribe | What::Reuse => Ok(Reply::Frame(frame.clone())),
             What::Share(ask) => self.read_share_reply(asked, ask, frame),
             What::Transaction(question) => {
