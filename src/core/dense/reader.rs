@@ -25,6 +25,8 @@ pub(crate) struct BlockReader {
     buffer: Vec<u8>,
     /// The blocks of the last sweep. Those without batches are damaged.
     gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
+    /// Whether a sweep has read around a bad sector.
+    pub met_bad_sector: bool,
 }
 
 impl BlockReader {
@@ -56,9 +58,10 @@ impl BlockReader {
         self.buffer.resize(read.bytes, 0);
         // A bad sector must only spoil the block that lies in it, which then fails its checksum.
         let from_file = |at, into: &mut [u8]| storage.read(group, first.file, at, into);
-        if read_around_bad_sectors(read.at, &mut self.buffer, from_file, IoFailure::is_bad_sector)
-            .is_ok()
+        if let Ok(bad) =
+            read_around_bad_sectors(read.at, &mut self.buffer, from_file, IoFailure::is_bad_sector)
         {
+            self.met_bad_sector |= bad > 0;
             sweep.fill(&read, &self.buffer);
         }
         self.sweep = Some(sweep);

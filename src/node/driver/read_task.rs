@@ -9,6 +9,7 @@ use rustc_hash::FxHashMap;
 use super::flush_task::failed;
 use super::shard_io::ShardIo;
 use crate::disk::budget::DiskUser;
+use crate::disk::failure::is_bad_sector;
 use crate::disk::journal_files::{FileKey, Use};
 use crate::disk::journal_page::JournalPage;
 use crate::net::frames::{Budget, Reservation};
@@ -115,6 +116,9 @@ async fn read_page(
             "the disk gave {} of {bytes} bytes at byte {at} of {key:?}",
             read.bytes().len()
         ))),
+        Err(error) if is_bad_sector(&error) => {
+            Err(IoFailure::BadSector(failed("read", key, error).to_string()))
+        }
         Err(error) => Err(failed("read", key, error)),
     }
 }

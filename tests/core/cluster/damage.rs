@@ -1,6 +1,7 @@
 //! Tests the repair of bytes that were damaged on one node's disk. Readers or the scrub find them,
 //! and another node has the entry.
 
+use crate::cluster::lasting_damage::assert_serves_all;
 use crate::cluster::{Roles, with_roles};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -61,22 +62,18 @@ fn a_consumer_gets_what_has_rotted_on_the_leader_from_another_node() {
 }
 
 #[test]
-fn what_the_disk_can_not_read_any_more_is_repaired_for_who_asks_again() {
+fn entries_that_the_disk_can_not_read_are_repaired_while_their_consumer_waits() {
     let (mut cluster, leader, _) = filled(0);
     for offset in [10, 20] {
         let position = cluster.position_of(leader, offset);
         cluster.lose(leader, position);
     }
-    // The entries are repaired one at a time, because the journal after the first damage wasn't
-    // read yet.
-    for _ in 0..2 {
-        assert_eq!(cluster.fetch(leader, "t", 0), STORAGE);
-        cluster.run_ms(100);
-    }
+    assert_serves_all(&mut cluster, leader, RECORDS);
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(RECORDS));
     assert_eq!(repairs(&cluster, leader), (2, 2));
     let said = cluster.log_of(leader).join("\n");
-    assert_eq!(said.matches("the disk can't read it").count(), 2, "{said}");
+    assert!(said.contains("a journal read failed"), "{said}");
+    assert_eq!(said.matches("is whole again").count(), 2, "{said}");
     cluster.assert_journals_agree();
 }
 

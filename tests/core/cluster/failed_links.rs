@@ -1,12 +1,15 @@
 //! Tests links that stay down while clients reach all nodes.
 
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::boundary::access::TlsPeer;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::Cluster;
 use hutong_testkit::admin::quota;
+use hutong_testkit::node::{HOST, SSL, add_listeners};
 use hutong_testkit::requests::{create_topic, describe_quorum, metadata, produce_batch};
 
 use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
@@ -194,6 +197,26 @@ fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
     cluster.run_coarsely_ms(12_000);
     assert!(is_ready(&cluster, 4));
     assert_eq!(leaders(&mut cluster, 4, "t"), []);
+}
+
+#[test]
+fn a_node_that_may_lack_a_users_rights_says_so_and_does_not_blame_the_user() {
+    let mut cluster = Cluster::start_with(5, |_, config| add_listeners(config));
+    let visit_as_root = |cluster: &mut Cluster| {
+        let connection = cluster.connect_from(HOST, 4, SSL);
+        cluster.tell(4, Input::Secured { connection, peer: TlsPeer::User("root".into()) });
+        cluster.visit_on(connection, &Visit::Ends { group: RaftGroupId(0), from: 0 })
+    };
+    assert_eq!(visit_as_root(&mut cluster), Ok(()));
+    clog_catalog_of_node_4(&mut cluster);
+    let answer = cluster.call(2, 1, &quota("user=ann", "producer_byte_rate", 1e6));
+    assert_eq!(answer.entries[0].error_code, 0);
+    cluster.run_coarsely_ms(7000);
+    let refusal = visit_as_root(&mut cluster).expect_err("its rights may be gone");
+    assert!(refusal.contains("this node is out of date"), "{refusal}");
+    cluster.stall_group(4, None);
+    cluster.run_coarsely_ms(12_000);
+    assert_eq!(visit_as_root(&mut cluster), Ok(()));
 }
 
 #[test]

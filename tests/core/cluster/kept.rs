@@ -8,7 +8,7 @@ use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::fetch_from;
 use hutong_testkit::{Cluster, Outcome};
@@ -103,6 +103,45 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
     ["a", "b"].into_iter().for_each(|topic| cluster.delete_records(0, topic, count as i64));
     cluster.run_ms(2000);
     assert!((0..3).all(|node| cluster.dense_files(node).is_empty()));
+}
+
+/// Makes a sector unreadable that lies in a record of "a", between two records of "b", and starts
+/// the scrub. Returns the file.
+fn scrub_with_bad_sector_in_a(cluster: &mut Cluster) -> DenseId {
+    let (&file, bytes) = cluster.dense_files(0).iter().next().expect("a kept segment");
+    let record = bytes.chunks(4096).position(|block| block == [5; 4096]).expect("it is there");
+    cluster.disk(0).lose_dense(file, record as u64 * 4096);
+    cluster.kill(0);
+    cluster.reconfigure(0, |config| config.scrub_bytes_per_second = 64 << 20);
+    cluster.restart(0);
+    cluster.run_coarsely_ms(20_000);
+    file
+}
+
+#[test]
+fn a_bad_sector_between_the_runs_of_a_block_does_not_spoil_that_block() {
+    let mut cluster = cluster(1);
+    fill(&mut cluster, 3, |_, _| ());
+    scrub_with_bad_sector_in_a(&mut cluster);
+    cluster.assert_said(0, "of partition 0 of topic a");
+    assert_eq!(damaged_blocks(&cluster), 1);
+}
+
+#[test]
+fn the_scrub_gets_rid_of_a_bad_sector_in_deleted_records_before_a_consumer_reads_across_it() {
+    let mut cluster = cluster(1);
+    let count = fill(&mut cluster, 3, |_, _| ());
+    cluster.delete_records(0, "a", 10);
+    cluster.run_ms(100);
+    let file = scrub_with_bad_sector_in_a(&mut cluster);
+    cluster.assert_said(0, "has a bad sector between its records");
+    assert!(!cluster.dense_files(0).contains_key(&file));
+    read(&mut cluster, &["b"], count);
+}
+
+fn damaged_blocks(cluster: &Cluster) -> u64 {
+    let groups = cluster.shard(0).expect("it runs").groups().iter();
+    groups.map(|group| group.log.settled.metrics.damaged).sum()
 }
 
 #[test]

@@ -8,6 +8,7 @@ use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_testkit::requests::fetch_from;
@@ -23,11 +24,11 @@ fn cluster(nodes: usize, journal_bytes: u64) -> Cluster {
     })
 }
 
-/// The offsets of "t" before `end` that node 0 serves, and those for which it has an error.
-fn served_and_lost(cluster: &mut Cluster, end: i64) -> (Vec<i64>, Vec<i64>) {
+/// The offsets of "t" before `end` that a node serves, and those for which it has an error.
+fn served_and_lost(cluster: &mut Cluster, node: usize, end: i64) -> (Vec<i64>, Vec<i64>) {
     let (mut served, mut lost, mut next) = (Vec::new(), Vec::new(), 0);
     while next < end {
-        let answer = cluster.call_within(0, 12, &fetch_from("t", &[(0, next)]), 1000);
+        let answer = cluster.call_within(node, 12, &fetch_from("t", &[(0, next)]), 1000);
         let part = &answer.responses[0].partitions[0];
         let records = part.records.clone().unwrap_or_default();
         if records.is_empty() {
@@ -44,9 +45,9 @@ fn served_and_lost(cluster: &mut Cluster, end: i64) -> (Vec<i64>, Vec<i64>) {
     (served, lost)
 }
 
-fn assert_serves_all(cluster: &mut Cluster, end: i64) {
-    let found = served_and_lost(cluster, end);
-    assert_eq!(found, (Vec::from_iter(0..end), vec![]), "{:#?}", cluster.log_of(0));
+pub fn assert_serves_all(cluster: &mut Cluster, node: usize, end: i64) {
+    let found = served_and_lost(cluster, node, end);
+    assert_eq!(found, (Vec::from_iter(0..end), vec![]), "{:#?}", cluster.log_of(node));
 }
 
 #[test]
@@ -72,7 +73,7 @@ fn a_lone_node_loses_only_the_records_of_its_damaged_entries() {
             cluster.kill(0);
             cluster.restart(0);
             cluster.run_ms(1000);
-            let (served, found) = served_and_lost(&mut cluster, 8);
+            let (served, found) = served_and_lost(&mut cluster, 0, 8);
             assert_eq!((served.len(), &found[..]), (8 - lost.len(), lost));
             assert_eq!(cluster.fetch(0, "busy", 0), Outcome::At(100));
         }
@@ -127,6 +128,28 @@ fn records_that_were_given_up_do_not_count_as_kept_bytes() {
 }
 
 #[test]
+fn records_that_were_given_up_do_not_count_as_older_than_they_are() {
+    let mut cluster = cluster(1, 0);
+    cluster.configure(Some("t"), "message.timestamp.type", "LogAppendTime");
+    cluster.create_topic("busy", 1);
+    cluster.fill(0, -1, 0..3);
+    cluster.pass_days(5);
+    cluster.fill(0, -1, 3..6);
+    let places = Vec::from_iter((3..6).map(|offset| cluster.position_of(0, offset)));
+    places.into_iter().for_each(|place| cluster.rot(0, place, 4096));
+    (0..100).for_each(|_| put_into(&mut cluster, "busy", "key", Some(b"value")));
+    cluster.run_coarsely_ms(75_000);
+    cluster.assert_said(0, GIVEN_UP);
+    // Records are kept for a week. Until then, a consumer must hear that it misses some.
+    for (days, error) in [(3, ErrorCode::KAFKA_STORAGE_ERROR), (5, ErrorCode::OFFSET_OUT_OF_RANGE)]
+    {
+        cluster.pass_days(days);
+        cluster.run_coarsely_ms(25_000);
+        assert_eq!(cluster.fetch(0, "t", 3), Outcome::Error(error), "after {days} more days");
+    }
+}
+
+#[test]
 fn reads_that_fail_for_a_while_cost_a_lone_node_nothing() {
     // A sector for most of a minute, and the whole file for much longer.
     for (blocks, milliseconds) in [(7..8, 50_000), (0..16, 200_000)] {
@@ -141,7 +164,7 @@ fn reads_that_fail_for_a_while_cost_a_lone_node_nothing() {
         good.iter().for_each(|(at, block)| cluster.put_block(0, *at, block));
         cluster.run_coarsely_ms(45_000);
         assert!(cluster.first_segment(0) > 0);
-        assert_serves_all(&mut cluster, 100);
+        assert_serves_all(&mut cluster, 0, 100);
     }
 }
 
@@ -165,7 +188,7 @@ fn a_lone_node_compacts_around_lost_records_and_keeps_the_tombstones() {
         cluster.configure(Some("t"), "delete.retention.ms", "1");
         cluster.configure(Some("t"), "segment.ms", "1");
         cluster.run_coarsely_ms(60_000);
-        assert_eq!(served_and_lost(&mut cluster, 60).0, [30, 59], "{:#?}", cluster.log_of(0));
+        assert_eq!(served_and_lost(&mut cluster, 0, 60).0, [30, 59], "{:#?}", cluster.log_of(0));
         cluster.take_job_bytes(0);
         cluster.run_coarsely_ms(60_000);
         assert_eq!(cluster.take_job_bytes(0).1, 0, "the rounds have an end");
@@ -194,6 +217,49 @@ fn a_bad_sector_is_repaired_for_a_member_that_catches_up_or_gets_a_snapshot() {
 }
 
 #[test]
+fn a_bad_sector_at_the_end_of_a_consumers_longest_chunk_is_repaired() {
+    // After a start, the first chunk reaches up to the first new entry, if that is near enough.
+    let (mut cluster, leader, _) = filled(0);
+    cluster.fill(leader, -1, RECORDS..300);
+    cluster.kill(leader);
+    cluster.restart(leader);
+    cluster.run_coarsely_ms(10_000);
+    let position = cluster.position_of(leader, 295);
+    assert!(position.0 > cluster.position_of(leader, 0).0 + READ_CHUNK_BYTES as u64);
+    cluster.lose(leader, position);
+    assert_serves_all(&mut cluster, leader, 300);
+    assert_eq!(repairs(&cluster, leader), (1, 1));
+}
+
+#[test]
+fn a_bad_sector_behind_the_last_entry_of_a_segment_harms_no_consumer() {
+    for nodes in [1, 3] {
+        // Entries of six blocks leave the last three blocks of a segment unused.
+        for block in 13..16 {
+            let mut cluster = cluster(nodes, u64::MAX);
+            cluster.fill_with(0, -1, &[b'x'; 22_000], 0..12);
+            cluster.lose_in(0, SegmentId(2), block * 4096);
+            assert_serves_all(&mut cluster, 0, 12);
+            cluster.assert_said(0, "a journal read failed");
+            assert_eq!(repairs(&cluster, 0), (0, 0));
+        }
+    }
+}
+
+#[test]
+fn a_bad_sector_in_a_lone_nodes_journal_costs_only_its_own_records_and_only_while_it_lasts() {
+    let mut cluster = cluster(1, u64::MAX);
+    cluster.fill_with(0, -1, &[b'x'; 5000], 0..30);
+    let second_block = Position(cluster.position_of(0, 2).0 + 4096);
+    let intact = cluster.block(0, second_block);
+    cluster.lose(0, second_block);
+    assert_eq!(served_and_lost(&mut cluster, 0, 30).1, [2]);
+    cluster.assert_said(0, "damaged entry in segment 0");
+    cluster.put_block(0, second_block, &intact);
+    assert_serves_all(&mut cluster, 0, 30);
+}
+
+#[test]
 fn a_bad_sector_is_repaired_for_settling() {
     // The others still have the entry, or only its records.
     for journal_bytes in [u64::MAX, 0] {
@@ -206,8 +272,25 @@ fn a_bad_sector_is_repaired_for_settling() {
         cluster.run_coarsely_ms(30_000);
         cluster.assert_said(0, &format!("damaged entry in segment 0 at position {position}"));
         assert!(cluster.first_segment(0) > 0 && cluster.said(0, GIVEN_UP) == 0);
-        assert_serves_all(&mut cluster, 120);
+        assert_serves_all(&mut cluster, 0, 120);
     }
+}
+
+#[test]
+fn a_long_row_of_damaged_entries_that_the_others_have_settled_is_passed_without_pauses() {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
+        (config.segment_bytes, config.journal_cache_bytes) = (1 << 20, 16 << 10);
+        (config.journal_bytes, config.scrub_bytes_per_second) = (0, 0);
+    });
+    restart_keeping(&mut cluster, 3 << 20);
+    cluster.fill_with(0, -1, &[b'x'; 3000], 0..200);
+    let places = Vec::from_iter((20..180).map(|offset| cluster.position_of(0, offset)));
+    places.into_iter().for_each(|place| cluster.rot(0, place, 4096));
+    cluster.fill_with(0, -1, &[b'x'; 3000], 200..1100);
+    cluster.run_coarsely_ms(20_000);
+    cluster.assert_said(0, "no other node that can be reached has the damaged entry");
+    assert!(cluster.first_segment(0) > 0, "{:#?}", cluster.log_of(0));
+    assert_serves_all(&mut cluster, 0, 1100);
 }
 
 /// Lets a backup's read of a file on node 0 fail.
@@ -235,7 +318,7 @@ fn a_bad_sector_is_repaired_for_a_backup() {
     bytes[70] ^= 1;
     fail_backup_read(&mut cluster, GroupFile::Dense(file));
     assert!(!cluster.dense_files(0).contains_key(&file));
-    assert_serves_all(&mut cluster, 60);
+    assert_serves_all(&mut cluster, 0, 60);
 }
 
 /// Flips a bit in the batch with this offset, in a node's first dense file.
@@ -275,7 +358,7 @@ fn a_block_that_is_damaged_in_different_batches_on_two_nodes_is_put_together() {
             for node in 0..3 {
                 cluster.assert_said(node, "no settled records are missing any more");
             }
-            assert_serves_all(&mut cluster, 60);
+            assert_serves_all(&mut cluster, 0, 60);
         }
     }
 }
@@ -287,7 +370,7 @@ fn the_intact_batches_of_a_block_are_saved_if_the_other_node_has_none_of_it() {
     cluster.dense_files(1).values_mut().next().expect("a file")[..4096].fill(0);
     cluster.fetch(0, "t", 0);
     cluster.run_coarsely_ms(10_000);
-    assert_eq!(served_and_lost(&mut cluster, 60).1, [1]);
+    assert_eq!(served_and_lost(&mut cluster, 0, 60).1, [1]);
 }
 
 #[test]
@@ -301,7 +384,7 @@ fn batches_that_only_look_intact_mend_no_block() {
     cluster.run_coarsely_ms(20_000);
     let (read, written) = cluster.take_job_bytes(0);
     assert!(read < 4 << 20 && written == 0, "{read} bytes were read, and {written} written");
-    assert_eq!(served_and_lost(&mut cluster, 60).1, [1]);
+    assert_eq!(served_and_lost(&mut cluster, 0, 60).1, [1]);
 }
 
 #[test]
@@ -312,12 +395,12 @@ fn a_lone_node_saves_the_other_batches_of_a_damaged_block() {
         [0, 2].into_iter().for_each(|offset| rot_batch(&mut cluster, 0, offset, 80));
         cluster.fetch(0, "t", 1);
         cluster.run_ms(100);
-        assert_eq!(served_and_lost(&mut cluster, 60).1, [0, 2]);
+        assert_eq!(served_and_lost(&mut cluster, 0, 60).1, [0, 2]);
         // What is left of the block must not count as a whole one for retention.
         cluster.configure(Some("t"), "retention.bytes", &(60 * (value_bytes + 70)).to_string());
         cluster.kill(0);
         cluster.restart(0);
         cluster.run_coarsely_ms(25_000);
-        assert_eq!(served_and_lost(&mut cluster, 60).1, [0, 2]);
+        assert_eq!(served_and_lost(&mut cluster, 0, 60).1, [0, 2]);
     }
 }

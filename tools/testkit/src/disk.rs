@@ -26,6 +26,8 @@ pub struct Disk {
     pub checkpoint: Option<Vec<u8>>,
     /// Blocks that the disk can't read until they are written again.
     lost: BTreeSet<(u64, u64)>,
+    /// The same for blocks of dense files.
+    lost_dense: BTreeSet<(DenseId, u64)>,
     /// Bytes that the shard has read while running. Reads at its start don't count.
     pub read_bytes: u64,
     pub dense: BTreeMap<DenseId, Vec<u8>>,
@@ -103,7 +105,7 @@ impl Storage for ForJobs<'_> {
         into: &mut [u8],
     ) -> Result<(), IoFailure> {
         self.0.job_bytes.0 += into.len() as u64;
-        self.0.read_dense(group, file, at, into).map_err(IoFailure::Failed)
+        self.0.read_dense_while_running(group, file, at, into)
     }
 
     fn create(
@@ -205,6 +207,25 @@ impl Disk {
         self.lost.insert((segment.0, at / BLOCK as u64));
     }
 
+    /// Makes a block of a dense file unreadable.
+    pub fn lose_dense(&mut self, file: DenseId, at: u64) {
+        self.lost_dense.insert((file, at / BLOCK as u64));
+    }
+
+    fn read_dense_while_running(
+        &mut self,
+        group: RaftGroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        let block = |at: u64| (file, at / BLOCK as u64);
+        if self.lost_dense.range(block(at)..block(at + into.len() as u64)).next().is_some() {
+            return Err(IoFailure::BadSector("a bad sector".into()));
+        }
+        self.read_dense(group, file, at, into).map_err(IoFailure::Failed)
+    }
+
     /// Replaces the vote file and the checkpoint, as a tool does that edits a data directory.
     pub fn replace(&mut self, vote: &[u8], checkpoint: &[u8]) {
         (self.vote, self.checkpoint) = (vote.to_vec(), Some(checkpoint.to_vec()));
@@ -247,7 +268,7 @@ impl Disk {
             Output::ReadJournal { group, read, segment, at, bytes, .. }
                 if self.is_lost(segment, at, bytes) =>
             {
-                let result = Err(IoFailure::Failed("a bad sector".into()));
+                let result = Err(IoFailure::BadSector("a bad sector".into()));
                 Input::JournalRead { group, read, result }
             }
             Output::ReadJournal { group, read, segment, .. }
@@ -316,7 +337,7 @@ impl Disk {
             Output::ReadDense { group, file, read, at, bytes } => {
                 self.read_bytes += bytes as u64;
                 let mut page = vec![0; bytes];
-                let result = self.read_dense(group, file, at, &mut page).map_err(IoFailure::Failed);
+                let result = self.read_dense_while_running(group, file, at, &mut page);
                 let result = result.map(|()| page.into());
                 Some(Input::DenseRead { read, result })
             }

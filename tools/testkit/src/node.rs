@@ -40,7 +40,8 @@ pub struct Node {
     patience_ms: u64,
 }
 
-fn add_listeners(config: &mut ShardConfig) {
+/// Gives a node the four listeners above, and the super user `root`.
+pub fn add_listeners(config: &mut ShardConfig) {
     let listener = |protocol| {
         let mechanisms = match protocol {
             Protocol::SaslSsl => Mechanism::ALL.to_vec(),

@@ -20,6 +20,8 @@ pub struct Checked {
     pub rotten: Vec<(PartitionKey, Block)>,
     /// Whether a directory or a footer is damaged.
     pub is_frail: bool,
+    /// Whether a bad sector lies in or between the runs of a block. A consumer's read spans both.
+    pub has_bad_sector: bool,
 }
 
 impl Check {
@@ -43,7 +45,8 @@ impl Check {
             storage.read(group, file, at, into).map_err(|failure| failure.to_string())
         });
         let is_frail = !directory.is_ok_and(|directory| !directory.is_frail);
-        let rotten = std::mem::take(&mut self.rotten);
-        Progress::Done(Done::Checked(Checked { file, rotten, is_frail }))
+        let (rotten, has_bad_sector) =
+            (std::mem::take(&mut self.rotten), files.reader.met_bad_sector);
+        Progress::Done(Done::Checked(Checked { file, rotten, is_frail, has_bad_sector }))
     }
 }

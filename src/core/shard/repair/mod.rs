@@ -5,7 +5,6 @@
 //! damaged here lies undamaged at the same position of another node.
 //!
 //! - `scrub`: reads all journals slowly, to find damaged entries
-//! - `unreadable`: finds out which entry is lost when a read has failed
 //! - `trace`: proves old entries by those behind them, and finds the stale ones among them
 //! - `replace`: asks other nodes for a damaged entry, and writes it again
 //! - `given`: accepts an entry from a node that doesn't know whether it is committed
@@ -46,7 +45,6 @@ pub mod questions;
 mod replace;
 pub mod scrub;
 mod trace;
-mod unreadable;
 
 /// How long a node may take to answer before the next one is asked.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -68,9 +66,6 @@ pub struct Repairs {
     places: BTreeMap<(RaftGroupId, Position), Damage>,
     reads: BTreeMap<ReadId, Reading>,
     next_read: u64,
-    /// Chunks of journals that the disk fails to read, and whether the search for the lost entry
-    /// has begun.
-    unreadable: BTreeMap<(RaftGroupId, Position), bool>,
     traces: BTreeMap<TraceId, Trace>,
     /// The reads for backups that are under way. One that fails shows where to look for damage.
     pub(crate) backup_reads: Vec<(ReplyTo, RaftGroupId, FileQuestion)>,
@@ -180,11 +175,6 @@ enum Reading {
         look: Look,
         id: TraceId,
     },
-    /// Looks for the lost entry in a chunk that begins at `from`.
-    Unreadable {
-        look: Look,
-        from: Position,
-    },
     Compare {
         group: RaftGroupId,
         at: Position,
@@ -211,7 +201,7 @@ pub enum FoundBy {
     Settling,
     /// Another node or a tool that compares journals.
     Comparison,
-    /// A consumer or a backup, for which the disk could not read it.
+    /// A backup, for which the disk could not read it.
     Disk,
     /// A trace, which has found another node to have a different entry there.
     Trace,
@@ -226,7 +216,6 @@ impl Repairs {
             places: BTreeMap::new(),
             reads: BTreeMap::new(),
             next_read: 0,
-            unreadable: BTreeMap::new(),
             traces: BTreeMap::new(),
             backup_reads: Vec::new(),
             outcomes: Vec::new(),

@@ -80,7 +80,6 @@ impl Repairs {
     /// The group's journal was given up, and its damage with it.
     pub fn forget(&mut self, group: RaftGroupId) {
         let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
-        self.unreadable.retain(|(of, _), _| *of != group);
         for ((group, at), _) in self.traces.extract_if(.., |(of, _), _| *of == group) {
             self.scrub.on_outcome(group, at, true);
         }
@@ -226,7 +225,6 @@ pub(super) fn check<P: Page>(
 impl<P: Page> Repair<'_, P> {
     /// Continues the repairs.
     pub fn go_on(&mut self, now: Time) {
-        self.look_into_unreadable();
         self.trace_on(now);
         let keys: Vec<_> = self.repairs.places.keys().copied().collect();
         let mut under_way = self.repairs.under_way();
@@ -420,7 +418,6 @@ impl<P: Page> Repair<'_, P> {
             Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),
             Some(Reading::Trace { look, id }) => self.on_trace_read(id, look, page, now.time),
             Some(Reading::Scrub(look)) => self.on_scrub_read(look, page, now),
-            Some(Reading::Unreadable { look, from }) => self.on_unreadable_read(look, page, from),
             Some(Reading::Question { look, reply, wanted }) => {
                 self.on_question_read(look, page, reply, wanted);
             }

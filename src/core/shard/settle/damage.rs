@@ -117,14 +117,19 @@ impl<P: Page> Settle<'_, P> {
         self.run(Task::Check(check), false);
     }
 
-    pub(super) fn on_checked(&mut self, Checked { file: id, rotten, is_frail }: &Checked) {
+    pub(super) fn on_checked(&mut self, checked: &Checked) {
+        let Checked { file: id, rotten, is_frail, has_bad_sector } = checked;
         let Some(file) = self.group.log.settled.manifest.file_mut(*id) else { return };
         if rotten.is_empty() {
             file.flaws.retain(|_, flaw| *flaw != Flaw::Rotten);
         }
-        if *is_frail && !std::mem::replace(&mut file.is_frail, true) {
-            self.group.log.settled.metrics.damaged += 1;
+        if *is_frail && self.on_unreadable(*id) {
             let line = format!("the directory of dense file {id} is damaged; it is written anew");
+            self.log(LogLevel::Warn, &line);
+        }
+        if *has_bad_sector && rotten.is_empty() && self.on_unreadable(*id) {
+            let line =
+                format!("dense file {id} has a bad sector between its records; it is written anew");
             self.log(LogLevel::Warn, &line);
         }
         for (key, block) in rotten {

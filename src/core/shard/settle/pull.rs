@@ -221,7 +221,10 @@ impl<P: Page> Settle<'_, P> {
             }
         }
         for (key, next) in places {
-            self.release(key, next, &[]);
+            if self.release(key, next, &[]) {
+                // The next entry may be lost, too. A pause for each would add up to hours.
+                self.plan.passes.not_before = self.now.time;
+            }
         }
         wanted
     }

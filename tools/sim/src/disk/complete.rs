@@ -86,9 +86,11 @@ impl Disk {
             WriteVote { group, .. } => Input::VoteWritten { group, result },
             ReadJournal { group, read, segment, at, bytes, .. } => {
                 let file = self.groups[&group.0].segments.get(&segment.0);
+                // A disk that fails for a moment has the same error as a bad sector.
+                let result = result.map_err(|failure| IoFailure::BadSector(failure.to_string()));
                 let file = result.and(file.ok_or_else(|| IoFailure::Failed("no such file".into())));
                 let file = file.and_then(|file| {
-                    file.bad.check(at, bytes).map(|()| file).map_err(IoFailure::Failed)
+                    file.bad.check(at, bytes).map(|()| file).map_err(IoFailure::BadSector)
                 });
                 let result = file.map(|file| {
                     MemoryPage::build(bytes, |into| {

@@ -16,7 +16,7 @@ pub mod dense;
 mod faults;
 mod lasting;
 pub mod losses;
-mod segment;
+pub mod segment;
 
 use std::collections::{BTreeMap, VecDeque};
 

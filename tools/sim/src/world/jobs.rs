@@ -2,6 +2,7 @@
 
 use crate::base::{Lie, MS, Place, ShardEvent};
 use crate::disk::dense::{Erased, JobDisk, Name};
+use crate::disk::segment::BAD_SECTOR;
 use crate::machine::Work;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
@@ -126,7 +127,7 @@ impl World {
                     result = Err("input/output error".into());
                 }
                 // A bad sector between the runs of an intact block fails the read of all of them.
-                if fails || result.is_err() && host.disk.dense.files.contains_key(&name) {
+                if fails || result.as_ref().is_err_and(|why| why == BAD_SECTOR) {
                     self.checker().hurt(node, name.0);
                 }
                 self.trace.event(self.now, &[72, read, at], || {

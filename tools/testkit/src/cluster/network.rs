@@ -43,6 +43,11 @@ impl Cluster {
     /// Sends a visitor's request to a node, as tools do.
     pub fn visit(&mut self, node: usize, visit: &Visit) -> Result<(), String> {
         let connection = self.new_connection(node);
+        self.visit_on(connection, visit)
+    }
+
+    /// The same on a connection that the test has opened.
+    pub fn visit_on(&mut self, connection: ConnectionId, visit: &Visit) -> Result<(), String> {
         let answer = self.ask_in_duplex(connection, Serial::default(), &visit.encode(), 2000);
         visit::answer(&answer.ok_or("no answer")?).expect("an answer").map(drop)
     }

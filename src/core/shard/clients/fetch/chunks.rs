@@ -6,8 +6,12 @@
 //! all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
 //! There are only a few, because chunks that are read too early would push out others that are
 //! still needed.
+//!
+//! A bad sector fails the read of a whole chunk. Each entry there is then read by itself. The one
+//! that fails again counts as damaged, and a sector behind a segment's last entry harms nothing.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
@@ -38,6 +42,8 @@ pub struct Chunk<P> {
     /// How far this chunk was read ahead of one that is in use, counted in chunks. It is 0 once the
     /// chunk itself is in use.
     ahead: u32,
+    /// Whether it has no entries, and only stands for one that the disk can't read.
+    is_unreadable: bool,
 }
 
 /// What follows the complete entries of a chunk.
@@ -61,6 +67,12 @@ pub struct Damaged {
     pub end: Position,
 }
 
+impl Damaged {
+    fn of(head: &EntryHead) -> Damaged {
+        Damaged { previous_crc: head.header.previous_crc, crc: head.crc, end: head.end() }
+    }
+}
+
 /// The chunks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
 pub struct Chunks<P> {
@@ -71,6 +83,8 @@ pub struct Chunks<P> {
     next_read: u64,
     /// Chunks that should be read ahead.
     wanted: Vec<Ahead>,
+    /// The latest reads that have met a bad sector. Each entry in them is read by itself.
+    careful: VecDeque<(RaftGroupId, Range<Position>)>,
 }
 
 /// A chunk that no reader needs yet.
@@ -92,6 +106,9 @@ pub enum For {
 #[derive(Debug)]
 struct Reading {
     start: Position,
+    end: Position,
+    /// Whether it reads a single entry, or its head.
+    is_careful: bool,
     /// No entry that begins in the chunk ends after this position.
     until: Position,
     readers: Vec<JobId>,
@@ -103,7 +120,8 @@ struct Reading {
 impl<P> Default for Chunks<P> {
     fn default() -> Self {
         let (kept, reads) = (VecDeque::new(), FxHashMap::default());
-        Chunks { kept, kept_max: READ_CHUNKS_KEPT, reads, next_read: 1, wanted: Vec::new() }
+        let (wanted, careful) = (Vec::new(), VecDeque::new());
+        Chunks { kept, kept_max: READ_CHUNKS_KEPT, reads, next_read: 1, wanted, careful }
     }
 }
 
@@ -172,9 +190,11 @@ impl<P: Page> Chunks<P> {
             For::Job(reader) => (Some(reader), 0),
             For::Later(later) => (None, later.ahead),
         };
+        let is_careful =
+            self.careful.iter().any(|(of, failed)| *of == group && failed.contains(&position));
         let end = journal.chunk_end(position).filter(|end| {
             // If the known end is nearer than that, no entry begins there any more.
-            end.0 - position.0 >= bytes_min as u64
+            end.0 - position.0 >= bytes_min as u64 && !is_careful
         });
         if let (For::Later(later), Some(position)) = (wanted_by, end)
             && ahead < READ_AHEAD_CHUNKS
@@ -196,12 +216,14 @@ impl<P: Page> Chunks<P> {
         let left = until.0 - position.0;
         let bytes = match end {
             Some(end) => end.0 - position.0,
+            None if is_careful => (bytes_min as u64).min(left),
             None => (bytes_min.max(READ_CHUNK_BYTES) as u64).min(left),
         } as usize;
         let read = ReadId { purpose: ReadFor::Fetch, number: self.next_read };
         self.next_read += 1;
         let readers = reader.into_iter().collect();
-        let reading = Reading { start: position, until, readers, ahead, stale: false };
+        let (start, end) = (position, Position(position.0 + bytes as u64));
+        let reading = Reading { start, end, is_careful, until, readers, ahead, stale: false };
         self.reads.insert((group, read), reading);
         let user = DiskUser::Readers;
         outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes, user });
@@ -221,7 +243,12 @@ impl<P: Page> Chunks<P> {
         };
         let page = match result {
             Ok(page) => page,
-            Err(failure) => return (reading.readers, Err((reading.start, failure))),
+            Err(failure) => {
+                if failure.is_bad_sector() && !reading.stale {
+                    self.on_bad_sector(group, &reading);
+                }
+                return (reading.readers, Err((reading.start, failure)));
+            }
         };
         let Some(judge) = judge.filter(|_| !reading.stale) else {
             return (reading.readers, Ok(()));
@@ -240,6 +267,41 @@ impl<P: Page> Chunks<P> {
         (reading.readers, Ok(()))
     }
 
+    /// Narrows the next reads down, or notes the entry that can't be read.
+    #[cold]
+    fn on_bad_sector(&mut self, group: RaftGroupId, reading: &Reading) {
+        let Reading { start, end, is_careful, .. } = *reading;
+        if !is_careful {
+            if self.careful.len() >= READ_CHUNKS_KEPT {
+                self.careful.pop_front();
+            }
+            return self.careful.push_back((group, start..end));
+        }
+        // If the entry's head was read, it leads readers of other partitions around the entry.
+        let mut before =
+            self.kept.iter().filter(|chunk| chunk.group == group && chunk.end == start);
+        let head = before.find_map(|chunk| {
+            EntryHead::read(&chunk.page.bytes()[(start.0 - chunk.start.0) as usize..], start)
+        });
+        let head = head.filter(|head| head.end() == end);
+        let then = head.map_or(Then::NextSegment, |head| Then::Damaged(Damaged::of(&head)));
+        let page = P::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
+        self.kept.push_back(Chunk {
+            group,
+            start,
+            page,
+            end: start,
+            then,
+            ahead: 0,
+            is_unreadable: true,
+        });
+    }
+
+    /// Lets the next reader try an unreadable entry again, since a disk may recover.
+    pub(crate) fn forget_unreadable(&mut self) {
+        self.kept.retain(|chunk| !chunk.is_unreadable);
+    }
+
     /// Drops chunks with bytes after the cut when a group's journal is cut off, because these
     /// entries no longer exist.
     pub fn truncate(&mut self, group: RaftGroupId, cut: Position) {
@@ -251,6 +313,7 @@ impl<P: Page> Chunks<P> {
             reading.stale |= *of == group;
         }
         self.wanted.retain(|ahead| ahead.group != group);
+        self.careful.retain(|(of, failed)| *of != group || failed.end <= cut);
     }
 
     fn holds(&self, group: RaftGroupId, start: Position) -> bool {
@@ -272,12 +335,9 @@ impl<P: Page> Chunk<P> {
         let then = match behind {
             Behind::More(bytes) => Then::More { bytes },
             Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
-            Behind::Damaged(head) => {
-                let previous_crc = head.header.previous_crc;
-                Then::Damaged(Damaged { previous_crc, crc: head.crc, end: head.end() })
-            }
+            Behind::Damaged(head) => Then::Damaged(Damaged::of(&head)),
         };
-        Chunk { group, start, page, end, then, ahead }
+        Chunk { group, start, page, end, then, ahead, is_unreadable: false }
     }
 
     /// The entry at a position in the chunk, and where it begins in the page. The position may come

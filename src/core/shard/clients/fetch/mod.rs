@@ -275,6 +275,7 @@ impl<P: Page> Fetches<P> {
     ) {
         let judge = context.groups.get(group_id).map(|group| group.judge());
         let (readers, done) = self.source.chunks.on_read(group_id, read, result, judge);
+        let has_failed = done.is_err();
         // If the position was deleted meanwhile, nobody needs it any more. Its readers continue
         // after it.
         if let Err((position, failure)) = done
@@ -285,9 +286,10 @@ impl<P: Page> Fetches<P> {
         {
             let line = format!("group {group_id}: a journal read failed: {failure:?}");
             context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-            for id in &readers {
+            // Around a bad sector, the readers go on as they do around any other damage.
+            for id in readers.iter().filter(|_| !failure.is_bad_sector()) {
                 if let Some(job) = self.jobs.get_mut(*id) {
-                    job.progress.on_unreadable(context.repairs);
+                    job.progress.on_unreadable();
                 }
             }
         }
@@ -296,6 +298,9 @@ impl<P: Page> Fetches<P> {
                 job.progress.behind.go_on();
                 self.run(id, now, context);
             }
+        }
+        if has_failed {
+            self.source.chunks.forget_unreadable();
         }
         self.read_ahead(context);
     }

@@ -8,7 +8,6 @@ use crate::partition::Partition;
 use crate::shard::clients::fetch::behind::Behind;
 use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader};
-use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -134,10 +133,7 @@ impl<P: Page> Progress<P> {
     }
 
     /// Notes that the chunk that it waits for couldn't be read.
-    pub fn on_unreadable(&mut self, repairs: &mut Repairs) {
-        if let Some((group_id, position)) = self.behind.reading() {
-            repairs.unreadable(group_id, position);
-        }
+    pub fn on_unreadable(&mut self) {
         for at in self.behind.failed() {
             self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
         }
