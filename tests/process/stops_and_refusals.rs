@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::broker::{Broker, Scratch, free_ports, serve};
+use crate::disk::segment_path;
 use crate::program::HUTONG;
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
@@ -61,6 +62,23 @@ fn load(address: &str, acknowledged: &Mutex<Vec<Vec<(i64, String)>>>) {
             acknowledged.lock().unwrap()[mine as usize].push((part.base_offset, value));
         }
     }
+}
+
+#[test]
+fn a_broker_ends_and_acknowledges_nothing_once_its_segment_is_replaced() {
+    let mut broker = Broker::small(1, &["--groups", "1"]);
+    let mut client = broker.with_topic("t", 1, &[]);
+    assert_eq!(client.produce("t", 0, batch_of(b"kept")).0, 0);
+    let segment = segment_path(&broker.data_dir(), 0, 0);
+    let copy = segment.with_extension("copy");
+    std::fs::copy(&segment, &copy).unwrap();
+    std::fs::rename(&copy, &segment).unwrap();
+    // A busy file is only checked ten times a second.
+    std::thread::sleep(Duration::from_millis(200));
+    let request = crate::raw::produce("t", 0, -1, batch_of(b"lost"));
+    assert!(client.try_call(crate::raw::PRODUCE, &request).is_err(), "no answer comes");
+    wait_until("the broker's end", PATIENCE, || broker.ended().is_some());
+    broker.wait_for_line("another program has deleted or replaced", PATIENCE);
 }
 
 #[test]

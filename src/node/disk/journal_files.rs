@@ -7,7 +7,7 @@
 //! A file that is only read is closed once it is idle. A late read may open a file just before it
 //! is removed, and would hold its disk space for ever.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -63,6 +63,8 @@ pub struct JournalFiles {
     data_dir: PathBuf,
     durability: Durability,
     slots: RefCell<FxHashMap<FileKey, Slot>>,
+    /// How often the shard has let go of files, in order to rename or delete them.
+    removals: Cell<u64>,
 }
 
 impl JournalFiles {
@@ -73,7 +75,12 @@ impl JournalFiles {
 
     /// Starts without open files. The path must be absolute.
     pub fn new(data_dir: &Path, durability: Durability) -> JournalFiles {
-        JournalFiles { data_dir: data_dir.to_path_buf(), durability, slots: RefCell::default() }
+        JournalFiles {
+            data_dir: data_dir.to_path_buf(),
+            durability,
+            slots: RefCell::default(),
+            removals: Cell::new(0),
+        }
     }
 
     /// How writes to segments are made durable.
@@ -116,14 +123,30 @@ impl JournalFiles {
 
     /// Closes a file once its reads are done, because it will be renamed or deleted.
     pub fn forget(&self, key: FileKey) {
+        self.removals.set(self.removals.get() + 1);
         self.slots.borrow_mut().remove(&key);
     }
 
     /// Closes all files of a group, because they will be deleted.
     pub(crate) fn forget_group(&self, group: RaftGroupId) {
+        self.removals.set(self.removals.get() + 1);
         self.slots.borrow_mut().retain(|key, _| match key {
             FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
         });
+    }
+
+    /// A number that changes whenever the shard itself may take a file's name away.
+    pub(crate) fn removals(&self) -> u64 {
+        self.removals.get()
+    }
+
+    /// Where a file lies.
+    pub(crate) fn path(&self, key: FileKey) -> PathBuf {
+        match key {
+            FileKey::Dense(group, file) => dense_path(&self.data_dir, group, file),
+            FileKey::Vote(group) => group_dir(&self.data_dir, group).join("vote"),
+            FileKey::Segment(group, segment) => segment_path(&self.data_dir, group, segment),
+        }
     }
 
     /// Closes the files that were only read, and not since the last call.
@@ -150,17 +173,10 @@ impl JournalFiles {
     }
 
     async fn open(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
-        let (path, flags) = match (key, self.durability) {
-            (FileKey::Dense(group, file), _) => (dense_path(&self.data_dir, group, file), 0),
-            (FileKey::Vote(group), _) => {
-                (group_dir(&self.data_dir, group).join("vote"), libc::O_DSYNC)
-            }
-            (FileKey::Segment(group, segment), Durability::Dsync) => {
-                (segment_path(&self.data_dir, group, segment), libc::O_DSYNC)
-            }
-            (FileKey::Segment(group, segment), Durability::Fdatasync) => {
-                (segment_path(&self.data_dir, group, segment), 0)
-            }
+        let path = self.path(key);
+        let flags = match (key, self.durability) {
+            (FileKey::Vote(_), _) | (FileKey::Segment(..), Durability::Dsync) => libc::O_DSYNC,
+            (FileKey::Dense(..), _) | (FileKey::Segment(..), Durability::Fdatasync) => 0,
         };
         let mut opened = DirectFile::open(&path, flags).await;
         if opened.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EMFILE)) {

@@ -2,7 +2,8 @@
 //!
 //! A write that has begun is never cancelled, and its task is never dropped. Otherwise it would be
 //! unknown whether it has reached the disk. A failed write is reported and not tried again.
-//! EINTR, EAGAIN and a short write are no failures: `DirectFile` goes on after them.
+//! EINTR, EAGAIN and a short write are no failures: `DirectFile` goes on after them. A write into
+//! a segment that another program has deleted or replaced fails, since nothing keeps its bytes.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -55,11 +56,18 @@ pub fn write_journal(
     at: u64,
     page: JournalPage,
 ) {
-    let io = io.clone();
+    let (io, removals) = (io.clone(), io.files.removals());
     spawn_local(async move {
-        let began = io.clock.time();
+        let (began, key) = (io.clock.time(), FileKey::Segment(group, segment));
         io.counters.journal_write_sizes.record(page.bytes().len());
-        match write_page(&io, FileKey::Segment(group, segment), at, page).await {
+        match write_page(&io, key, at, page).await {
+            // The shard may have removed the segment by itself, while the write was under way.
+            Ok(file)
+                if removals == io.files.removals()
+                    && file.has_lost_its_name(|| io.files.path(key)) =>
+            {
+                report(&io, group, write, began, Err(replaced(&io.files.path(key))));
+            }
             Ok(file) if io.files.durability() == Durability::Fdatasync => {
                 sync_and_report(&io, group, Written { write, file, began }).await;
             }
@@ -68,6 +76,15 @@ pub fn write_journal(
         }
     })
     .detach();
+}
+
+#[cold]
+fn replaced(path: &Path) -> IoFailure {
+    IoFailure::Failed(format!(
+        "another program has deleted or replaced {}, and this node loses the records that were \
+         only in the old file. Only change the files of a stopped node",
+        path.display()
+    ))
 }
 
 /// Begins a vote write. `Input::VoteWritten` follows.

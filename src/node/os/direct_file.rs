@@ -5,14 +5,17 @@
 #[cfg(test)]
 pub(super) mod faults;
 
+use std::cell::Cell;
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use nix::libc;
 
@@ -24,8 +27,15 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 /// A write is given up when the disk has taken less than a block this many times in a row.
 pub(super) const STALLS_MAX: usize = 12;
 
+/// How often a file that is written is checked for its name. Each check costs a system call.
+const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// An open file.
-pub struct DirectFile(File);
+pub struct DirectFile {
+    file: File,
+    /// When [`DirectFile::has_lost_its_name`] next asks the system.
+    next_name_check: Cell<Option<Instant>>,
+}
 
 impl DirectFile {
     /// Opens an existing file, with additional `flags` such as `O_DSYNC`. On a file system without
@@ -40,7 +50,7 @@ impl DirectFile {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => open(name, flags).await?,
             opened => opened?,
         };
-        Ok(Rc::new(DirectFile(file)))
+        Ok(Rc::new(DirectFile { file, next_name_check: Cell::new(None) }))
     }
 
     /// Writes a buffer. Its length and `at` must be multiples of the block size. Returns how many
@@ -113,8 +123,26 @@ impl DirectFile {
         synced.map(|_| ())
     }
 
+    /// Whether the file was deleted or replaced, so that its bytes will vanish with this process.
+    /// It says no if it has asked the system a moment ago.
+    pub(crate) fn has_lost_its_name(&self, path: impl FnOnce() -> PathBuf) -> bool {
+        let now = Instant::now();
+        if self.next_name_check.get().is_some_and(|next| now < next) {
+            return false;
+        }
+        let Some(own) = self.file.metadata().ok().filter(|own| own.nlink() == 0) else {
+            self.next_name_check.set(Some(now + NAME_CHECK_INTERVAL));
+            return false;
+        };
+        // Some file systems count no links, so the path must confirm it.
+        match std::fs::metadata(path()) {
+            Ok(named) => named.ino() != own.ino(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
     fn fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.file.as_raw_fd()
     }
 }
 
