@@ -64,7 +64,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} finishes no write."
+          summary: "The disk of {{ $labels.instance }} finishes no write or no read."
           runbook: docs/operate/alerts.md#hutongdiskhangs
 
       - alert: HutongDeletionsWait

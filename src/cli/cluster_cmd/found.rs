@@ -57,7 +57,7 @@ impl Node {
         let Node { id, health, .. } = self;
         let unreached = list(&health.unreached);
         let all = [
-            (health.disk_hangs, "has a disk that finishes no write (check the disk)"),
+            (health.disk_hangs, "has a disk that finishes no write or no read (check the disk)"),
             (health.is_out_of_date, "is out of date and serves no clients (see its log)"),
             (health.lacks_evidence, "deletes no old records (check the nodes and their clocks)"),
             (

@@ -230,7 +230,7 @@ families! {
     DISK_FULL "hutong_group_disk_full" Gauge ["shard", "group"]
         "Whether the group's records are refused, or would be from here, as disks are full."
     DISK_HANGS "hutong_group_disk_hangs" Gauge ["shard", "group"]
-        "Whether the disk has finished none of the group's writes for 6 seconds."
+        "Whether the disk has finished no write of the group, or no read, for 6 seconds."
     DAMAGED_MESSAGES "hutong_group_damaged_messages_total" Counter ["shard", "group"]
         "Messages of other nodes whose entries were not what they said, and were dropped."
     POSITION "hutong_group_position_bytes" Gauge ["shard", "group", "position"]

@@ -463,7 +463,7 @@ fn wait(
                 Ok(news) => news,
                 Err(_) => bail!(
                     "{running} of {} shards were not done within {STOP_TIMEOUT:?}; what was \
-                     acknowledged is on disk",
+                     acknowledged is on disk, unless its acks asked for less",
                     mailboxes.len()
                 ),
             },

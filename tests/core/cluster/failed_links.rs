@@ -208,10 +208,16 @@ fn a_node_that_may_lack_a_users_rights_says_so_and_does_not_blame_the_user() {
         cluster.visit_on(connection, &Visit::Ends { group: RaftGroupId(0), from: 0 })
     };
     assert_eq!(visit_as_root(&mut cluster), Ok(()));
+    // After a cut, the leader sends no second entry before the first one is on the node's disk.
+    cluster.cut_off(4, true);
+    cluster.run_coarsely_ms(12_000);
+    cluster.cut_off(4, false);
+    cluster.run_coarsely_ms(3000);
     clog_catalog_of_node_4(&mut cluster);
     let answer = cluster.call(2, 1, &quota("user=ann", "producer_byte_rate", 1e6));
     assert_eq!(answer.entries[0].error_code, 0);
     cluster.run_coarsely_ms(7000);
+    assert!(cluster.snapshot(4).is_out_of_date, "{:#?}", cluster.log_of(4));
     let refusal = visit_as_root(&mut cluster).expect_err("its rights may be gone");
     assert!(refusal.contains("this node is out of date"), "{refusal}");
     cluster.stall_group(4, None);

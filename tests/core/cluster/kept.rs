@@ -105,12 +105,12 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
     assert!((0..3).all(|node| cluster.dense_files(node).is_empty()));
 }
 
-/// Makes a sector unreadable that lies in a record of "a", between two records of "b", and starts
-/// the scrub. Returns the file.
-fn scrub_with_bad_sector_in_a(cluster: &mut Cluster) -> DenseId {
+/// Makes the first sector of a kept segment unreadable that is full of this byte, and starts the
+/// scrub. Returns the file.
+fn scrub_with_bad_sector(cluster: &mut Cluster, byte: u8) -> DenseId {
     let (&file, bytes) = cluster.dense_files(0).iter().next().expect("a kept segment");
-    let record = bytes.chunks(4096).position(|block| block == [5; 4096]).expect("it is there");
-    cluster.disk(0).lose_dense(file, record as u64 * 4096);
+    let sector = bytes.chunks(4096).position(|block| block == [byte; 4096]).expect("it is there");
+    cluster.disk(0).lose_dense(file, sector as u64 * 4096);
     cluster.kill(0);
     cluster.reconfigure(0, |config| config.scrub_bytes_per_second = 64 << 20);
     cluster.restart(0);
@@ -122,7 +122,8 @@ fn scrub_with_bad_sector_in_a(cluster: &mut Cluster) -> DenseId {
 fn a_bad_sector_between_the_runs_of_a_block_does_not_spoil_that_block() {
     let mut cluster = cluster(1);
     fill(&mut cluster, 3, |_, _| ());
-    scrub_with_bad_sector_in_a(&mut cluster);
+    // The first such record belongs to "a", and lies between two records of "b".
+    scrub_with_bad_sector(&mut cluster, 5);
     cluster.assert_said(0, "of partition 0 of topic a");
     assert_eq!(damaged_blocks(&cluster), 1);
 }
@@ -130,13 +131,16 @@ fn a_bad_sector_between_the_runs_of_a_block_does_not_spoil_that_block() {
 #[test]
 fn the_scrub_gets_rid_of_a_bad_sector_in_deleted_records_before_a_consumer_reads_across_it() {
     let mut cluster = cluster(1);
-    let count = fill(&mut cluster, 3, |_, _| ());
-    cluster.delete_records(0, "a", 10);
-    cluster.run_ms(100);
-    let file = scrub_with_bad_sector_in_a(&mut cluster);
+    let count = fill(&mut cluster, 3, |cluster, offset| {
+        if offset == 5 {
+            assert_eq!(cluster.produce_value(0, "t", -1, &[0xAB; 12_000]), Outcome::At(0));
+            cluster.delete_records(0, "t", 1);
+        }
+    });
+    let file = scrub_with_bad_sector(&mut cluster, 0xAB);
     cluster.assert_said(0, "has a bad sector between its records");
     assert!(!cluster.dense_files(0).contains_key(&file));
-    read(&mut cluster, &["b"], count);
+    read(&mut cluster, &["a", "b"], count);
 }
 
 fn damaged_blocks(cluster: &Cluster) -> u64 {

@@ -1,5 +1,7 @@
 //! Tests when a node's replicas count, so that a rolling update may stop the next node.
 
+use crate::cluster::damage::{RECORDS, filled};
+use hutong_core::shard::output::Output;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::requests::metadata;
@@ -121,6 +123,34 @@ fn a_single_node_tells_that_its_disk_hangs() {
     cluster.stall_disk(0, false);
     cluster.run_ms(10);
     assert!(is_ready(&cluster, 0));
+}
+
+#[test]
+fn an_idle_node_whose_disk_hangs_is_not_ready() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.run_coarsely_ms(10_000);
+    cluster.hang(1, |output| matches!(output, Output::WriteVote { .. }));
+    cluster.run_coarsely_ms(10_000);
+    assert_eq!(uncounted(&cluster, 1), [(0, Uncounted::DiskHangs)]);
+    assert_stays(&mut cluster, &[0, 2], true, 10_000);
+    cluster.hang(1, |_| false);
+    cluster.run_ms(10);
+    assert_stays(&mut cluster, &[0, 1, 2], true, 10_000);
+}
+
+#[test]
+fn a_leader_whose_reads_hang_is_not_ready_and_lets_another_node_serve_its_consumers() {
+    let (mut cluster, leader, _) = filled(0);
+    cluster.hang(leader, |output| matches!(output, Output::ReadJournal { .. }));
+    assert_eq!(cluster.fetch(leader, "t", 0), Outcome::Nothing);
+    cluster.run_coarsely_ms(10_000);
+    assert_eq!(uncounted(&cluster, leader), [(0, Uncounted::DiskHangs)]);
+    cluster.assert_said(leader, "the disk has finished no read for 6 s");
+    assert_ne!(cluster.leader(), leader);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(RECORDS));
+    cluster.hang(leader, |_| false);
+    cluster.run_coarsely_ms(20_000);
+    assert!(is_ready(&cluster, leader) && cluster.leader() == leader);
 }
 
 #[track_caller]

@@ -130,6 +130,8 @@ struct Votes {
     /// Set if entries were cut off the journal and the vote file doesn't say so yet. `Some(true)`
     /// means that the current write says so.
     cut: Option<bool>,
+    /// How many writes are done.
+    done: u64,
 }
 
 /// What a log begins with.
@@ -225,6 +227,18 @@ impl<P: Page> Log<P> {
         if (is_news || lacks_term) && last.index.0 > 0 {
             self.votes.waiting.get_or_insert((vote, 0));
         }
+    }
+
+    /// Writes the vote file as it is. A disk that hangs shows by that, also while no entry comes.
+    pub(crate) fn probe_disk(&mut self) {
+        if self.last_entry().index.0 > 0 && self.votes.out.is_none() {
+            self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
+        }
+    }
+
+    /// How many writes of the vote file are done.
+    pub(crate) fn votes_written(&self) -> u64 {
+        self.votes.done
     }
 
     /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
@@ -379,6 +393,7 @@ impl<P: Page> Log<P> {
 
     /// The write of the vote file is done.
     pub(crate) fn on_vote_written(&mut self) {
+        self.votes.done += 1;
         for _ in 0..self.votes.out.take().unwrap_or(0) {
             self.replica.on_vote_written();
         }

@@ -54,7 +54,7 @@ impl fmt::Display for Uncounted {
             Uncounted::Leaderless => "hears no leader",
             Uncounted::Behind => "is catching up with its leader",
             Uncounted::Unlinked => "has no link to another replica that runs",
-            Uncounted::DiskHangs => "is on a disk that finishes no write",
+            Uncounted::DiskHangs => "is on a disk that finishes no write or no read",
             Uncounted::OutOfDate => "lacks changes that other nodes have",
         })
     }

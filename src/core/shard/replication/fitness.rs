@@ -1,4 +1,4 @@
-//! Whether the disks of a group's members take writes. A member whose disk doesn't must not lead.
+//! Whether the disks of a group's members work. One whose disk is full or hangs must not lead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use hutong_protocol::model::time::Time;
 /// How often leaders and disks are checked.
 pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk counts as stuck if writes were waiting at this many checks in a row and none of them
-/// finished.
+/// finished. The same holds for the reads of consumers.
 const STUCK_LOOKS: u32 = 2;
 /// How long a node counts as unfit to lead after it has said so. It repeats that at each check.
 const UNFIT_FOR: Duration = Duration::from_secs(10);
@@ -31,6 +31,8 @@ const STANDS_STILL: Duration = Duration::from_secs(3);
 pub struct Fitness {
     /// How far this node's journal was flushed at the last check.
     flushed: Position,
+    /// How many writes of the vote file were done then.
+    votes_written: u64,
     /// At how many checks in a row writes were waiting and none had finished.
     stuck: u32,
     /// The problem of this node's disk at the last check, if there was one.
@@ -44,11 +46,30 @@ pub struct Fitness {
     next_notice: Time,
 }
 
-/// Why a disk accepts no writes.
+/// Why a disk can't serve a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {
     Full,
     Stuck,
+    StuckReading,
+}
+
+/// Notices that the disk finishes none of the reads that a shard's consumers wait for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReadWatch {
+    /// How many reads were done at the last check, if others were waiting.
+    done: Option<u64>,
+    /// At how many checks since then none has finished.
+    stuck: u32,
+}
+
+impl ReadWatch {
+    /// Takes the number of finished reads, or `None` if no read waits. Returns whether reads hang.
+    pub(crate) fn check(&mut self, done: Option<u64>) -> bool {
+        let stands_still = done.is_some() && done == self.done;
+        (self.done, self.stuck) = (done, if stands_still { self.stuck + 1 } else { 0 });
+        self.stuck >= STUCK_LOOKS
+    }
 }
 
 impl Fitness {
@@ -76,42 +97,57 @@ impl Fitness {
 }
 
 impl<P: Page> RaftGroup<P> {
-    /// Whether writes were waiting at the last checks, and none has finished since.
+    /// Whether writes were waiting at the last checks and none has finished since, or reads hang.
     pub(crate) fn disk_hangs(&self) -> bool {
-        self.fitness.trouble == Some(Trouble::Stuck)
-            && !self.is_filling()
-            && self.log.journal.flush_position() == self.fitness.flushed
+        let hangs = match self.fitness.trouble {
+            Some(Trouble::Stuck) => self.writes_stand_still(),
+            Some(Trouble::StuckReading) => true,
+            Some(Trouble::Full) | None => false,
+        };
+        hangs && !self.is_filling()
     }
 
-    /// Checks whether this node's disk accepts writes. Returns a line for the log if that has
-    /// changed.
-    pub(crate) fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {
-        let flushed = self.log.journal.flush_position();
-        let waits = flushed < self.log.journal.append_position() && flushed == self.fitness.flushed;
+    /// Whether writes are waiting, and none of their kind has finished since the last check.
+    fn writes_stand_still(&self) -> bool {
+        let (log, flushed) = (&self.log, self.log.journal.flush_position());
+        let vote_waits =
+            !log.is_vote_on_disk() && log.votes_written() == self.fitness.votes_written;
+        flushed == self.fitness.flushed && (flushed < log.journal.append_position() || vote_waits)
+    }
+
+    /// Checks whether this node's disk works. Returns a line for the log if that has changed.
+    pub(crate) fn look_at_disk(&mut self, reads_hang: bool) -> Option<(LogLevel, String)> {
+        let waits = self.writes_stand_still();
         let fitness = &mut self.fitness;
         fitness.stuck = if waits { fitness.stuck + 1 } else { 0 };
-        fitness.flushed = flushed;
+        fitness.flushed = self.log.journal.flush_position();
+        fitness.votes_written = self.log.votes_written();
         let is_stuck = fitness.stuck >= STUCK_LOOKS;
         let trouble = match self.log.is_disk_full() {
             true => Some(Trouble::Full),
-            false => is_stuck.then_some(Trouble::Stuck),
+            false if is_stuck => Some(Trouble::Stuck),
+            false => reads_hang.then_some(Trouble::StuckReading),
         };
         let before = std::mem::replace(&mut self.fitness.trouble, trouble);
+        let id = self.log.id;
+        let hangs = |request| {
+            let seconds = (STUCK_LOOKS * BALANCE_INTERVAL).as_secs();
+            let line = format!(
+                "group {id}: the disk has finished no {request} for {seconds} s; another node \
+                 leads the group meanwhile, if one can"
+            );
+            Some((LogLevel::Error, line))
+        };
         // A full disk was already logged when there was no space for a segment.
         match (before, trouble) {
-            (Some(Trouble::Stuck), None) => Some((
-                LogLevel::Info,
-                format!("group {}: the disk takes writes again", self.log.id),
-            )),
-            (None, Some(Trouble::Stuck)) => {
-                let seconds = (STUCK_LOOKS * BALANCE_INTERVAL).as_secs();
-                let line = format!(
-                    "group {}: the disk has finished no write for {seconds} s; another node leads \
-                     the group meanwhile, if one can",
-                    self.log.id
-                );
-                Some((LogLevel::Error, line))
+            (Some(Trouble::Stuck), None) => {
+                Some((LogLevel::Info, format!("group {id}: the disk takes writes again")))
             }
+            (Some(Trouble::StuckReading), None) => {
+                Some((LogLevel::Info, format!("group {id}: the disk finishes reads again")))
+            }
+            (None | Some(Trouble::StuckReading), Some(Trouble::Stuck)) => hangs("write"),
+            (None | Some(Trouble::Stuck), Some(Trouble::StuckReading)) => hangs("read"),
             _ => None,
         }
     }

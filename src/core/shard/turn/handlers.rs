@@ -141,6 +141,7 @@ impl<P: Page> Shard<P> {
             peers: &mut self.peers,
             outputs: &mut self.outputs,
             leadership: &mut self.leadership,
+            reads_done: self.fetches.reads_done_while_others_wait(),
         }
     }
 

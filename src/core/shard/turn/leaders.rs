@@ -23,9 +23,9 @@ use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
-use crate::shard::replication::fitness::BALANCE_INTERVAL;
+use crate::shard::replication::fitness::{BALANCE_INTERVAL, ReadWatch};
 use crate::shard::replication::groups::RaftGroups;
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::time::Time;
 
 /// How long a node that stops waits until others have taken over its leaderships.
@@ -39,6 +39,7 @@ pub(crate) struct Leadership {
     next_balance: Time,
     /// Disks have a timer of their own, since checks in quick succession would find them stuck.
     pub(super) next_disk_check: Time,
+    reads: ReadWatch,
     hand_over_until: Option<Time>,
     /// Whether the catalog's group had no leader at the last check.
     lacked_controller: bool,
@@ -71,6 +72,8 @@ pub(super) struct Balance<'a, P> {
     pub peers: &'a mut Peers<P>,
     pub outputs: &'a mut VecDeque<Output<P>>,
     pub leadership: &'a mut Leadership,
+    /// How many reads for consumers are done, if others wait for the disk.
+    pub reads_done: Option<u64>,
 }
 
 impl<P: Page> Balance<'_, P> {
@@ -154,7 +157,8 @@ impl<P: Page> Balance<'_, P> {
     #[cold]
     pub(super) fn look_at_only_disk(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
-        let lines = self.groups.iter_mut().filter_map(RaftGroup::look_at_disk);
+        let reads_hang = self.leadership.reads.check(self.reads_done);
+        let lines = self.groups.iter_mut().filter_map(|group| group.look_at_disk(reads_hang));
         self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
     }
 
@@ -177,12 +181,18 @@ impl<P: Page> Balance<'_, P> {
     /// from the start and doesn't hand the group straight back.
     fn look_at_disks(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
+        let reads_hang = self.leadership.reads.check(self.reads_done);
         for group in self.groups.iter_mut() {
             let is_filling = group.is_filling();
             if !is_filling {
-                group.log.note_flushed();
-                let lines = [group.look_at_disk(), group.look_at_pace(now)].into_iter().flatten();
+                let lines = [group.look_at_disk(reads_hang), group.look_at_pace(now)];
+                let lines = lines.into_iter().flatten();
                 self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
+                group.log.note_flushed();
+                // An idle node must not pass for ready either. Every node holds this group.
+                if group.log.id == CATALOG_GROUP {
+                    group.log.probe_disk();
+                }
             }
             if group.fitness.has_trouble() {
                 // A member that is being filled tells only its leader of a full disk.

@@ -60,6 +60,11 @@ pub struct Blocks<P> {
 }
 
 impl<P> Blocks<P> {
+    /// Whether a read is under way.
+    pub(crate) fn is_reading(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
     /// Keeps this many bytes, and reads as many at the same time.
     pub fn new(bytes_max: usize) -> Self {
         Blocks {

@@ -157,6 +157,11 @@ impl<P: Page> Chunks<P> {
         }
     }
 
+    /// Whether a read is under way.
+    pub(crate) fn is_reading(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
     /// Takes a chunk that should be read ahead.
     pub(crate) fn next_ahead(&mut self) -> Option<Ahead> {
         self.wanted.pop()

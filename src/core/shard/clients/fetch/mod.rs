@@ -112,6 +112,8 @@ pub(crate) struct Fetches<P> {
     pub cold: packed::ColdJobs,
     session_cache: SessionCache,
     metrics: FetchMetrics,
+    /// How many reads of journals and dense files are done.
+    reads_done: u64,
 }
 
 impl<P> Fetches<P> {
@@ -122,6 +124,7 @@ impl<P> Fetches<P> {
             source: RecordSource::new(memory),
             parked_on: FxHashMap::default(),
             parked_parts: 0,
+            reads_done: 0,
             parked_parts_max: memory.long_poll_partitions,
             deadlines: BTreeSet::new(),
             parked_of: FxHashMap::default(),
@@ -264,6 +267,12 @@ impl<P: Page> Fetches<P> {
         }
     }
 
+    /// How many reads the disk has finished. `None` if no read waits for it now.
+    pub(crate) fn reads_done_while_others_wait(&self) -> Option<u64> {
+        let is_reading = self.source.chunks.is_reading() || self.source.blocks.is_reading();
+        is_reading.then_some(self.reads_done)
+    }
+
     /// Notes that a read of the journal is done.
     pub(crate) fn on_read(
         &mut self,
@@ -273,6 +282,7 @@ impl<P: Page> Fetches<P> {
         result: Result<P, IoFailure>,
         context: &mut FetchContext<'_, P>,
     ) {
+        self.reads_done += 1;
         let judge = context.groups.get(group_id).map(|group| group.judge());
         let (readers, done) = self.source.chunks.on_read(group_id, read, result, judge);
         let has_failed = done.is_err();
@@ -313,6 +323,7 @@ impl<P: Page> Fetches<P> {
         page: Option<P>,
         context: &mut FetchContext<'_, P>,
     ) -> Vec<BlockOf> {
+        self.reads_done += 1;
         let mut damaged = Vec::new();
         for (of, page) in self.source.blocks.on_read(read, page, context.outputs) {
             let has_failed = page.is_none();
