@@ -45,7 +45,11 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "kafka::bucket_fields",
             "kafka::frame",
             "limits",
-            "metadata",
+            "metadata::BucketConfig",
+            "metadata::Catalog",
+            "metadata::first_settings",
+            "metadata::layout",
+            "metadata::placement",
             "model",
             "packs",
             "replica::members",
@@ -73,7 +77,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // It must know the defaults of the settings that delete records.
     ("cli/apply/order", &["metadata", "model", "security"]),
     // It works on a bucket, without a cluster.
-    ("cli/bucket.rs", &["packs"]),
+    ("cli/bucket.rs", &["model::text", "packs"]),
     ("lib.rs", CORE),
     // All others are clients like any other.
     ("", &["kafka", "limits", "model", "security"]),

@@ -89,6 +89,8 @@ bucket:
   serviceAccount: ""
   # An owner or a backup in the bucket. Pods with empty volumes begin with it, so unset it once they run.
   restore: ""
+  # Restore even if the bucket lacks packs. Their records can't be read.
+  withoutMissingPacks: false
 
 backup:
   # A volume claim of yours, for backups outside of the bucket.

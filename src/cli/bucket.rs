@@ -7,13 +7,22 @@ use anyhow::{Error, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::cli::UsageError;
 use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
+use crate::cli::{UsageError, complain};
 use hutong_bucket::{Address, Bucket, Options};
+use hutong_core::packs::Name;
+use hutong_core::packs::adoption::{self, Objection};
+use hutong_core::packs::backups::{self, Choice};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::{adoption, collector};
+use hutong_core::packs::claims::Claims;
+use hutong_core::packs::collector;
+use hutong_node::backup::descent::BackupsIn;
 use hutong_node::backup::stored::Stored;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
+use hutong_protocol::model::text::printable;
+
+/// How many topics a message names.
+const TOPICS_NAMED_MAX: usize = 5;
 
 // How a bucket is reached.
 #[derive(Debug, Args)]
@@ -48,6 +57,15 @@ impl StoreArgs {
     pub fn open_place(&self, place: &Path) -> anyhow::Result<Option<Bucket>> {
         place.to_str().filter(|it| it.contains("://")).map(|it| self.open(it)).transpose()
     }
+}
+
+/// Opens the newest backup whose name begins like this, and warns of those that can't be read.
+pub(super) fn newest_backup(bucket: Bucket, beginning: &str) -> anyhow::Result<Stored> {
+    let Choice { name, passed_over } = backups::choose(&mut ClaimsIn(&bucket), beginning)?;
+    for unreadable in passed_over {
+        complain(&format!("{}. Its date is earlier than that of {}", unreadable.why, name.text));
+    }
+    Stored::open_in(bucket, name)
 }
 
 #[derive(Debug, Args)]
@@ -108,7 +126,7 @@ struct AdoptArgs {
     /// Only say what would be deleted
     #[arg(long)]
     dry_run: bool,
-    /// Go on even if the cluster lacks that owner's records, which are then deleted for good
+    /// Go on even if the cluster may lack that owner's records, which are then deleted for good
     #[arg(long)]
     give_up_records: bool,
     #[command(flatten)]
@@ -137,21 +155,17 @@ fn age(name: &ClaimName) -> String {
 fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     let (names, needs) = collector::needs(&mut ClaimsIn(bucket))?;
     let (mut wanted, mut owners, mut rows) = (Vec::new(), Vec::new(), Vec::new());
-    let newest = |owner: u64, is_it: fn(&ClaimName) -> bool| {
-        names.iter().rfind(|it| it.owner == owner && is_it(it))
+    let last_claim = |owner: u64| {
+        let own = names.iter().filter(|name| name.owner == owner);
+        own.filter(|name| name.kind == ClaimKind::Cluster).max_by_key(|name| name.stored_at_ms)
     };
     for &owner in needs.keys() {
-        for name in newest(owner, |it| it.kind == ClaimKind::Cluster)
-            .into_iter()
-            .chain(newest(owner, ClaimName::is_backup))
-        {
-            let claim = Claim::read(bucket, name)?;
-            wanted.extend(
-                claim
-                    .packs()
-                    .map(|it| it.to_string())
-                    .chain(claim.parts().map(|it| it.name.clone())),
-            );
+        let claims = &mut ClaimsIn(bucket);
+        let backups = backups::rank(claims, &names, |name| name.owner == owner, |_, _| ())?;
+        for name in last_claim(owner).into_iter().chain(backups.readable.first().copied()) {
+            let held = claims.read(name)?.unwrap_or_default();
+            wanted.extend(held.packs().map(|pack| pack.to_string()));
+            wanted.extend(held.parts.into_keys());
         }
     }
     let objects = claims::objects(bucket)?;
@@ -163,8 +177,7 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
         let alone =
             held.clone().filter(|(name, _)| needs.values().filter(|it| it.has(name)).count() == 1);
         let (bytes, alone): (u64, u64) = (held.map(|it| it.1).sum(), alone.map(|it| it.1).sum());
-        let (last, owner) =
-            (newest(owner, |it| it.kind == ClaimKind::Cluster), format!("{owner:016x}"));
+        let (last, owner) = (last_claim(owner), format!("{owner:016x}"));
         owners.push(json!({
             "owner": owner, "claimed_at_ms": last.map(|it| it.made_at_ms),
             "bytes": bytes, "bytes_alone": alone,
@@ -173,11 +186,13 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     }
     let (backups, bytes) =
         (names.iter().filter(|it| it.is_backup()), objects.values().sum::<u64>());
+    let packs = objects.iter().filter(|(object, _)| Name::parse(object).is_some());
+    let pack_bytes: u64 = packs.map(|(_, bytes)| bytes).sum();
     let json = || {
         let backups =
             backups.clone().map(|it| json!({ "name": it.text, "made_at_ms": it.made_at_ms }));
         json!({
-            "objects": objects.len(), "bytes": bytes, "owners": owners,
+            "objects": objects.len(), "bytes": bytes, "pack_bytes": pack_bytes, "owners": owners,
             "backups": Vec::from_iter(backups), "missing": missing,
         })
     };
@@ -198,41 +213,95 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
 /// Says what an adoption deletes, and refuses one that may delete the last copy of records.
 fn check_successor(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let AdoptArgs { gone, by, .. } = *args;
-    let mut found = adoption::examine(&mut ClaimsIn(bucket), &claims::objects(bucket)?, gone, by)?;
+    let found =
+        adoption::examine(&mut BackupsIn::new(bucket), &claims::objects(bucket)?, gone, by)?;
     print(&format!(
         "with this adoption, {} of {gone:016x} and {} in {} are deleted\n",
         plural(found.backups, "automatic backup"),
         human_bytes(found.bytes),
         plural(found.objects, "object")
     ))?;
+    let Some(objection) = found.objection else { return Ok(()) };
+    let why = in_words(&objection, gone, by);
     if args.give_up_records {
-        return Ok(());
+        return print(&format!("records are given up, since {why}\n"));
     }
-    let newest = |owner: u64| Stored::open_in(bucket.clone(), &format!("{owner:016x}"));
-    let backups = match newest(gone).and_then(|old| Ok((old, newest(by)?))) {
-        Err(why) if found.backups > 0 => bail!(
-            "nothing was changed, since the newest backups of both owners can't be compared \
-             ({why:#}): if {by:016x} has none, make one with 'hutong cluster backup {bucket}'"
-        ),
-        backups => backups.ok(),
+    let cure = match objection {
+        Objection::Lacks { heir_has_backup: false, .. } => {
+            format!(
+                "if it is a restore of that backup, show so with 'hutong cluster backup {bucket}'"
+            )
+        }
+        Objection::LaterPacks(_) => format!("if {gone:016x} still has its disks, start it again"),
+        Objection::Doubt(_) => "mend that".into(),
+        Objection::Lacks { .. } | Objection::Stranger => {
+            format!("get them back with 'hutong cluster restore {bucket} DIR --backup {gone:016x}'")
+        }
     };
-    if let Some((old, new)) = backups.as_ref().filter(|_| found.backups > 0) {
-        found.is_behind |= !new.has_had_records_of(old)?;
-    }
-    match found.objection(|| backups.is_some_and(|(old, new)| old.is_related_to(&new))) {
-        Some(why) => bail!(
-            "nothing was changed, since {by:016x} {why} {gone:016x}: get its records back with \
-             'hutong cluster restore {bucket} DIR --backup {gone:016x}', or delete them for good \
-             with --give-up-records"
+    bail!(
+        "nothing was changed, since {why}: {cure}, or delete them for good with --give-up-records"
+    )
+}
+
+fn in_words(objection: &Objection, gone: u64, by: u64) -> String {
+    match objection {
+        Objection::Lacks { offsets, heir_has_backup } => {
+            let mut topics = Vec::from_iter(
+                offsets
+                    .iter()
+                    .take(TOPICS_NAMED_MAX)
+                    .map(|(topic, count)| format!("up to {count} in topic {}", printable(topic))),
+            );
+            let is_cut = offsets.len() > TOPICS_NAMED_MAX;
+            topics.extend(is_cut.then(|| format!("{} topics in all", offsets.len())));
+            let evidence = match heir_has_backup {
+                true => "as far as its own backups show",
+                false => "for all that is known without a backup of its own",
+            };
+            format!(
+                "{by:016x} lacks records of the newest backup of {gone:016x} ({}), {evidence}",
+                topics.join(", ")
+            )
+        }
+        Objection::LaterPacks(count) => format!(
+            "{gone:016x} has records in {} that {by:016x} may never have had",
+            plural(*count, "pack")
         ),
-        None => Ok(()),
+        Objection::Stranger => format!(
+            "no pack and no backup shows that {by:016x} has had the users and settings of \
+             {gone:016x}"
+        ),
+        Objection::Doubt(why) => {
+            format!("the records of {gone:016x} can't be compared with those of {by:016x} ({why})")
+        }
+    }
+}
+
+/// Refuses to delete the packs of a cluster with the same owner, which may be the original.
+fn check_copy(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
+    let count = adoption::packs_of_copy(&mut ClaimsIn(bucket), &claims::objects(bucket)?, args.by)?;
+    let why = format!(
+        "two clusters have the owner {:016x}, and the one that has written last lacks up to {} of \
+         the other",
+        args.by,
+        plural(count, "pack")
+    );
+    match count {
+        0 => Ok(()),
+        _ if args.give_up_records => print(&format!("records are given up, since {why}\n")),
+        _ => bail!(
+            "nothing was changed, since {why}: let only the cluster run that is to stay, and \
+             delete the other's records for good with --give-up-records"
+        ),
     }
 }
 
 fn adopt(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let AdoptArgs { gone, by, .. } = *args;
     // A cluster adopts itself in a new bucket, or after a copy of it has shared its owner.
-    if gone != by {
+    if gone == by {
+        check_copy(bucket, args)?;
+    } else {
         check_successor(bucket, args)?;
     }
     if args.dry_run {

@@ -207,6 +207,8 @@ fn a_copy_of_the_data_directory_deletes_no_pack_of_its_original() {
 
         data=copy serve --bucket "$store"
         await says "a copy of this cluster's data directories" cluster status
+        $(grep -o "hutong bucket adopt [^']*" said) 2>refusal && exit 1
+        grep -q 'lacks up to .* pack' refusal
         hutong produce events <sent
         await compgen -G 'bucket/claims/*-split-*'
         hutong cluster restore "$store" restored 2>refusal || true
@@ -216,7 +218,8 @@ fn a_copy_of_the_data_directory_deletes_no_pack_of_its_original() {
         serve --bucket "$store"
         await says "a copy of this cluster's data directories" cluster status
         hutong consume events --until-end | cmp - sent
-        $(grep -o "hutong bucket adopt [^']*" said)
+        $(grep -o "hutong bucket adopt [^']*" said) 2>refusal && exit 1
+        $(grep -o "hutong bucket adopt [^']*" said) $(grep -o -- '--give-up-records' refusal)
         is_alone() { [[ -z $(compgen -G 'bucket/claims/*-split-*') ]]; }
         await is_alone
         await has_metric 'bucket_problems.* 0$'
@@ -319,6 +322,140 @@ fn an_empty_cluster_adopts_no_records_and_the_advised_restore_has_them_all() {
         hutong "${adopt[@]}" $(others)
         await test ! -e bucket/$owner
         hutong consume events --until-end | cmp - <(seq 1000)
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn an_adoption_needs_the_proof_that_the_heir_has_had_all_records() {
+    let script = r#"
+        start() {
+            : >log
+            data=$1 serve --bucket "$store"
+            await grep 'ready for the owner' log
+            owner=$(grep -oP -m 1 'ready for the owner \K\w+' log)
+        }
+        finish() { hutong cluster backup "$store"; stop; }
+        # The cluster's own backups are those that an adoption deletes.
+        fall_silent() {
+            for own in bucket/claims/$1-*-backup-*; do mv $own ${own/-backup-/-automatic-}; done
+            touch --date '2 days ago' bucket/claims/$1-*
+        }
+        is_refused() {
+            hutong bucket adopt "$store" $1 --by $owner 2>refusal && exit 1
+            grep -q "$2" refusal
+        }
+        start data
+        original=$owner
+        hutong cluster config set hutong.backup.enable=false
+        seq 10 | hutong produce events
+        hutong cluster backup "$store"
+        for twin in deletes trims first second; do hutong cluster restore "$store" $twin; done
+        seq 11 1000 | hutong produce events
+        finish
+        fall_silent $original
+
+        start deletes
+        deletes=$owner
+        hutong topic delete events
+        finish
+        is_refused $original 'up to 990 in topic events'
+        start trims
+        seq 2000 | hutong produce events
+        hutong topic trim events --before 2000 --execute
+        finish
+        is_refused $original 'up to 990 in topic events'
+
+        # Two restores of one backup write in the same term.
+        start first
+        first=$owner
+        seq 990 | hutong produce events
+        finish
+        fall_silent $first
+        start second
+        seq 1001 1990 | hutong produce events
+        finish
+        is_refused $first 'up to 990 in topic events'
+        says 'given up, .*up to 990' bucket adopt "$store" $first --by $owner \
+            --give-up-records --dry-run
+        [[ $(ls bucket/claims) != *adoption* ]]
+
+        # A successor may delete what it has had, and a twin that has added nothing may go.
+        hutong cluster restore "$store" successor --backup $original
+        start successor
+        is_refused $original 'without a backup of its own'
+        $(grep -o "hutong cluster backup [^']*" refusal)
+        hutong consume events --until-end | cmp - <(seq 1000)
+        hutong topic delete events
+        finish
+        hutong bucket adopt "$store" $original --by $owner
+        fall_silent $deletes
+        hutong bucket adopt "$store" $deletes --by $owner
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn a_damaged_claim_stops_no_restore_of_a_later_backup_and_is_never_passed_over_in_silence() {
+    let script = r#"
+        serve
+        for last in 10 20 30; do
+            seq $((last - 9)) $last | hutong produce events
+            hutong cluster backup "$store"
+        done
+        claims=(bucket/claims/*-backup-*)
+        rot() { cp -p $1 intact; printf rot | dd of=$1 bs=1 seek=20 conv=notrunc status=none; }
+        rot ${claims[0]}
+        hutong cluster verify "$store" 2>warning
+        grep -q "${claims[0]#bucket/} .* is damaged" warning
+        hutong cluster restore "$store" newest 2>warning
+        grep -q "${claims[0]#bucket/} .* is damaged" warning
+
+        cp -p intact ${claims[0]}
+        rot ${claims[2]}
+        hutong cluster verify "$store" && exit 1
+        hutong cluster restore "$store" older 2>refusal && exit 1
+        hutong cluster restore "$store" older $(grep -o -- '--backup .*' refusal)
+
+        # --keep leaves the damaged backup and all its parts, so it can be put back.
+        hutong cluster backup "$store" --keep 1 2>warning
+        grep -q "${claims[2]#bucket/} .* is damaged" warning
+        [[ ! -e ${claims[0]} && ! -e ${claims[1]} ]]
+        cp -p intact ${claims[2]}
+        hutong cluster verify "$store" --backup ${claims[2]##*/}
+        stop
+        data=newest serve
+        hutong consume events --until-end | cmp - <(seq 30)
+        stop
+        data=older serve
+        hutong consume events --until-end | cmp - <(seq 20)
+    "#;
+    run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
+}
+
+#[test]
+fn the_status_checks_the_backup_that_a_restore_takes_and_a_round_promises_only_what_it_has_read() {
+    let script = r#"
+        serve --bucket "$store"
+        hutong cluster config set hutong.backup.enable=false
+        await has_metric 'bucket_ready 1'
+        for _ in 1 2; do
+            seq 10 | hutong produce events
+            hutong cluster backup "$store"
+        done
+        claims=(bucket/claims/*-backup-*)
+        late=${claims[0]/-[0-9]*-backup-/-9999999999999-backup-}
+        mv ${claims[0]} $late
+        touch $late
+        mv bucket/*/files/${claims[1]##*-} away
+        hutong bucket status "$store" 2>verdict && exit 1
+        grep -q "files/${claims[1]##*-}/" verdict
+
+        rm $late
+        hutong cluster config set hutong.backup.{enable=true,interval.ms=500ms}
+        await grep "there is no such object; the new backup doesn't use it" log
+        grep 'is whole' log && exit 1
+        await hutong cluster verify "$store"
     "#;
     run(&format!("{FUNCTIONS}{script}"), &Scratch::new()).ok();
 }

@@ -89,7 +89,7 @@ spec:
         - name: restore
           {{- include "hutong.container" $ | nindent 10 }}
           {{- include "hutong.nodeVariables" $ | nindent 10 }}
-          args: [cluster, restore, {{ quote $bucket.url }}, hutong-data, --if-new, --backup={{ . }}, --node-id=$(NODE), --peers=$(PEERS)]
+          args: [cluster, restore, {{ quote $bucket.url }}, hutong-data, --if-new, --backup={{ . }}, --node-id=$(NODE), --peers=$(PEERS){{ if $bucket.withoutMissingPacks }}, --without-missing-packs{{ end }}]
           resources:
             {{- toYaml $.Values.resources | nindent 12 }}
           volumeMounts:

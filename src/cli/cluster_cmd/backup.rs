@@ -9,13 +9,14 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use super::change::Cluster;
 use super::found::{Found, Led};
 use crate::cli::backup::{LimitArgs, NEEDS_BUCKET};
-use crate::cli::bucket::StoreArgs;
+use crate::cli::bucket::{StoreArgs, newest_backup};
 use crate::cli::complain;
 use crate::cli::output::{human_age, human_bytes, plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::Connection;
 use hutong_node::backup::Committed;
 use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
+use hutong_node::backup::in_bucket::InBucket;
 use hutong_node::backup::restore::{self, HELD, Restored};
 use hutong_node::backup::stored::{Kind, Stored};
 use hutong_node::config::peers::{self, PeerList};
@@ -72,7 +73,7 @@ struct StoredArgs {
 impl StoredArgs {
     fn open(&self) -> anyhow::Result<Stored> {
         match (self.store.open_place(&self.backup)?, self.name.as_deref()) {
-            (Some(bucket), name) => Stored::open_in(bucket, name.unwrap_or_default()),
+            (Some(bucket), name) => newest_backup(bucket, name.unwrap_or_default()),
             (None, None) => Stored::open(&self.backup, !self.ignore_checksums_file),
             (None, Some(_)) => anyhow::bail!("--backup is for a bucket: name the directory itself"),
         }
@@ -124,9 +125,13 @@ pub struct RestoreArgs {
     /// new cluster is at level 4 or later then
     #[arg(long)]
     hold_retention: bool,
-    /// Do nothing, and end with 0, if DIR is a data directory already
+    /// Do nothing, and end with 0, if DIR is a data directory already. If the bucket lacks a pack,
+    /// DIR stays empty
     #[arg(long)]
     if_new: bool,
+    /// Restore, and end with 0, even if the bucket lacks packs. Their records can't be read
+    #[arg(long)]
+    without_missing_packs: bool,
 }
 
 impl Found {
@@ -169,7 +174,7 @@ impl Cluster<'_> {
             None => back_up(&order, &mut progress)?,
         };
         drop(shown);
-        made.damage.iter().for_each(|it| complain(&format!("{it}; the new backup is whole")));
+        made.damage.iter().for_each(|warning| complain(warning));
         let (name, read) = (made.name, human_bytes(made.read));
         print(&format!("{name} has {}\n{read} were read from the cluster\n", said(&made.contents)))
     }
@@ -196,6 +201,17 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let mut shown = Progress::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
     let (stored, holds_retention) = (args.stored.open()?, args.hold_retention);
+    let missing = stored.in_bucket.as_ref().map_or(Ok(Vec::new()), InBucket::missing_packs)?;
+    let lack = missing
+        .first()
+        .map(|first| format!("the bucket lacks {}, first {first}", plural(missing.len(), "pack")));
+    // A script that repeats the command would find a data directory, and hear of no failure.
+    if let Some(lack) = lack.as_ref().filter(|_| args.if_new && !args.without_missing_packs) {
+        anyhow::bail!(
+            "nothing was restored, since {lack}: put it back, or do without its records with \
+             --without-missing-packs"
+        );
+    }
     let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention };
     let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
@@ -218,12 +234,12 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
             "the age of records in the bucket wasn't checked: --hold-retention keeps them all\n",
         )?;
     }
-    let missing = stored.in_bucket.as_ref().map_or(Ok(Vec::new()), |it| it.missing_packs())?;
-    let Some(first) = missing.first() else { return Ok(()) };
-    anyhow::bail!(
-        "the node can start, but the bucket lacks {}, first {first}",
-        plural(missing.len(), "pack")
-    )
+    if let Some(lack) = lack {
+        let warning = format!("the node can start, but {lack}");
+        anyhow::ensure!(args.without_missing_packs, warning);
+        complain(&warning);
+    }
+    Ok(())
 }
 
 /// Says what has passed its retention, and what becomes of it.

@@ -2,69 +2,154 @@
 //!
 //! The journals of a cluster only grow, so the newest backup is the one whose entries reach
 //! furthest. An owner's own backups come after those of the owners that it has taken over.
+//!
+//! A claim that can't be read tells nothing of its journals. Only its date is left, so its backup
+//! is never passed over without a warning.
 
 use std::collections::BTreeMap;
 
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, since_adoption};
-use crate::packs::claims::{Claims, Halt, Holdings};
+use crate::packs::claims::{Claims, Halt, Holdings, LastEntries, Reading};
 use hutong_protocol::model::ids::CATALOG_GROUP;
+use hutong_protocol::model::position::{LogIndex, Term};
 
 /// How far a backup's journals reach. Group 0 decides first, since it adds and gives up the others.
-fn progress(held: &Holdings) -> (Option<(u64, u64)>, u128, u128) {
-    let all = held.last_entries.values();
-    let terms = all.clone().map(|(term, _)| u128::from(*term)).sum();
-    let entries = all.map(|(_, index)| u128::from(*index)).sum();
-    (held.last_entries.get(&CATALOG_GROUP).copied(), terms, entries)
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Progress {
+    catalog_term: Term,
+    catalog_index: LogIndex,
+    all_terms: u128,
+    all_entries: u128,
 }
 
-/// The backups among `all` that are wanted, the newest first.
+impl Progress {
+    pub fn of(last_entries: &LastEntries) -> Progress {
+        let of_catalog = last_entries.get(&CATALOG_GROUP).copied().unwrap_or_default();
+        Progress {
+            catalog_term: of_catalog.term,
+            catalog_index: of_catalog.index,
+            all_terms: last_entries.values().map(|entry| u128::from(entry.term.0)).sum(),
+            all_entries: last_entries.values().map(|entry| u128::from(entry.index.0)).sum(),
+        }
+    }
+}
+
+/// The part of a backup's rank that the names of claims decide.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Generation {
+    family_size: usize,
+    /// Backups from before an owner has adopted itself may be those of a copy of the cluster.
+    is_alone: bool,
+}
+
+/// A backup whose claim can't be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unreadable {
+    pub name: ClaimName,
+    pub why: String,
+}
+
+/// Some backups of a bucket.
+pub struct Ranking<'a> {
+    /// Those whose claims were read, the newest first.
+    pub readable: Vec<&'a ClaimName>,
+    pub unreadable: Vec<Unreadable>,
+    generations: BTreeMap<&'a str, Generation>,
+}
+
+impl Ranking<'_> {
+    /// Whether one of these backups is older than another, as far as their names and dates tell.
+    pub(super) fn seems_older(&self, name: &ClaimName, than: &ClaimName) -> bool {
+        let date = |name: &ClaimName| (self.generations[name.text.as_str()], name.time_ms());
+        date(name) < date(than)
+    }
+
+    /// An unreadable backup that may be newer than all others.
+    pub fn doubt(&self) -> Option<&Unreadable> {
+        self.unreadable.iter().rfind(|unreadable| {
+            self.readable.first().is_none_or(|newest| !self.seems_older(&unreadable.name, newest))
+        })
+    }
+}
+
+/// Ranks the backups among `all` that are wanted. `on_read` gets the contents of each claim.
 ///
 /// # Errors
-/// If one can't be read, since it may be the newest.
-pub fn newest_first<'a>(
+/// If the bucket is away.
+pub fn rank<'a>(
     bucket: &mut dyn Claims,
     all: &'a [ClaimName],
     is_wanted: impl Fn(&ClaimName) -> bool,
-) -> Result<Vec<&'a ClaimName>, Halt> {
-    let (mut found, mut owners) = (Vec::new(), BTreeMap::new());
+    mut on_read: impl FnMut(&ClaimName, Holdings),
+) -> Result<Ranking<'a>, Halt> {
+    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
+    let (mut owners, mut generations) = (BTreeMap::new(), BTreeMap::new());
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {
-        let Some(held) = bucket.read(name)? else { continue };
-        let (heritage, alone_since) = *owners.entry(name.owner).or_insert_with(|| {
-            let since = since_adoption(all, name.owner).map(|it| it.stored_at_ms).min();
+        let (family_size, alone_since) = *owners.entry(name.owner).or_insert_with(|| {
+            let since = since_adoption(all, name.owner).map(|claim| claim.stored_at_ms).min();
             (family(all, name.owner).len(), since.unwrap_or(i64::MAX))
         });
-        // Backups from before an owner has adopted itself may be those of a copy of the cluster.
-        found.push(((heritage, name.stored_at_ms >= alone_since, progress(&held)), name));
+        let generation = Generation { family_size, is_alone: name.stored_at_ms >= alone_since };
+        generations.insert(name.text.as_str(), generation);
+        match bucket.look_at(name)? {
+            Reading::Held(held) => {
+                found.push(((generation, Progress::of(&held.last_entries)), name));
+                on_read(name, held);
+            }
+            Reading::Unreadable(why) => unreadable.push(Unreadable { name: name.clone(), why }),
+            Reading::Gone => {}
+        }
     }
-    found.sort_by_key(|(rank, _)| *rank);
-    Ok(found.into_iter().rev().map(|(_, name)| name).collect())
+    found.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let readable = found.into_iter().rev().map(|(_, name)| name).collect();
+    Ok(Ranking { readable, unreadable, generations })
+}
+
+/// The backup that a restore takes.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Choice {
+    pub name: ClaimName,
+    /// The backups that only their dates show to be older.
+    pub passed_over: Vec<Unreadable>,
 }
 
 /// The newest backup whose name begins like this.
 ///
 /// # Errors
-/// If there is none, or those that there are belong to different clusters.
-pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<ClaimName, Halt> {
+/// If there is none, the newest can't be read, or they belong to different clusters.
+pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
     let all = bucket.list()?;
-    let found = newest_first(bucket, &all, |name| name.text.starts_with(beginning))?;
-    let Some((newest, older)) = found.split_first() else {
+    let found = rank(bucket, &all, |name| name.text.starts_with(beginning), |_, _| ())?;
+    let Some((&newest, older)) = found.readable.split_first() else {
         let such = if beginning.is_empty() { "" } else { " such" };
-        return Err(Halt(format!("{bucket} has no{such} backup: see 'hutong bucket status'")));
+        return Err(Halt(found.doubt().map_or_else(
+            || format!("{bucket} has no{such} backup: see 'hutong bucket status'"),
+            |unreadable| unreadable.why.clone(),
+        )));
     };
+    let unreadable = found.unreadable.iter().map(|unreadable| &unreadable.name);
+    let others = Vec::from_iter(older.iter().copied().chain(unreadable));
     let family = family(&all, newest.owner);
-    if older.iter().any(|name| !family.contains(&name.owner)) {
+    if others.iter().any(|name| !family.contains(&name.owner)) {
         return Err(Halt(format!(
             "{bucket} has the backups of several owners: name one with --backup, as 'hutong bucket \
              status' shows them"
         )));
     }
-    if !older.is_empty() && since_adoption(&all, newest.owner).any(|it| it.kind == ClaimKind::Split)
-    {
+    let is_split = since_adoption(&all, newest.owner).any(|name| name.kind == ClaimKind::Split);
+    if !others.is_empty() && is_split {
         return Err(Halt(format!(
             "two clusters have made backups as the owner {:016x}, since one is a copy of the \
              other's data directories: give the whole name of one with --backup",
             newest.owner
         )));
     }
-    Ok((*newest).clone())
+    if let Some(Unreadable { why, .. }) = found.doubt() {
+        return Err(Halt(format!(
+            "the newest backup can't be read ({why}): to do without its last records, take the \
+             one before it with --backup {}",
+            newest.text
+        )));
+    }
+    Ok(Choice { name: newest.clone(), passed_over: found.unreadable })
 }

@@ -10,9 +10,13 @@ use std::fmt;
 use crate::packs::claim_names::{ClaimKind, ClaimName};
 use crate::packs::name::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Chain;
 
 /// The packs, indexes and parts in a bucket, with their sizes.
 pub type Objects = BTreeMap<String, u64>;
+
+/// The last entry of a backup in each group.
+pub type LastEntries = BTreeMap<RaftGroupId, Chain>;
 
 /// Why work on a bucket has stopped, as a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,14 +29,33 @@ pub trait Claims: fmt::Display {
     /// The claims of all owners, oldest first.
     fn list(&mut self) -> Result<Vec<ClaimName>, Halt>;
 
-    /// `None` if the claim has gone since it was listed.
-    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt>;
+    /// Reads a claim. It only fails if the bucket is away.
+    fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt>;
+
+    /// The same, but it also fails for an unreadable claim. `None` if the claim has gone.
+    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt> {
+        match self.look_at(name)? {
+            Reading::Held(held) => Ok(Some(held)),
+            Reading::Gone => Ok(None),
+            Reading::Unreadable(why) => Err(Halt(why)),
+        }
+    }
 
     /// Writes a claim of the kind `Split`.
     fn note_split(&mut self, owner: u64) -> Result<(), Halt>;
 
     /// Deletes a claim, or any other object.
     fn delete(&mut self, object: &str) -> Result<(), Halt>;
+}
+
+/// The state of a claim that was listed.
+#[derive(Debug)]
+pub enum Reading {
+    Held(Holdings),
+    /// It was deleted since.
+    Gone,
+    /// It is damaged, of a later release, or closed to this user. It holds a sentence.
+    Unreadable(String),
 }
 
 /// The contents of a claim, as far as they decide anything.
@@ -43,8 +66,7 @@ pub struct Holdings {
     pub next: Option<BTreeMap<RaftGroupId, u32>>,
     /// The parts of a backup's files.
     pub parts: Objects,
-    /// The term and the index of a backup's last entry in each group.
-    pub last_entries: BTreeMap<RaftGroupId, (u64, u64)>,
+    pub last_entries: LastEntries,
 }
 
 impl Holdings {
@@ -79,7 +101,7 @@ impl Holdings {
         self.next.iter().flatten().any(|(group, next)| *next > other.next_of(*group))
     }
 
-    pub(super) fn next_of(&self, group: RaftGroupId) -> u32 {
+    fn next_of(&self, group: RaftGroupId) -> u32 {
         self.next.as_ref().and_then(|next| next.get(&group)).copied().unwrap_or(0)
     }
 }

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::packs::Name;
+use crate::packs::backups::{self, Ranking};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
-use crate::packs::{Name, backups};
 
 /// How often the claims are listed, until they are twice the same.
 const LISTINGS_MAX: usize = 10;
@@ -28,25 +29,43 @@ pub fn owner_of(object: &str) -> Option<u64> {
     }
 }
 
-/// Reads the claims of all owners. Returns their names, and what each owner needs.
-pub fn needs(bucket: &mut dyn Claims) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>), Halt> {
-    let (mut read, mut needs) = (BTreeSet::new(), BTreeMap::<u64, Needs>::new());
-    let mut names = bucket.list()?;
-    for _ in 0..LISTINGS_MAX {
-        for name in &names {
-            if !read.contains(&name.text)
-                && let Some(held) = bucket.read(name)?
-            {
-                needs.entry(name.owner).or_default().add(name, held);
-                read.insert(name.text.clone());
+/// The claims that were read so far, and what each owner needs because of them.
+#[derive(Default)]
+struct Tally {
+    read: BTreeSet<String>,
+    needs: BTreeMap<u64, Needs>,
+}
+
+impl Tally {
+    fn add(&mut self, name: &ClaimName, held: Holdings) {
+        self.needs.entry(name.owner).or_default().add(name, held);
+        self.read.insert(name.text.clone());
+    }
+
+    /// Reads all other claims, and returns the names of all.
+    fn complete(&mut self, bucket: &mut dyn Claims) -> Result<Vec<ClaimName>, Halt> {
+        let mut names = bucket.list()?;
+        for _ in 0..LISTINGS_MAX {
+            for name in &names {
+                if !self.read.contains(&name.text)
+                    && let Some(held) = bucket.read(name)?
+                {
+                    self.add(name, held);
+                }
+            }
+            let before = std::mem::replace(&mut names, bucket.list()?);
+            if before == names && names.iter().all(|name| self.read.contains(&name.text)) {
+                return Ok(names);
             }
         }
-        let before = std::mem::replace(&mut names, bucket.list()?);
-        if before == names && names.iter().all(|name| read.contains(&name.text)) {
-            return Ok((names, needs));
-        }
+        Err(Halt(format!("the claims in {bucket} keep changing: try again")))
     }
-    Err(Halt(format!("the claims in {bucket} keep changing: try again")))
+}
+
+/// Reads the claims of all owners. Returns their names, and what each owner needs.
+pub fn needs(bucket: &mut dyn Claims) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>), Halt> {
+    let mut tally = Tally::default();
+    Ok((tally.complete(bucket)?, tally.needs))
 }
 
 /// Fails unless the owner's other claims can be of the cluster that has just written `own`.
@@ -86,65 +105,24 @@ pub fn check_alone(
     )))
 }
 
-/// Removes the claims of an owner that are older than its `newest` by the grace time. `objects`
-/// were just listed.
+/// Removes the claims that are older than `own` by the grace time, and then the garbage. It keeps
+/// to the owner of `own` and those that it has taken over. `own` is a claim that was just written,
+/// and `objects` were just listed.
 ///
 /// Packs can't be read without a backup. So the newest whole automatic backup stays, unless
 /// `backs_up` is off and the cluster has no pack.
-pub fn expire(
+///
+/// # Errors
+/// If a claim that stays can't be read. Only expired claims are deleted then.
+pub fn collect(
     bucket: &mut dyn Claims,
-    newest: &ClaimName,
+    own: &ClaimName,
     objects: &Objects,
     grace_ms: i64,
     backs_up: bool,
 ) -> Result<(), Halt> {
-    let mut all = bucket.list()?;
-    let family = family(&all, newest.owner);
-    all.retain(|name| family.contains(&name.owner));
-    let Some(newest) = all.iter().find(|name| name.text == newest.text) else { return Ok(()) };
-    let keeps_last = backs_up || bucket.read(newest)?.is_none_or(|held| !held.spans.is_empty());
-    let last = if keeps_last { last_backups(bucket, &all, objects)? } else { Vec::new() };
-    for name in all.iter().filter(|name| !last.contains(name)) {
-        let kept_ms = match name.kind {
-            ClaimKind::Cluster | ClaimKind::Attempt | ClaimKind::Automatic | ClaimKind::Split => {
-                grace_ms
-            }
-            ClaimKind::Begun => grace_ms.max(BEGUN_MS_MIN),
-            ClaimKind::Backup | ClaimKind::Adoption | ClaimKind::Unknown => continue,
-        };
-        if newest.stored_at_ms - name.stored_at_ms > kept_ms {
-            bucket.delete(&name.object())?;
-        }
-    }
-    Ok(())
-}
-
-/// The newest automatic backup, the newest with all its parts, and the newest with its packs, too.
-fn last_backups<'a>(
-    bucket: &mut dyn Claims,
-    all: &'a [ClaimName],
-    objects: &Objects,
-) -> Result<Vec<&'a ClaimName>, Halt> {
-    let (mut last, mut best) = (Vec::new(), None);
-    for name in backups::newest_first(bucket, all, |name| name.kind == ClaimKind::Automatic)? {
-        let Some(held) = bucket.read(name)? else { continue };
-        let has_parts = held.has_parts(objects);
-        let is_whole = has_parts && held.missing_packs(objects).next().is_none();
-        if best < Some((has_parts, is_whole)) {
-            best = Some((has_parts, is_whole));
-            last.push(name);
-        }
-        if is_whole {
-            break;
-        }
-    }
-    Ok(last)
-}
-
-/// Deletes the garbage among objects that were just listed, in the folders of the owner of `own`
-/// and of those that it has taken over. `own` is a claim that was just written.
-pub fn collect(bucket: &mut dyn Claims, own: &ClaimName, objects: &Objects) -> Result<(), Halt> {
-    let (names, needs) = needs(bucket)?;
+    let mut tally = expire(bucket, own, objects, grace_ms, backs_up)?;
+    let names = tally.complete(bucket)?;
     // A listing that lacks this claim may lack others.
     if names.iter().all(|name| name.text != own.text) {
         return Err(Halt(format!(
@@ -153,10 +131,76 @@ pub fn collect(bucket: &mut dyn Claims, own: &ClaimName, objects: &Objects) -> R
         )));
     }
     let family = family(&names, own.owner);
-    let ours =
-        objects.keys().filter(|it| owner_of(it).is_some_and(|owner| family.contains(&owner)));
-    ours.filter(|it| !needs.values().any(|needs| needs.has(it)))
-        .try_for_each(|it| bucket.delete(it))
+    let is_garbage = |object: &&String| {
+        owner_of(object).is_some_and(|owner| family.contains(&owner))
+            && !tally.needs.values().any(|needs| needs.has(object))
+    };
+    objects.keys().filter(is_garbage).try_for_each(|object| bucket.delete(object))
+}
+
+/// Removes the old claims. Returns those that it has read and that stay, so that they needn't be
+/// read again.
+fn expire(
+    bucket: &mut dyn Claims,
+    newest: &ClaimName,
+    objects: &Objects,
+    grace_ms: i64,
+    backs_up: bool,
+) -> Result<Tally, Halt> {
+    let (mut all, mut tally) = (bucket.list()?, Tally::default());
+    let family = family(&all, newest.owner);
+    all.retain(|name| family.contains(&name.owner));
+    let Some(newest) = all.iter().find(|name| name.text == newest.text) else { return Ok(tally) };
+    let is_old = |name: &ClaimName| {
+        let kept_ms = match name.kind {
+            ClaimKind::Cluster | ClaimKind::Attempt | ClaimKind::Automatic | ClaimKind::Split => {
+                grace_ms
+            }
+            ClaimKind::Begun => grace_ms.max(BEGUN_MS_MIN),
+            ClaimKind::Backup | ClaimKind::Adoption | ClaimKind::Unknown => return false,
+        };
+        newest.stored_at_ms - name.stored_at_ms > kept_ms
+    };
+    let mut last = Vec::new();
+    if backs_up || bucket.read(newest)?.is_none_or(|held| !held.spans.is_empty()) {
+        let is_automatic = |name: &ClaimName| name.kind == ClaimKind::Automatic;
+        let ranking = backups::rank(bucket, &all, is_automatic, |name, held| {
+            if !is_old(name) {
+                tally.add(name, held);
+            }
+        })?;
+        last = last_backups(bucket, &ranking, objects)?;
+    }
+    let mut expired = all.iter().filter(|name| is_old(name) && !last.contains(name));
+    expired.try_for_each(|name| bucket.delete(&name.object())).map(|()| tally)
+}
+
+/// The newest backup, the newest with all its parts, and the newest with its packs, too. An
+/// unreadable one may be any of these, unless a whole one has a later date.
+fn last_backups(
+    bucket: &mut dyn Claims,
+    ranking: &Ranking<'_>,
+    objects: &Objects,
+) -> Result<Vec<ClaimName>, Halt> {
+    let (mut last, mut best, mut whole) = (Vec::new(), None, None);
+    for &name in &ranking.readable {
+        let Some(held) = bucket.read(name)? else { continue };
+        let has_parts = held.has_parts(objects);
+        let is_whole = has_parts && held.missing_packs(objects).next().is_none();
+        if best < Some((has_parts, is_whole)) {
+            best = Some((has_parts, is_whole));
+            last.push(name.clone());
+        }
+        if is_whole {
+            whole = Some(name);
+            break;
+        }
+    }
+    let unreadable = ranking.unreadable.iter().map(|unreadable| unreadable.name.clone());
+    last.extend(
+        unreadable.filter(|name| whole.is_none_or(|whole| !ranking.seems_older(name, whole))),
+    );
+    Ok(last)
 }
 
 #[cfg(test)]

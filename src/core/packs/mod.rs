@@ -12,7 +12,7 @@
 //! - `claim_names`: the kinds of claims, and what their names tell of owners
 //! - `collector`: deletes old claims, and the objects that no claim holds
 //! - `backups`: which backup is the newest
-//! - `adoption`: what it costs if one owner takes another over
+//! - `adoption`: what it costs if one owner takes another over, and whether records may be lost
 
 pub mod adoption;
 pub mod backups;

@@ -1,4 +1,4 @@
-//! A backup in a bucket: finds it, checks its objects, and downloads its files.
+//! A backup in a bucket: checks its objects, and downloads its files.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -11,12 +11,12 @@ use super::live_source::Pace;
 use super::parts::sha256;
 use super::scratch::Scratch;
 use super::target::Target;
-use crate::bucket::claims::{self, Claim, ClaimsIn, Part};
+use crate::bucket::claims::{self, Claim, Part};
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::dense::Directory;
+use hutong_core::packs::Name;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::record::decode_index;
-use hutong_core::packs::{Name, backups};
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 use hutong_protocol::model::text::printable;
 
@@ -59,9 +59,7 @@ pub(crate) fn is_damage(error: &anyhow::Error) -> bool {
 }
 
 impl InBucket {
-    /// Finds the newest backup whose name begins like this.
-    pub(super) fn find(bucket: Bucket, wanted: &str) -> Result<InBucket> {
-        let name = backups::choose(&mut ClaimsIn(&bucket), wanted)?;
+    pub(super) fn open(bucket: Bucket, name: ClaimName) -> Result<InBucket> {
         let folder = Scratch::new()?;
         Ok(InBucket {
             claim: Claim::read(&bucket, &name)?,
@@ -82,13 +80,13 @@ impl InBucket {
 
     /// The packs and indexes that the bucket lacks.
     pub fn missing_packs(&self) -> Result<Vec<Name>> {
-        Ok(self.claim.missing_packs(&claims::objects(&self.bucket)?).collect())
+        Ok(self.claim.holdings().missing_packs(&claims::objects(&self.bucket)?).collect())
     }
 
     /// Reads all objects.
     pub(super) fn verify(&self, pace: &mut Pace<'_>) -> Result<()> {
         self.claim.parts().try_for_each(|part| self.read_part(part, pace).map(drop))?;
-        self.claim.packs().try_for_each(|name| {
+        self.claim.holdings().packs().try_for_each(|name| {
             read_pack(&self.bucket, name).map(|it| pace.count(it.len() as u64))
         })
     }

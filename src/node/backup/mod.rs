@@ -18,7 +18,7 @@
 //! `cluster/` copies all groups of a cluster over the network, with the same parts. `stored` is a
 //! complete backup of either kind, `checksums` lists its files, and `verify` and `restore` read it.
 //! `parts` uploads the files of a backup to a bucket, and `in_bucket` reads them there. Both use a
-//! `scratch` folder.
+//! `scratch` folder. `descent` looks into them for an adoption.
 
 mod checksums;
 pub mod cluster;
@@ -26,8 +26,9 @@ mod dense_copy;
 mod dense_file;
 #[cfg(test)]
 mod dense_tests;
+pub mod descent;
 pub mod first_start;
-pub(crate) mod in_bucket;
+pub mod in_bucket;
 mod journal_copy;
 mod live_source;
 mod parts;

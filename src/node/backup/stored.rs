@@ -12,10 +12,10 @@ use super::in_bucket::InBucket;
 use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
+use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
-use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
@@ -66,12 +66,12 @@ impl Stored {
         }
     }
 
-    /// Opens the newest backup in a bucket whose name begins like this.
+    /// Opens a backup in a bucket.
     ///
     /// # Errors
     /// A sentence.
-    pub fn open_in(bucket: hutong_bucket::Bucket, wanted: &str) -> Result<Stored> {
-        let found = InBucket::find(bucket, wanted)?;
+    pub fn open_in(bucket: hutong_bucket::Bucket, name: ClaimName) -> Result<Stored> {
+        let found = InBucket::open(bucket, name)?;
         let (scratch, dir) = (&found.scratch, found.scratch.path().to_path_buf());
         found.download(
             scratch,
@@ -90,41 +90,6 @@ impl Stored {
         self.groups()?
             .into_iter()
             .try_fold(false, |has, group| Ok(has || self.checkpoint(group)?.has_packs()))
-    }
-
-    /// Whether two backups are of clusters with the same past.
-    pub fn is_related_to(&self, other: &Stored) -> bool {
-        other.try_checkpoint(CATALOG_GROUP).is_ok_and(|first| self.has_a_topic_of(&first))
-    }
-
-    /// Whether its cluster has all records of a related backup, or has deleted them itself. After
-    /// a restore it writes in a new term, so its own records don't pass for the other's.
-    ///
-    /// # Errors
-    /// A sentence: a checkpoint is damaged.
-    pub fn has_had_records_of(&self, other: &Stored) -> Result<bool> {
-        let catalogs =
-            self.checkpoint(CATALOG_GROUP)?.catalog.zip(other.checkpoint(CATALOG_GROUP)?.catalog);
-        let Some((own_catalog, other_catalog)) = catalogs else { return Ok(false) };
-        for group in other.groups()? {
-            let own = self.try_checkpoint(group).ok();
-            for theirs in other.checkpoint(group)?.partitions.iter() {
-                let (key, end) = (theirs.key, theirs.log_end());
-                let Some((topic, _)) = other_catalog.partition(key) else { continue };
-                let is_same = own_catalog.partition(key).is_some_and(|(it, _)| it.id == topic.id);
-                let ours =
-                    own.as_ref().and_then(|own| own.partitions.by_key(key)).filter(|_| is_same);
-                let last = Offset(end.0 - 1);
-                let has_last = ours.is_some_and(|ours| {
-                    last < ours.log_start()
-                        || last < ours.log_end() && ours.epoch_at(last) == theirs.epoch_at(last)
-                });
-                if theirs.log_start() < end && !has_last && !own_catalog.was_deleted(key) {
-                    return Ok(false);
-                }
-            }
-        }
-        Ok(true)
     }
 
     /// The id of a topic is random, so one in common proves a common past.

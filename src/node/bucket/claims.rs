@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use crate::data_dir::random;
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::checksum;
+use hutong_core::packs::Span;
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects, Reading};
 use hutong_core::packs::collector::owner_of;
-use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 /// The objects of a claim. A later release may add fields, and this one then deletes nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -104,36 +105,29 @@ impl Claim {
             .extend(spans.into_iter().map(|it| (group.0, it.owner, it.token, it.first, it.last)));
     }
 
-    fn spans(&self) -> impl Iterator<Item = (RaftGroupId, Span)> {
-        self.spans.iter().map(|&(group, owner, token, first, last)| {
-            (RaftGroupId(group), Span { owner, token, first, last })
-        })
-    }
-
     /// The part of it by which `core/packs` decides.
     pub fn holdings(&self) -> Holdings {
+        let spans = self.spans.iter().map(|&(group, owner, token, first, last)| {
+            (RaftGroupId(group), Span { owner, token, first, last })
+        });
         let groups = self.contents.iter().filter_map(|contents| contents["groups"].as_object());
         let last_entries = groups.flatten().filter_map(|(group, held)| {
-            let last = held["last"]["term"].as_u64().zip(held["last"]["index"].as_u64());
-            Some((RaftGroupId(group.parse().ok()?), last?))
+            let field = |name: &str| held["last"][name].as_u64();
+            let last = Chain {
+                index: LogIndex(field("index")?),
+                term: Term(field("term")?),
+                crc: field("crc")?.try_into().ok()?,
+                end: Position(field("end")?),
+            };
+            Some((RaftGroupId(group.parse().ok()?), last))
         });
         let by_group = |(group, next): (&u32, &u32)| (RaftGroupId(*group), *next);
         Holdings {
-            spans: self.spans().collect(),
+            spans: spans.collect(),
             next: self.next.as_ref().map(|next| next.iter().map(by_group).collect()),
             parts: self.parts().map(|part| (part.name.clone(), part.bytes)).collect(),
             last_entries: last_entries.collect(),
         }
-    }
-
-    /// Its packs and indexes.
-    pub fn packs(&self) -> impl Iterator<Item = Name> {
-        self.spans().flat_map(|(group, span)| span.names(group))
-    }
-
-    /// Those that a bucket lacks.
-    pub fn missing_packs<'a>(&'a self, objects: &'a Objects) -> impl Iterator<Item = Name> + 'a {
-        self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
     /// The parts of its files.
@@ -142,7 +136,7 @@ impl Claim {
     }
 }
 
-fn halt(error: impl fmt::Display) -> Halt {
+pub(crate) fn halt(error: impl fmt::Display) -> Halt {
     Halt(format!("{error:#}"))
 }
 
@@ -151,11 +145,14 @@ impl Claims for ClaimsIn<'_> {
         list(self.0).map_err(halt)
     }
 
-    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt> {
-        match Claim::read(self.0, name) {
-            Err(error) if matches!(error.downcast_ref(), Some(Failure::Missing(_))) => Ok(None),
-            read => read.map(|claim| Some(claim.holdings())).map_err(halt),
-        }
+    fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
+        Claim::read(self.0, name).map(|claim| Reading::Held(claim.holdings())).or_else(|error| {
+            match error.downcast_ref() {
+                Some(Failure::Missing(_)) => Ok(Reading::Gone),
+                Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
+                Some(Failure::Refused(_)) | None => Ok(Reading::Unreadable(format!("{error:#}"))),
+            }
+        })
     }
 
     fn note_split(&mut self, owner: u64) -> Result<(), Halt> {

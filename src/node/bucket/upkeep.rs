@@ -228,10 +228,11 @@ impl Upkeep {
     fn propose_owner(&self, has_claimed: &mut bool) -> Result<()> {
         if !*has_claimed {
             let (bucket, (_, claim)) = (&self.link.bucket, self.survey()?.claim()?);
-            if claim.packs().next().is_some() {
+            let held = claim.holdings();
+            if !held.spans.is_empty() {
                 let objects = claims::objects(bucket)?;
                 ensure!(
-                    claim.missing_packs(&objects).count() < claim.packs().count(),
+                    held.missing_packs(&objects).count() < held.packs().count(),
                     "{bucket} has none of this cluster's packs: correct --bucket"
                 );
             }
@@ -259,18 +260,18 @@ impl Upkeep {
         };
         let made = config.backs_up.then(|| objects::make(&order, &|| self.survey(), &mut |_| ()));
         for damage in made.iter().flatten().flat_map(|(_, made)| &made.damage) {
-            tracing::warn!("{damage}; the new backup is whole");
+            tracing::warn!("{damage}");
         }
         let collect = || {
-            let objects = claims::objects(bucket)?;
+            let (objects, held) = (claims::objects(bucket)?, claim.holdings());
             // The leaders report these, and upload them again if they can.
-            for Name { group, number, .. } in claim.missing_packs(&objects) {
+            for Name { group, number, .. } in held.missing_packs(&objects) {
                 found.leader(group)?.0.visit(&Visit::Lost { group, number })?;
             }
             let claims = &mut ClaimsIn(bucket);
-            collector::check_alone(claims, owner, &claim.holdings(), &before)?;
-            collector::expire(claims, &name, &objects, config.grace_ms, config.backs_up)?;
-            anyhow::Ok(collector::collect(claims, &name, &objects)?)
+            collector::check_alone(claims, owner, &held, &before)?;
+            collector::collect(claims, &name, &objects, config.grace_ms, config.backs_up)?;
+            anyhow::Ok(())
         };
         match (made.transpose().context("no backup was made"), collect()) {
             (Err(backup), Err(collector)) => bail!("{backup:#}. Besides, {collector:#}"),

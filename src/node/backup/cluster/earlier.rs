@@ -5,10 +5,10 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 
 use super::place::{CONTENTS, GroupContents, backups_in};
+use super::shared::SharedFiles;
 use crate::backup::checksums::Checksums;
-use crate::backup::live_source::Pace;
 use crate::backup::restore::HOLDING;
-use crate::backup::stored::{Faults, Stored, check_faults, read_contents};
+use crate::backup::stored::{Faults, Stored, read_contents};
 use crate::backup::target::Final;
 use crate::backup::verify::name_of;
 use hutong_core::shard::boundary::files::GroupFile;
@@ -26,11 +26,11 @@ pub(super) struct Earlier {
 }
 
 impl Earlier {
-    /// Finds it, and reads all its files. `damage` gets a sentence about each damaged backup.
+    /// Finds it, and reads all its files. `shared` learns of each damaged backup.
     pub fn find(
         place: &Path,
         cluster_id: &str,
-        damage: &mut Vec<String>,
+        shared: &mut SharedFiles,
     ) -> Result<Option<Earlier>> {
         let all = backups_in(place)?;
         let ids = all.iter().filter_map(|dir| Some(read_contents(dir).ok()?.id)).collect();
@@ -39,7 +39,7 @@ impl Earlier {
                 Ok(stored) => Some(stored),
                 Err(error) if error.is::<Final>() => return Err(error),
                 Err(error) => {
-                    damage.push(format!("{error:#}"));
+                    shared.pass_over(&error);
                     // It may only have lost its list of files.
                     Stored::with(dir, Checksums::read(dir).ok().flatten()).ok()
                 }
@@ -53,10 +53,7 @@ impl Earlier {
                 printable(&contents.cluster_id),
                 printable(cluster_id)
             );
-            let of_group =
-                |id: &u32| stored.damage(RaftGroupId(*id), &mut Pace::new(None, &mut |_| ()));
-            let faults = contents.groups.keys().flat_map(|id| of_group(id).faults).collect();
-            damage.extend(check_faults(dir, &faults).err().map(|error| error.to_string()));
+            let faults = shared.check(&stored, None)?;
             return Ok(Some(Earlier { stored, faults, ids }));
         }
         Ok(None)

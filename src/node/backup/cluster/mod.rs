@@ -5,7 +5,7 @@
 //!
 //! - `shards`, `own`: ask the cluster, and the shards of this process
 //! - `objects`: a backup into a bucket
-//! - `shared_objects`: checks what it shares with earlier ones
+//! - `shared`: checks the files that a backup shares with the last one, in any place
 //! - `group`: copies one group
 //! - `place`: the directory with the backups
 //! - `earlier`: the last of them
@@ -16,7 +16,7 @@ pub mod objects;
 pub(crate) mod own;
 pub(super) mod place;
 pub(crate) mod shards;
-mod shared_objects;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -44,6 +44,7 @@ use hutong_protocol::model::release::FeatureLevel;
 pub use place::Contents;
 use place::{CONTENTS, GroupContents, Place};
 use shards::{Shard, Survey};
+use shared::SharedFiles;
 
 /// How often a backup goes on after a leader has changed, or a node was faster than the copy.
 const ROUNDS_MAX: u32 = 10;
@@ -84,7 +85,7 @@ pub struct Made {
     pub contents: Contents,
     /// How many bytes were read from the cluster.
     pub read: u64,
-    /// A sentence about each earlier backup that was found damaged.
+    /// Warnings about the damage that was found in earlier backups.
     pub damage: Vec<String>,
 }
 
@@ -107,11 +108,11 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let hello = found.leader(CATALOG_GROUP)?.0.hello().clone();
     let may_pack = hello.levels.marked >= FeatureLevel::BUCKETS;
     ensure!(
-        !may_pack || !found.claim().is_ok_and(|(_, it)| it.packs().next().is_some()),
+        !may_pack || !found.claim().is_ok_and(|(_, claim)| !claim.holdings().spans.is_empty()),
         HAS_PACKS
     );
-    let (place, mut damage) = (Place::open(order.place)?, Vec::new());
-    let earlier = Earlier::find(order.place, &hello.cluster_id, &mut damage)?;
+    let (place, mut shared) = (Place::open(order.place)?, SharedFiles::default());
+    let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
     let pace = Pace::new(order.limits.per_second, progress);
     let target = Target::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
@@ -130,7 +131,7 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     ensure!(!has_packs, HAS_PACKS);
     backup.keep(&contents)?;
     let name = place.finish(order.keep)?.display().to_string();
-    Ok(Made { name, contents, read: backup.pace.read(), damage })
+    Ok(Made { name, contents, read: backup.pace.read(), damage: shared.warnings() })
 }
 
 /// The node that a backup of this node's cluster stands for.

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::group::GroupCopy;
 use super::shards::{Shard, Survey};
-use super::shared_objects::SharedObjects;
+use super::shared::{PacksIn, PartsIn, SharedFiles};
 use super::{Backup, Contents, Made, PAUSE};
 use crate::backup::in_bucket::read_pack;
 use crate::backup::live_source::{Limits, Pace};
@@ -27,9 +27,10 @@ use crate::disk::budget::DiskBudget;
 use crate::metrics::NodeFacts;
 use hutong_bucket::Bucket;
 use hutong_core::metadata::BucketConfig;
+use hutong_core::packs::backups::{self, Unreadable};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName, family};
 use hutong_core::packs::claims::Objects;
-use hutong_core::packs::{backups, collector};
+use hutong_core::packs::collector;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::peers::visit::Visit;
@@ -123,32 +124,35 @@ pub fn back_up(
     let (folder, part_bytes, mut read) = (Scratch::new()?, MemorySizes::DEFAULT.packs.pack / 2, 0);
     let scratch = &folder.files();
     let order = Order { place, who: Who::Command(own), scratch, limits: asked.limits, part_bytes };
-    let (name, made) = make(&order, &|| asked.survey(), &mut |bytes| {
+    let (name, mut made) = make(&order, &|| asked.survey(), &mut |bytes| {
         read = bytes;
         progress(bytes);
     })?;
     let objects = claims::objects(place)?;
-    let claim = Claim::read(place, &name)?;
-    if let Some(lost) = claim.missing_packs(&objects).next() {
+    let held = Claim::read(place, &name)?.holdings();
+    if let Some(lost) = held.missing_packs(&objects).next() {
         anyhow::bail!("the backup {} is made, but {place} lacks its pack {lost}", name.text);
     }
     let all = claims::list(place)?;
-    if place.is_directory() && all.iter().any(ClaimName::is_home) {
-        let read = claim.packs().try_for_each(|pack| read_pack(place, pack).map(drop));
+    let is_home = all.iter().any(ClaimName::is_home);
+    if place.is_directory() && is_home {
+        let read = held.packs().try_for_each(|pack| read_pack(place, pack).map(drop));
         read.with_context(|| format!("the backup {} is made, but isn't whole", name.text))?;
     }
     let (family, claims) = (family(&all, name.owner), &mut ClaimsIn(place));
-    let older = backups::newest_first(claims, &all, |it| {
-        it.kind == ClaimKind::Backup && family.contains(&it.owner) && it.text != name.text
-    })?;
-    older
-        .iter()
-        .skip(asked.keep.saturating_sub(1))
-        .try_for_each(|it| place.delete(&it.object()))?;
+    let is_older = |other: &ClaimName| {
+        other.kind == ClaimKind::Backup && family.contains(&other.owner) && other.text != name.text
+    };
+    // An unreadable backup neither counts as one that is kept, nor is it deleted.
+    let older = backups::rank(claims, &all, is_older, |_, _| ())?;
+    let mut surplus = older.readable.iter().skip(asked.keep.saturating_sub(1));
+    surplus.try_for_each(|backup| place.delete(&backup.object()))?;
+    made.damage.extend(older.unreadable.iter().map(|Unreadable { why, .. }| {
+        format!("{why}. Until then no space is freed there; the new backup is whole")
+    }));
     // The cluster collects in its own bucket.
-    if !all.iter().any(|it| it.is_home()) {
-        collector::expire(claims, &name, &objects, 0, true)?;
-        collector::collect(claims, &name, &objects)?;
+    if !is_home && older.unreadable.is_empty() {
+        collector::collect(claims, &name, &objects, 0, true)?;
     }
     Ok(Made { read, ..made })
 }
@@ -179,13 +183,18 @@ pub(crate) fn make(
     let made = (|| {
         // Its parts were garbage for a moment if it has gone meanwhile.
         let last = last.filter(|it| is_there(&it.name).unwrap_or(false));
-        let mut shared = SharedObjects::list(place)?;
-        last.iter().try_for_each(|last| shared.check_parts(&last.claim, order.who.round()))?;
-        if !is_home {
-            shared.check_packs(&first)?;
-            copy_packs(order, &first, &shared.intact)?;
+        let (mut intact, mut shared) = (claims::objects(place)?, SharedFiles::default());
+        if let Some(last) = &last {
+            shared.check(&PartsIn { place, claim: &last.claim }, order.who.round())?;
         }
-        let (mut claim, contents) = copy(order, survey, &begun, last, &shared.intact, progress)?;
+        if !is_home {
+            shared.check(&PacksIn { place, claim: &first, objects: &intact }, None)?;
+        }
+        intact.retain(|object, _| shared.is_intact(object));
+        if !is_home {
+            copy_packs(order, &first, &intact)?;
+        }
+        let (mut claim, contents) = copy(order, survey, &begun, last, &intact, progress)?;
         if !is_home {
             copy_packs(order, &claim, &claims::objects(place)?)?;
         }
@@ -198,7 +207,7 @@ pub(crate) fn make(
             anyhow::bail!("the backup took longer than hutong.bucket.grace.ms: raise that");
         }
         let shown = format!("the backup {} in {place}", name.text);
-        Ok((name, Made { name: shown, contents, read: 0, damage: shared.damage }))
+        Ok((name, Made { name: shown, contents, read: 0, damage: shared.warnings() }))
     })();
     let _ = place.delete(&begun.object());
     made
@@ -230,7 +239,7 @@ fn last_backup(
 
 /// Copies the packs that another place lacks, under their names. It can then be a cluster's bucket.
 fn copy_packs(order: &Order<'_>, claim: &Claim, there: &Objects) -> Result<()> {
-    for name in claim.missing_packs(there) {
+    for name in claim.holdings().missing_packs(there) {
         let Who::Command(Some(own)) = order.who else {
             anyhow::bail!(
                 "old records of this cluster are in its own bucket: name it with --bucket"

@@ -12,8 +12,8 @@ use crate::machine::Host;
 use crate::world::World;
 use crate::world::lost_bucket::LostBucket;
 use crate::world::shelf::Shelf;
+use crate::world::succession::MadeBackup;
 use hutong_core::packs::Name;
-use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::claims::{Holdings, Objects};
 use hutong_core::packs::record::{decode_index, encode_index};
 use hutong_core::shard::boundary::bucket::{
@@ -44,7 +44,7 @@ pub struct Bucket {
     /// When each node last got wrong bytes, or asked for an object that was collected.
     misled_at: BTreeMap<usize, u64>,
     pub(super) shelf: Shelf,
-    pub(super) backups: Vec<(ClaimName, Holdings)>,
+    pub(super) backups: Vec<MadeBackup>,
     pub(super) lost: Option<LostBucket>,
     /// Objects that somebody has removed. They are put back when the faults stop.
     pub(super) removed: BTreeSet<Name>,

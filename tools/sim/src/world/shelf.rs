@@ -1,12 +1,23 @@
 //! The claims in the bucket, on which the product's own collector runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::base::MS;
+use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects, Reading};
 use hutong_core::packs::{Name, collector};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Chain;
+
+/// The files of a backup, as far as an adoption looks at them.
+#[derive(Clone, Debug, Default)]
+pub struct BackupFiles {
+    /// The entries of its journals with which any backup ends.
+    pub entries: Vec<(RaftGroupId, Chain)>,
+    pub records: Vec<KeptRecords>,
+}
 
 /// The claims, oldest first, and the collector's verdicts.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +25,10 @@ pub struct Shelf {
     pub claims: Vec<(ClaimName, Holdings)>,
     /// Garbage that a slow collector has found, and will delete at any later time.
     pub doomed: BTreeSet<Name>,
+    /// By the names of the backups.
+    pub files: BTreeMap<String, BackupFiles>,
+    /// The name of a claim that can't be read.
+    pub damaged: Option<String>,
     is_split: bool,
 }
 
@@ -32,13 +47,13 @@ impl Shelf {
         let failed = |Halt(why)| format!("packs: the collector stops: {why}");
         let before = self.list().map_err(failed)?;
         self.claims.push((name.clone(), own.clone()));
+        self.is_split = false;
         match collector::check_alone(self, owner, &own, &before) {
             // The claim lacks a group's leader, or has the words of a deposed one.
             Err(_) if !self.is_split => return Ok(()),
             checked => checked.map_err(failed)?,
         }
-        collector::expire(self, &name, objects, (grace / MS) as i64, false).map_err(failed)?;
-        collector::collect(self, &name, objects).map_err(failed)
+        collector::collect(self, &name, objects, (grace / MS) as i64, false).map_err(failed)
     }
 }
 
@@ -53,8 +68,14 @@ impl Claims for Shelf {
         Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
     }
 
-    fn read(&mut self, wanted: &ClaimName) -> Result<Option<Holdings>, Halt> {
-        Ok(self.claims.iter().find(|(name, _)| name == wanted).map(|(_, held)| held.clone()))
+    fn look_at(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
+        Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
+            None => Reading::Gone,
+            Some(_) if self.damaged.as_ref() == Some(&wanted.text) => {
+                Reading::Unreadable(format!("{} is damaged", wanted.text))
+            }
+            Some((_, held)) => Reading::Held(held.clone()),
+        })
     }
 
     fn note_split(&mut self, _: u64) -> Result<(), Halt> {
@@ -68,5 +89,20 @@ impl Claims for Shelf {
             None => self.claims.retain(|(name, _)| name.object() != object),
         }
         Ok(())
+    }
+}
+
+impl Backups for Shelf {
+    fn continues(
+        &mut self,
+        backup: &ClaimName,
+        group: RaftGroupId,
+        entry: Chain,
+    ) -> Result<Option<bool>, Halt> {
+        Ok(Some(self.files[&backup.text].entries.contains(&(group, entry))))
+    }
+
+    fn records(&mut self, backup: &ClaimName) -> Result<Vec<KeptRecords>, Halt> {
+        Ok(self.files[&backup.text].records.clone())
     }
 }

@@ -1,22 +1,63 @@
-//! Tries on a copy of the claims what would follow if the cluster died now.
+//! Tries on a copy of the claims what would follow if the cluster died now, or had a copy.
 //!
-//! An empty cluster comes up, and its operator runs `bucket adopt`. That must refuse, and advises a
-//! restore. The restore must take the newest backup, whatever the clocks said. The restored cluster
-//! adopts the dead one, and its collector must leave all that it needs.
+//! A restore must take the newest backup, whatever the clocks said, and whichever claim is damaged.
+//! Other clusters come up, and their operator runs `bucket adopt`: an empty one, and restores of
+//! each backup. The command must object unless no record is lost. The operator follows its advice,
+//! and the collector must then leave all that the restore of the newest backup needs.
 
 use std::collections::BTreeMap;
 
 use crate::base::{Lie, MS};
 use crate::world::World;
-use crate::world::shelf::Shelf;
+use crate::world::shelf::{BackupFiles, Shelf};
+use hutong_core::packs::adoption::{self, Objection};
+use hutong_core::packs::backups;
 use hutong_core::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects};
-use hutong_core::packs::{adoption, backups};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, LastEntries};
 use hutong_core::shard::log::checkpoint::Checkpoint;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
+use hutong_protocol::model::position::{Chain, LogIndex};
 
 /// The owner of the cluster that comes after the dead one.
 const HEIR: u64 = 1;
+
+/// A backup of the simulated cluster.
+#[derive(Clone, Debug)]
+pub struct MadeBackup {
+    name: ClaimName,
+    /// The claim of a cluster that was just restored from it.
+    restored: Holdings,
+    files: BackupFiles,
+}
+
+/// A cluster that comes after the dead one.
+#[derive(Default)]
+struct Heir {
+    claim: Holdings,
+    /// The files of its own backup, and the entries with which that ends.
+    files: BackupFiles,
+    last_entries: LastEntries,
+}
+
+impl Heir {
+    /// A restore that has written entries of its own, up to the terms and indexes of `newest`.
+    fn of(backup: &MadeBackup, newest: &MadeBackup) -> Heir {
+        let own = newest.restored.last_entries.iter().map(|(group, entry)| {
+            let is_taken = backup.restored.last_entries.get(group) == Some(entry);
+            let index = LogIndex(entry.index.0 + u64::from(is_taken));
+            (*group, Chain { index, crc: !entry.crc, ..*entry })
+        });
+        let (claim, files) = (backup.restored.clone(), backup.files.clone());
+        Heir { claim, files, last_entries: own.collect() }
+    }
+
+    /// The same after it has deleted all topics.
+    fn emptied(mut self) -> Heir {
+        self.claim.spans.clear();
+        self.files.records.clear();
+        self
+    }
+}
 
 impl World {
     /// A backup with these groups is complete.
@@ -24,78 +65,161 @@ impl World {
         &mut self,
         groups: &BTreeMap<RaftGroupId, Checkpoint>,
     ) -> Result<(), String> {
-        let mut restored = Holdings::default();
-        for (&group, Checkpoint { applied, stores, .. }) in groups {
-            restored.spans.extend(stores.packs.spans().map(|span| (group, span)));
-            restored.next.get_or_insert_default().insert(group, stores.packs.next);
-            restored.last_entries.insert(group, (applied.term.0, applied.index.0));
+        let Some(newest) = self.note_backup(groups) else { return Ok(()) };
+        let (owner, mut shelf) = (newest.name.owner, Shelf::default());
+        let own = self.bucket.shelf.claims.iter().filter(|(name, _)| name.owner == owner);
+        shelf.claims.extend(own.cloned());
+        for MadeBackup { name, restored, files } in self.bucket.backups.iter().cloned() {
+            shelf.files.insert(name.text.clone(), files);
+            shelf.claims.push((name, Holdings { next: None, ..restored }));
         }
-        let Some(owner) = restored.spans.first().map(|(_, span)| span.owner) else { return Ok(()) };
-        let (clock_ms, now_ms) =
-            (self.random.below(ALIVE_MS as u64) as i64, (self.now / MS) as i64);
-        let name = ClaimName {
-            stored_at_ms: now_ms,
-            ..ClaimName::of(owner, clock_ms, ClaimKind::Automatic, self.now)
-        };
-        self.bucket.backups.push((name, Holdings { next: None, ..restored.clone() }));
-        let mut shelf = Shelf::default();
-        shelf.claims.extend(
-            self.bucket.shelf.claims.iter().filter(|(name, _)| name.owner == owner).cloned(),
-        );
-        shelf.claims.extend(self.bucket.backups.iter().cloned());
         shelf.claims.sort_by_key(|(name, _)| name.made_at_ms);
         if self.lie == Lie::DatesBackupsByClock {
             shelf.claims.iter_mut().for_each(|(_, held)| held.last_entries.clear());
         }
-        let chosen = backups::choose(&mut shelf, "").map_err(|Halt(why)| why)?;
-        let is_newest = |(name, held): &(_, Holdings)| {
-            *name == chosen && held.last_entries == restored.last_entries
-        };
-        if !self.bucket.backups.iter().any(is_newest) {
-            return Err(format!(
-                "packs: a restore takes {}, which isn't the newest backup",
-                chosen.text
-            ));
+        self.try_restores(shelf.clone(), &newest)?;
+        self.try_copy(shelf.clone(), &newest)?;
+        if self.lie == Lie::DatesBackupsByClock {
+            return Ok(());
         }
-        let empty = Holdings { next: Some(BTreeMap::new()), ..Holdings::default() };
-        self.adopt(shelf.clone(), owner, &empty, &restored)?;
-        match self.adopt(shelf, owner, &restored, &restored)? {
-            Some(why) => Err(format!("packs: a successor is refused, since it {why} its original")),
-            None => Ok(()),
+        let claim = Holdings { next: Some(BTreeMap::new()), ..Holdings::default() };
+        self.adopt(shelf.clone(), &Heir { claim, ..Heir::default() }, None, &newest)?;
+        for backup in self.bucket.backups.clone() {
+            for heir in [Heir::of(&backup, &newest), Heir::of(&backup, &newest).emptied()] {
+                self.adopt(shelf.clone(), &heir, Some(&backup), &newest)?;
+            }
         }
+        Ok(())
     }
 
-    /// Returns the command's objection, or checks that the backup's packs outlast the adoption.
-    fn adopt(
-        &mut self,
-        mut shelf: Shelf,
-        gone: u64,
-        heir: &Holdings,
-        backup: &Holdings,
-    ) -> Result<Option<&'static str>, String> {
-        let (objects, later): (Objects, _) =
-            (self.listed_packs(), self.now + 2 * ALIVE_MS as u64 * MS);
-        shelf.round(HEIR, heir.clone(), &objects, later, 0)?;
-        let found = adoption::examine(&mut shelf, &objects, gone, HEIR).map_err(|Halt(why)| why)?;
-        let objection = found.objection(|| false).filter(|_| self.lie != Lie::AdoptsStranger);
-        if objection.is_none() {
-            self.report.bucket.adoptions += 1;
-            let name = |kind| ClaimName::of(HEIR, (later / MS) as i64, kind, gone);
-            shelf.claims.extend(
-                [ClaimKind::Adoption, ClaimKind::Automatic]
-                    .map(|kind| (name(kind), Holdings::default())),
-            );
-            shelf.round(HEIR, heir.clone(), &objects, later + MS, 0)?;
-            let is_over = shelf.list().is_ok_and(|all| all.iter().all(|name| name.owner == HEIR));
-            if !is_over || shelf.doomed.len() != found.objects {
+    /// Gives a backup its claim, if it has packs.
+    fn note_backup(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Option<MadeBackup> {
+        let (mut restored, mut files) = (Holdings::default(), BackupFiles::default());
+        let catalog = groups.get(&CATALOG_GROUP)?.catalog.as_ref()?;
+        files
+            .entries
+            .extend(self.bucket.backups.last().iter().flat_map(|last| &last.files.entries));
+        for (&group, state @ Checkpoint { applied, stores, .. }) in groups {
+            restored.spans.extend(stores.packs.spans().map(|span| (group, span)));
+            restored.next.get_or_insert_default().insert(group, stores.packs.next);
+            restored.last_entries.insert(group, *applied);
+            files.entries.push((group, *applied));
+            files.records.extend(state.kept_records(catalog));
+        }
+        let owner = restored.spans.first()?.1.owner;
+        let clock_ms = self.random.below(ALIVE_MS as u64) as i64;
+        let name = ClaimName {
+            stored_at_ms: (self.now / MS) as i64,
+            ..ClaimName::of(owner, clock_ms, ClaimKind::Automatic, self.now)
+        };
+        self.bucket.backups.push(MadeBackup { name, restored, files });
+        self.bucket.backups.last().cloned()
+    }
+
+    /// Restores with all claims intact, and with each backup's claim damaged in turn.
+    fn try_restores(&self, mut shelf: Shelf, newest: &MadeBackup) -> Result<(), String> {
+        let all = &self.bucket.backups;
+        let is_newest =
+            |backup: &MadeBackup| backup.restored.last_entries == newest.restored.last_entries;
+        let has_late_date = |damaged: &MadeBackup| {
+            let mut rivals = all.iter().filter(|backup| is_newest(backup));
+            rivals.any(|backup| backup.name.time_ms() <= damaged.name.time_ms())
+        };
+        for damaged in [None].into_iter().chain(all.iter().map(Some)) {
+            shelf.damaged = damaged.map(|backup| backup.name.text.clone());
+            let hides_newest = damaged.is_some_and(|backup| backup.name == newest.name);
+            let chosen = match backups::choose(&mut shelf, "") {
+                Ok(chosen) => chosen,
+                // A slow clock may have given the newest backup an earlier date than another.
+                Err(_) if hides_newest || damaged.is_some_and(has_late_date) => continue,
+                Err(Halt(why)) => return Err(format!("packs: a restore fails: {why}")),
+            };
+            let takes_newest =
+                all.iter().any(|backup| backup.name == chosen.name && is_newest(backup));
+            let warns = chosen.passed_over.len() == usize::from(damaged.is_some());
+            if !warns || !(takes_newest || hides_newest) {
                 return Err(format!(
-                    "packs: an adoption announces {found:?}, and leaves {shelf:?}"
+                    "packs: a restore takes {chosen:?}, which isn't the newest backup"
                 ));
             }
         }
-        match backup.packs().find(|name| shelf.doomed.contains(name)) {
-            Some(name) => Err(format!("packs: an adoption deletes the last copy of {name}")),
-            None => Ok(objection),
+        Ok(())
+    }
+
+    /// A copy of the data directories has uploaded other packs under the same numbers. It must
+    /// delete nothing. Its operator ends it and follows the advice, and the original collects.
+    fn try_copy(&self, mut shelf: Shelf, newest: &MadeBackup) -> Result<(), String> {
+        let (objects, owner) = (self.listed_packs(), newest.name.owner);
+        let mut copy = newest.restored.clone();
+        copy.spans.iter_mut().for_each(|(_, span)| span.token = !span.token);
+        let claim = |kind, now: u64| ClaimName::of(owner, (now / MS) as i64, kind, owner);
+        shelf.claims.push((claim(ClaimKind::Cluster, self.now + MS), newest.restored.clone()));
+        if shelf.round(owner, copy, &objects, self.now + 2 * MS, 0).is_ok() {
+            return Err(format!("packs: a copy goes unnoticed, and deletes {:?}", shelf.doomed));
         }
+        let has_packs = newest.restored.packs().any(|name| objects.contains_key(&name.to_string()));
+        if has_packs && adoption::packs_of_copy(&mut shelf, &objects, owner) == Ok(0) {
+            return Err("packs: a copy may adopt itself, and delete its original's packs".into());
+        }
+        shelf.claims.push((claim(ClaimKind::Adoption, self.now + 3 * MS), Holdings::default()));
+        shelf.round(owner, newest.restored.clone(), &objects, self.now + 4 * MS, 0)?;
+        check_packs_left(&shelf, &newest.restored)
+    }
+
+    /// Runs the command for an heir that was restored `from` a backup, and then its collector.
+    fn adopt(
+        &mut self,
+        mut shelf: Shelf,
+        heir: &Heir,
+        from: Option<&MadeBackup>,
+        newest: &MadeBackup,
+    ) -> Result<(), String> {
+        let (objects, gone) = (self.listed_packs(), newest.name.owner);
+        let later = self.now + 2 * ALIVE_MS as u64 * MS;
+        let name = |kind| ClaimName::of(HEIR, (later / MS) as i64, kind, gone);
+        let last_entries = heir.last_entries.clone();
+        let own_backup = Holdings { next: None, last_entries, ..heir.claim.clone() };
+        shelf.files.insert(name(ClaimKind::Backup).text, heir.files.clone());
+        shelf.claims.push((name(ClaimKind::Backup), own_backup));
+        shelf.round(HEIR, heir.claim.clone(), &objects, later, 0)?;
+        let found = adoption::examine(&mut shelf, &objects, gone, HEIR).map_err(|Halt(why)| why)?;
+        let is_successor = from.is_some_and(|backup| backup.name == newest.name);
+        match found.objection.as_ref().filter(|_| self.lie != Lie::AdoptsStranger) {
+            None => check_records_had(from, newest)?,
+            // The disks are lost, so the operator gives up the records that no backup has.
+            Some(Objection::LaterPacks(_)) if is_successor => {}
+            Some(objection) if is_successor => {
+                return Err(format!("packs: a successor is refused: {objection:?}"));
+            }
+            // The advice is to restore the newest backup, which another heir does.
+            Some(_) => return Ok(()),
+        }
+        self.report.bucket.adoptions += 1;
+        shelf.claims.push((name(ClaimKind::Adoption), Holdings::default()));
+        shelf.claims.push((name(ClaimKind::Automatic), Holdings::default()));
+        shelf.round(HEIR, heir.claim.clone(), &objects, later + MS, 0)?;
+        let is_over = shelf.list().is_ok_and(|all| all.iter().all(|name| name.owner == HEIR));
+        if !is_over || shelf.doomed.len() != found.objects {
+            return Err(format!("packs: an adoption announces {found:?}, and leaves {shelf:?}"));
+        }
+        check_packs_left(&shelf, &heir.claim)
+    }
+}
+
+/// Fails if the newest backup has a record that a restore `from` another has never had.
+fn check_records_had(from: Option<&MadeBackup>, newest: &MadeBackup) -> Result<(), String> {
+    for kept in newest.files.records.iter().filter(|kept| !kept.offsets.is_empty()) {
+        let mut had = from.iter().flat_map(|backup| &backup.files.records);
+        if !had.any(|had| had.key == kept.key && had.offsets.end >= kept.offsets.end) {
+            return Err(format!("packs: an adoption deletes the last copy of {kept:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_packs_left(shelf: &Shelf, needed: &Holdings) -> Result<(), String> {
+    match needed.packs().find(|name| shelf.doomed.contains(name)) {
+        Some(name) => Err(format!("packs: an adoption deletes the last copy of {name}")),
+        None => Ok(()),
     }
 }

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum, u32_at, u64_at};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
+use crate::packs::adoption::KeptRecords;
 use crate::partition::Partition;
 use crate::replica::Members;
 use crate::replicated::Store;
@@ -77,6 +78,16 @@ impl Checkpoint {
     /// Whether some of its records are in a bucket.
     pub fn has_packs(&self) -> bool {
         self.partitions.iter().any(|it| it.log_start() < self.stores.packs.end(it.key))
+    }
+
+    /// The records of its partitions, as far as the catalog has them.
+    pub fn kept_records(&self, catalog: &Catalog) -> Vec<KeptRecords> {
+        let known = self.partitions.iter().filter_map(|partition| {
+            let (topic, _) = catalog.partition(partition.key)?;
+            let offsets = partition.log_start()..partition.log_end();
+            Some(KeptRecords { key: partition.key, topic: topic.name.to_string(), offsets })
+        });
+        known.collect()
     }
 
     /// Encodes the checkpoint for a cluster of this level.

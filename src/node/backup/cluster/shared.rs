@@ -1,0 +1,142 @@
+//! Checks the files that a new backup would share with the last one, in a directory or a bucket.
+//! A damaged file is named in a warning, and the new backup gets it anew.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Error, Result};
+
+use crate::backup::in_bucket::{is_damage, read_pack, read_part};
+use crate::backup::live_source::Pace;
+use crate::backup::stored::{Faults, Stored, check_faults};
+use crate::bucket::claims::{Claim, Part};
+use hutong_bucket::Bucket;
+use hutong_core::packs::Name;
+use hutong_core::packs::claims::Objects;
+use hutong_protocol::model::ids::RaftGroupId;
+
+/// So many automatic backups together read all parts. That takes a day, by default.
+const ROUNDS: usize = 96;
+
+/// Files of earlier backups that a new one may share.
+pub(super) trait Shareable {
+    /// As much as is read at a time.
+    type Piece;
+
+    fn pieces(&self) -> Vec<Self::Piece>;
+
+    /// Reads a piece, and returns its damaged files. It fails if the place is away.
+    fn faults_of(&self, piece: &Self::Piece) -> Result<Faults>;
+
+    /// Sentences about these faults.
+    fn describe(&self, faults: &Faults) -> Vec<String> {
+        faults.values().cloned().collect()
+    }
+}
+
+/// The findings of all checks before one backup.
+#[derive(Default)]
+pub(super) struct SharedFiles {
+    damaged: BTreeSet<String>,
+    sentences: Vec<String>,
+    /// Whether a check has left files to later backups.
+    has_unread: bool,
+}
+
+impl SharedFiles {
+    /// Reads all files, or only those of an automatic backup's `round`. Returns the damaged ones.
+    pub fn check(&mut self, earlier: &impl Shareable, round: Option<usize>) -> Result<Faults> {
+        let (pieces, mut faults) = (earlier.pieces(), Faults::new());
+        let rounds = round.map_or(1, |_| ROUNDS.min(pieces.len()).max(1));
+        for piece in pieces.iter().skip(round.unwrap_or(0) % rounds).step_by(rounds) {
+            faults.extend(earlier.faults_of(piece)?);
+        }
+        self.has_unread |= round.is_some();
+        self.damaged.extend(faults.keys().cloned());
+        self.sentences.extend(earlier.describe(&faults));
+        Ok(faults)
+    }
+
+    /// Notes why an earlier backup can't be opened.
+    pub fn pass_over(&mut self, error: &Error) {
+        self.sentences.push(format!("{error:#}"));
+    }
+
+    /// Whether no check has found this file damaged.
+    pub fn is_intact(&self, name: &str) -> bool {
+        !self.damaged.contains(name)
+    }
+
+    /// The warnings for the time when the new backup is complete.
+    pub fn warnings(&self) -> Vec<String> {
+        let verdict = match self.has_unread {
+            true => {
+                "the new backup doesn't use it, and 'hutong cluster verify' checks all that it uses"
+            }
+            false => "the new backup is whole",
+        };
+        self.sentences.iter().map(|sentence| format!("{sentence}; {verdict}")).collect()
+    }
+}
+
+impl Shareable for Stored {
+    type Piece = RaftGroupId;
+
+    fn pieces(&self) -> Vec<RaftGroupId> {
+        let groups = self.contents().into_iter().flat_map(|contents| contents.groups.keys());
+        groups.copied().map(RaftGroupId).collect()
+    }
+
+    fn faults_of(&self, group: &RaftGroupId) -> Result<Faults> {
+        Ok(self.damage(*group, &mut Pace::new(None, &mut |_| ())).faults)
+    }
+
+    fn describe(&self, faults: &Faults) -> Vec<String> {
+        check_faults(&self.dir, faults).err().iter().map(Error::to_string).collect()
+    }
+}
+
+/// The parts of a backup in a bucket.
+pub(super) struct PartsIn<'a> {
+    pub place: &'a Bucket,
+    pub claim: &'a Claim,
+}
+
+impl<'a> Shareable for PartsIn<'a> {
+    type Piece = &'a Part;
+
+    fn pieces(&self) -> Vec<&'a Part> {
+        let by_name = self.claim.parts().map(|part| (&part.name, part));
+        BTreeMap::from_iter(by_name).into_values().collect()
+    }
+
+    fn faults_of(&self, part: &&'a Part) -> Result<Faults> {
+        faults_of_object(part.name.clone(), read_part(self.place, part))
+    }
+}
+
+/// The packs of a cluster that earlier backups have copied to another place than its bucket.
+pub(super) struct PacksIn<'a> {
+    pub place: &'a Bucket,
+    pub claim: &'a Claim,
+    pub objects: &'a Objects,
+}
+
+impl Shareable for PacksIn<'_> {
+    type Piece = Name;
+
+    fn pieces(&self) -> Vec<Name> {
+        let held = self.claim.holdings();
+        held.packs().filter(|pack| self.objects.contains_key(&pack.to_string())).collect()
+    }
+
+    fn faults_of(&self, pack: &Name) -> Result<Faults> {
+        faults_of_object(pack.to_string(), read_pack(self.place, *pack))
+    }
+}
+
+fn faults_of_object<T>(object: String, read: Result<T>) -> Result<Faults> {
+    match read {
+        Err(error) if is_damage(&error) => Ok([(object, error.to_string())].into()),
+        read => read.map(|_| Faults::new()),
+    }
+}

@@ -1,0 +1,135 @@
+//! Looks into the backups of a real bucket for `core/packs/adoption`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use anyhow::{Context, Result};
+
+use super::stored::Stored;
+use super::verify::name_of;
+use crate::bucket::claims::{Claim, ClaimsIn, StoredFile, halt};
+use hutong_bucket::{Bucket, Failure};
+use hutong_core::journal::format::{ENTRY_HEADER_BYTES, EntryHead, SEGMENT_HEADER_BYTES};
+use hutong_core::packs::adoption::{Backups, KeptRecords};
+use hutong_core::packs::claim_names::ClaimName;
+use hutong_core::packs::claims::{Claims, Halt, Reading};
+use hutong_core::shard::boundary::files::GroupFile;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{Chain, Position};
+
+/// The backups in a bucket.
+pub struct BackupsIn<'a> {
+    claims: ClaimsIn<'a>,
+    /// Those that were looked at, by the names of their backups.
+    journals: BTreeMap<String, Journals>,
+}
+
+/// The segments of one backup.
+struct Journals {
+    segment_bytes: u64,
+    /// By their paths.
+    segments: BTreeMap<String, StoredFile>,
+}
+
+impl Journals {
+    fn of(bucket: &Bucket, backup: &ClaimName) -> Result<Journals> {
+        let claim = Claim::read(bucket, backup)?;
+        let (mut segments, contents) = (claim.files, claim.contents);
+        segments.retain(|path, _| path.contains("/segment-"));
+        let segment_bytes = contents.and_then(|contents| contents["segment_bytes"].as_u64());
+        let segment_bytes = segment_bytes
+            .filter(|bytes| *bytes > 0)
+            .with_context(|| format!("{} doesn't describe a backup", backup.object()))?;
+        Ok(Journals { segment_bytes, segments })
+    }
+
+    /// Whether the entry behind this one follows it, if the backup has that.
+    fn continues(&self, bucket: &Bucket, group: RaftGroupId, entry: Chain) -> Result<Option<bool>> {
+        // An entry that doesn't fit into its segment begins the next one.
+        let next_segment = entry.end.0.checked_next_multiple_of(self.segment_bytes);
+        let places = [Some(entry.end.0), next_segment.map(|start| start + SEGMENT_HEADER_BYTES)];
+        for at in places.into_iter().flatten() {
+            let Some(EntryHead { header, .. }) = self.head_at(bucket, group, at)? else { continue };
+            if header.index.0.checked_sub(1) == Some(entry.index.0) {
+                return Ok(Some(header.previous_crc == entry.crc));
+            }
+            // The journal may only begin in the next segment, and then tells nothing.
+            return Ok((at == entry.end.0).then_some(false));
+        }
+        Ok(None)
+    }
+
+    fn head_at(&self, bucket: &Bucket, group: RaftGroupId, at: u64) -> Result<Option<EntryHead>> {
+        let (segment, within) = (SegmentId(at / self.segment_bytes), at % self.segment_bytes);
+        let file = self.segments.get(&name_of(group, GroupFile::Segment(segment)));
+        let mut parts = file.into_iter().flat_map(|file| &file.parts);
+        let Some(part) = parts.find(|part| within >= part.at && within - part.at < part.bytes)
+        else {
+            return Ok(None);
+        };
+        let first = within - part.at;
+        match bucket.get(&part.name, Some(first..first + ENTRY_HEADER_BYTES as u64)) {
+            Err(Failure::Missing(_)) => Ok(None),
+            read => Ok(EntryHead::read(&read?, Position(at))),
+        }
+    }
+}
+
+impl BackupsIn<'_> {
+    pub fn new(bucket: &Bucket) -> BackupsIn<'_> {
+        BackupsIn { claims: ClaimsIn(bucket), journals: BTreeMap::new() }
+    }
+
+    fn kept_records(&self, backup: &ClaimName) -> Result<Vec<KeptRecords>> {
+        let stored = Stored::open_in(self.claims.0.clone(), backup.clone())?;
+        let catalog = stored.checkpoint(CATALOG_GROUP)?.catalog.context("it has no catalog")?;
+        let mut all = Vec::new();
+        for group in stored.groups()? {
+            all.extend(stored.checkpoint(group)?.kept_records(&catalog));
+        }
+        Ok(all)
+    }
+}
+
+impl Backups for BackupsIn<'_> {
+    fn continues(
+        &mut self,
+        backup: &ClaimName,
+        group: RaftGroupId,
+        entry: Chain,
+    ) -> Result<Option<bool>, Halt> {
+        let bucket = self.claims.0;
+        if !self.journals.contains_key(&backup.text) {
+            self.journals.insert(backup.text.clone(), Journals::of(bucket, backup).map_err(halt)?);
+        }
+        self.journals[&backup.text].continues(bucket, group, entry).map_err(halt)
+    }
+
+    fn records(&mut self, backup: &ClaimName) -> Result<Vec<KeptRecords>, Halt> {
+        self.kept_records(backup).map_err(halt)
+    }
+}
+
+impl Claims for BackupsIn<'_> {
+    fn list(&mut self) -> Result<Vec<ClaimName>, Halt> {
+        self.claims.list()
+    }
+
+    fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
+        self.claims.look_at(name)
+    }
+
+    fn note_split(&mut self, owner: u64) -> Result<(), Halt> {
+        self.claims.note_split(owner)
+    }
+
+    fn delete(&mut self, object: &str) -> Result<(), Halt> {
+        self.claims.delete(object)
+    }
+}
+
+impl fmt::Display for BackupsIn<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claims.fmt(out)
+    }
+}
