@@ -1,5 +1,7 @@
 //! Tests `hutong apply` and `hutong export` against a node with logins.
 
+mod random;
+
 use std::fs;
 
 use crate::broker::{Broker, Scratch};
@@ -127,6 +129,29 @@ fn acls_are_made_right_before_they_count_again() {
     let verbs = Vec::from_iter(said.lines().filter_map(|line| line.split(' ').next()));
     assert_eq!(verbs, ["add", "delete", "delete", "alter", "4"]);
     assert!(!shop.run("hutong acl list").ok().contains("alice"));
+}
+
+#[test]
+fn a_star_means_all_names_and_a_prefix_widens_no_other_name() {
+    let shop = Shop::new();
+    let acl = |resources: &str| {
+        format!(
+            "acls = [{{ principal = 'alice', allow = ['read'], prefixed = true, {resources} }}]"
+        )
+    };
+    shop.run("hutong topic create other").ok();
+    let reads = |topic: &str| {
+        let login = "--user alice --password-file alice.password";
+        shop.run(&format!("hutong consume {topic} --until-end {login}")).is_ok()
+    };
+    shop.apply(&acl("topic = 'shop*'"), "").expect_line(2, "letter for letter");
+    shop.apply(&acl("topic = ''"), "").expect_line(2, "name");
+    shop.apply(&acl("topic = 'shop.', group = '*'"), "--delete acls").ok();
+    assert!(reads("shop.orders") && !reads("other"));
+    shop.apply(&acl("topic = '*'"), "--delete acls").ok();
+    assert!(reads("other"));
+    shop.apply(&acl("topic = '*'").replace("true", "false"), "--delete acls")
+        .expect_line(0, "nothing to change");
 }
 
 #[test]
