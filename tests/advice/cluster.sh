@@ -168,6 +168,9 @@ part_leaders() {
     if says 'fewer groups than there are nodes' cluster status; then fail "the advice hasn't helped"; fi
     spread t 31 60
     has t 1 60
+    hutong cluster balance --help >help
+    await follow help 'cluster transfer' 1 3
+    has t 1 60
 
     hutong cluster drain 2
     hutong cluster drain 3

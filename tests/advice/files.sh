@@ -77,6 +77,7 @@ part_lost_pack() {
     hutong topic create t --config remote.storage.enable=true --config local.retention.ms=1s
     overfill
     await is_packed
+    hutong cluster backup "file://$PWD/bucket"
     packs=(bucket/*/0/*)
     rm "${packs[0]}"
     "$hutong" consume t --count 1 &>/dev/null &
@@ -84,6 +85,16 @@ part_lost_pack() {
     await grep 'move the consumers past them' n1.log
     last=$(grep -m 1 -oP 'lost objects: offsets 0 to \K\d+' n1.log)
     ((last < 9999))
+    hutong consume t --from $((last + 1)) --until-end | cmp - <(tail -n +$((last + 2)) sent)
+
+    stop 1
+    rm -r n1
+    local restore=(cluster restore "file://$PWD/bucket" n1 --node-id 1 --if-new)
+    # A pod's second attempt must fail like its first.
+    for _ in 1 2; do refuses "nothing was restored.*${packs[0]#bucket/}" "${restore[@]}"; done
+    hutong "${restore[@]}" "$(grep -o -- '--without[a-z-]*' said)" 2>warning
+    grep -q 'the bucket lacks 1 pack' warning
+    lone 1 --journal-bytes 32MiB --bucket "file://$PWD/bucket"
     hutong consume t --from $((last + 1)) --until-end | cmp - <(tail -n +$((last + 2)) sent)
 }
 

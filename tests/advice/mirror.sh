@@ -26,6 +26,34 @@ part_promote() {
     has t 1 30
 }
 
+part_rights_of_a_copy() {
+    local node open=allow.everyone.if.no.acl.found=true
+    for node in 1 2; do
+        lone $node --super-users User:ANONYMOUS
+        on $node hutong acl enable
+    done
+    on 2 write t 1 10
+    on 2 hutong acl allow ann read --topic t
+    on 2 hutong cluster config set $open
+    on 2 hutong cluster config set log.retention.ms=30d
+    hutong mirror check --from "$(at 2)" >notes
+    grep "${open%=*} of the brokers: set it" notes >said
+    follow said 'cluster config' set $open
+    grep 'log.retention.ms of the brokers' notes >said
+    follow said 'cluster config set' log.retention.ms=30d
+    if says "here, which 'hutong" mirror check --from "$(at 2)"; then fail "the advice hasn't helped"; fi
+    start_mirror
+    await has t 1 10
+    await says ann acl list
+    on 2 hutong acl remove ann read --topic t
+    refuses 'only the source has removed' mirror promote t --from "$(at 2)"
+    follow said 'acl remove' ann read --topic t
+    hutong mirror promote t --from "$(at 2)"
+    if says ann acl list; then fail "the ACL is back"; fi
+    write t 11 20
+    has t 1 20
+}
+
 # The copies are the only place that still has these records.
 part_source_has_lost() {
     local topic

@@ -16,7 +16,7 @@ part_table() {
         fail "covered.txt lacks the commands behind <, and no message names those behind >"
     while IFS='|' read -r _ _ test; do
         case $test in
-            read-only | 'none: '?*) ;;
+            read-only) ;;
             *.rs\ *) grep -q "^fn ${test#* }()" "$root/tests/process/${test% *}" ;;
             *) declare -F "part_$test" ;;
         esac || fail "covered.txt names the test '$test', which doesn't exist"
