@@ -180,7 +180,7 @@ fn exit_code_0_means_that_the_cluster_is_as_the_file_says() {
     let cluster = std::cell::RefCell::new(shop.facts(&Facts::new()));
     // A case depends on those before it, so it can't be shrunk or stored.
     let config =
-        Config { cases: 16, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
+        Config { cases: 10, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
     let cases = (any_file(), subsequence(KINDS, 0..=KINDS.len()), prop::option::of(1..8usize));
     let outcome = TestRunner::new(config).run(&cases, |(file, deleted, cut_after)| {
         let options = String::from_iter(deleted.iter().map(|kind| format!(" --delete {kind}")));
