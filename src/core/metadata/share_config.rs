@@ -42,7 +42,8 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
         .about("How many records of one partition all consumers together may have at a time."),
     text(RESET, "latest", Rule::Any).about(
         "Where a share group begins to read a topic: latest, earliest, or by_duration:PT1H for \
-         the records of the last hour.",
+         the records of the last hour. If it isn't set, the first group of a topic with \
+         hutong.retention.queues=follow begins at the earliest record.",
     ),
     text(ISOLATION, "read_uncommitted", Rule::OneOf(&["read_uncommitted", READ_COMMITTED]))
         .about("Whether a share group gets the records of open and aborted transactions."),
@@ -95,7 +96,8 @@ pub struct ShareConfig {
     pub lock_ms: u32,
     pub deliveries_max: u32,
     pub locks_max: u32,
-    pub reset: Reset,
+    /// `None` if the group doesn't say.
+    pub reset: Option<Reset>,
     pub committed_only: bool,
     pub may_renew: bool,
     pub session_ms: u32,
@@ -146,11 +148,12 @@ impl ShareConfig {
         }
         let resets = "It must be earliest, latest, or by_duration: with a duration such as PT1H";
         let filters = "It must be a header's name, '=', and values that are separated by commas";
+        let reset = reset_of(&value(RESET)).ok_or_else(|| invalid(RESET, resets))?;
         Ok(ShareConfig {
             lock_ms: number(LOCK_MS),
             deliveries_max: number(DELIVERIES),
             locks_max: number(LOCKS),
-            reset: reset_of(&value(RESET)).ok_or_else(|| invalid(RESET, resets))?,
+            reset: own.contains_key(RESET).then_some(reset),
             committed_only: value(ISOLATION) == READ_COMMITTED,
             may_renew: is_on(RENEW),
             session_ms,

@@ -1,7 +1,8 @@
 //! The ends of deliveries: a consumer's verdict, a lock that runs out, and a session that is lost.
 //!
 //! A lock that has ended with its connection or its leader leaves a *claim*. Until the record is
-//! delivered again, its consumer's next verdict or renewal brings the lock back.
+//! delivered again, its consumer's next verdict or renewal brings the lock back. The locks of a
+//! consumer that renews them outlast its connection by a moment, so that nobody else is faster.
 
 use std::ops::Range;
 
@@ -15,6 +16,9 @@ use hutong_protocol::model::time::Time;
 
 /// A queue's locks are searched for expired ones at most this often.
 const EXPIRY_INTERVAL_MS: u32 = 50;
+
+/// How long the locks of a lost connection are kept for a consumer that renews.
+const RECONNECT_MS: u32 = 2_000;
 
 /// A consumer's verdict on some offsets.
 pub type Acknowledgement = (Range<i64>, Verdict);
@@ -71,7 +75,8 @@ pub fn acknowledgements<'a>(
 
 impl Live {
     /// Carries out all acknowledgements, or none. Offsets before `start`, the queue's committed
-    /// start offset, are ignored. Returns whether the answer must wait for a record.
+    /// start offset, are ignored, but can't be renewed. Returns whether the answer must wait for a
+    /// record.
     ///
     /// # Errors
     /// If one of them isn't the owner's to give.
@@ -83,12 +88,18 @@ impl Live {
         all: &[Acknowledgement],
     ) -> Result<bool, Refusal> {
         let start = start.max(self.log_start);
+        // The job must end: its record is finished or deleted, and the next one of its key is out.
+        if all.iter().any(|(offsets, verdict)| *verdict == Verdict::Renew && offsets.start < start)
+        {
+            return Err(NOT_LOCKED);
+        }
+        let is_own = |lock: &Lock| lock.owner == owner || lock.kept_for == Some(member);
         let counted = all.iter().map(|(it, verdict)| (it.start.max(start)..it.end, *verdict));
         let counted = counted.filter(|(offsets, _)| !offsets.is_empty());
         let seen = self.lanes.iter().map(|lane| lane.next).fold(0, i64::max);
         let mut has_claims = false;
         for (offsets, verdict) in counted.clone() {
-            let own = self.locks.within(offsets.clone()).filter(|(_, lock)| lock.owner == owner);
+            let own = self.locks.within(offsets.clone()).filter(|(_, lock)| is_own(lock));
             let missing = size(&offsets) - own.map(|(part, _)| size(&part)).sum::<u64>();
             has_claims |= missing > 0;
             if offsets.end > seen && self.locks.count() > 0 {
@@ -105,7 +116,7 @@ impl Live {
                 self.lock_again(owner, &offsets);
             }
             while let Some((offsets, lock)) = self.locks.pop(&mut offsets) {
-                self.judge(env, offsets, lock, verdict);
+                self.judge(env, offsets, Lock { owner, kept_for: None, ..lock }, verdict);
             }
         }
         Ok(counted.into_iter().any(|(_, verdict)| verdict != Verdict::Renew))
@@ -125,7 +136,8 @@ impl Live {
                 lane.take_ready(offsets.clone());
                 lane.take_later(offsets.clone(), due);
                 lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
-                self.locks.put(offsets, Lock { owner, until: Time(0), lane: at, deliveries });
+                let lock = Lock { owner, kept_for: None, until: Time(0), lane: at, deliveries };
+                self.locks.put(offsets, lock);
             }
         }
     }
@@ -191,10 +203,23 @@ impl Live {
         self.unlock(env, member, |lock| lock.owner == owner);
     }
 
+    /// Lets the locks of a lost session end soon, unless `member` comes back for them.
+    pub fn keep_for(&mut self, env: &Env<'_>, owner: Owner, member: u64) {
+        let soon = env.now.time.after_ms(RECONNECT_MS);
+        let own = Vec::from_iter(self.locks.iter().filter(|(_, lock)| lock.owner == owner));
+        for (offsets, lock) in own {
+            let until = lock.until.min(soon);
+            self.locks.remove(offsets.clone());
+            self.locks.put(offsets, Lock { kept_for: Some(member), until, ..lock });
+            self.next_expiry = self.next_expiry.min(until);
+        }
+    }
+
     fn unlock(&mut self, env: &Env<'_>, member: Option<u64>, ends: impl Fn(&Lock) -> bool) {
         for (offsets, lock) in self.locks.iter().filter(|(_, it)| ends(it)).collect::<Vec<_>>() {
             self.locks.remove(offsets.clone());
             self.counts.expired += size(&offsets);
+            let member = member.or(lock.kept_for);
             let at_once = if member.is_some() { 0 } else { GIVEN_BACK };
             let span = self.after_failure(env, size(&offsets), lock, at_once);
             let lane = &mut self.lanes[usize::from(lock.lane)];

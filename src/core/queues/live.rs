@@ -123,6 +123,8 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub owner: Owner,
+    /// The hash of the member's id, if the owner has lost its connection.
+    pub kept_for: Option<u64>,
     pub until: Time,
     pub lane: u8,
     pub deliveries: u16,
@@ -400,7 +402,8 @@ impl Live {
                 // Its bytes or the locks may end the fetch before it has all records that it wants.
                 lane.is_new_first = before > 0;
             }
-            self.locks.put(taken.clone(), Lock { owner, until, lane: step.lane as u8, deliveries });
+            let lock = Lock { owner, kept_for: None, until, lane: step.lane as u8, deliveries };
+            self.locks.put(taken.clone(), lock);
             self.next_expiry = self.next_expiry.min(until);
             self.counts.delivered += count as u64;
             acquired.push(Acquired { offsets: taken, deliveries });

@@ -44,7 +44,7 @@ fn a_new_leader_keeps_running_jobs_for_their_workers_and_no_others() {
     assert_eq!(other.fetch(cluster, 9, 5000, &[]).records, nth(2, [0]));
     assert_eq!(own.ack(cluster, &[(0, 0, Renew)]), REFUSED);
     cluster.hang_up(own.connection);
-    assert_eq!(other.fetch(cluster, 9, 10, &[]).records, nth(2, [1]), "a claim is no delivery");
+    assert_eq!(other.fetch(cluster, 9, 3000, &[]).records, nth(2, [1]), "a claim is no delivery");
 }
 
 #[test]
@@ -63,6 +63,47 @@ fn only_its_own_member_gets_the_locks_of_a_lost_connection_back() {
         assert_eq!(own.ack(cluster, &[(1, 2, Accept)]), REFUSED);
         assert_eq!(own.ack(cluster, &[(1, 1, Accept)]), NO_ERROR);
     }
+}
+
+#[test]
+fn a_consumer_that_renews_outlasts_its_connections_beside_a_waiting_fetch() {
+    // With a limit of 1, the end of the lock would be the end of the record.
+    for limit in ["1", "5"] {
+        let cluster = &mut lone(&[(LIMIT, limit)]);
+        fill(cluster, 0..2, 2);
+        let [mut own, mut other] = [(); 2].map(|()| worker(cluster));
+        own.poll(cluster, 2);
+        for _ in 0..6 {
+            assert_eq!(own.ack(cluster, &[(0, 1, Renew)]), NO_ERROR);
+            cluster.hang_up(own.connection);
+            assert_eq!(other.fetch(cluster, 9, 1500, &[]).records, []);
+            assert_eq!(other.ack(cluster, &[(0, 0, Renew)]), REFUSED);
+            reconnect(cluster, &mut own);
+        }
+        assert_eq!(own.ack(cluster, &[(0, 0, Renew)]), NO_ERROR);
+        let unclaimed = nth(2, (limit == "5").then_some(1));
+        assert_eq!(other.fetch(cluster, 9, 1000, &[]).records, unclaimed);
+        assert_eq!(other.fetch(cluster, 9, 5000, &[]).records, []);
+        assert_eq!(own.ack(cluster, &[(0, 0, Accept)]), NO_ERROR);
+    }
+}
+
+#[test]
+fn a_kept_lock_leaves_a_claim_and_a_finished_or_deleted_record_is_not_renewed() {
+    let cluster = &mut lone(&[]);
+    fill(cluster, 0..2, 2);
+    let [mut own, mut other] = [(); 2].map(|()| worker(cluster));
+    own.poll(cluster, 2);
+    assert_eq!(own.ack(cluster, &[(0, 1, Renew)]), NO_ERROR);
+    cluster.hang_up(own.connection);
+    cluster.run_ms(3000);
+    assert_eq!(other.poll(cluster, 1).records, nth(2, [0]));
+    assert_eq!(other.ack(cluster, &[(0, 0, Accept)]), NO_ERROR);
+    reconnect(cluster, &mut own);
+    assert_eq!(own.ack(cluster, &[(0, 0, Renew)]), REFUSED);
+    assert_eq!(own.ack(cluster, &[(1, 1, Renew)]), NO_ERROR);
+    cluster.delete_records(0, "t", 2);
+    assert_eq!(own.ack(cluster, &[(1, 1, Renew)]), REFUSED);
 }
 
 #[test]

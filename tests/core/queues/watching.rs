@@ -99,6 +99,23 @@ fn delayed_records_that_are_deleted_from_a_stretch_count_as_lost() {
 }
 
 #[test]
+fn follow_gives_a_backlog_to_the_first_group_or_tells_that_it_is_skipped() {
+    for says_latest in [false, true] {
+        let cluster = &mut lone(&[]);
+        configure(cluster, On::Topic("t"), &[("hutong.retention.queues", "follow")]);
+        if says_latest {
+            configure(cluster, On::Group("first"), &[("share.auto.offset.reset", "latest")]);
+        }
+        fill(cluster, 0..10, 10);
+        let [mut first, mut second] = ["first", "second"].map(|id| Worker::join(cluster, id, HERE));
+        assert_eq!((second.drain(cluster), log_start(cluster)), (vec![], 0));
+        assert_eq!(first.drain(cluster), nth(1, 0..if says_latest { 0 } else { 10 }));
+        assert_eq!(log_start(cluster), 10);
+        assert_eq!(cluster.said(0, "skips 10 records"), usize::from(says_latest));
+    }
+}
+
+#[test]
 fn retention_waits_for_the_slowest_queue_or_follows_it() {
     for (way, ms, deletes) in [("wait", "1000", 1), ("wait", DAY_MS, 0), ("follow", DAY_MS, 1)] {
         let cluster = &mut lone(&[]);

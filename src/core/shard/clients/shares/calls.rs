@@ -48,6 +48,8 @@ pub(super) struct Call<P> {
     pub records_left: usize,
     pub bytes_left: usize,
     pub has_records: bool,
+    /// Whether its request has `FROM_START_TAG`.
+    pub from_start: bool,
     /// The part with which it begins, and how many it has been through since it last woke.
     pub first: usize,
     pub visited: usize,
@@ -129,6 +131,7 @@ impl<P: Page> Sharing<'_, P> {
             records_left: 0,
             bytes_left: 0,
             has_records: false,
+            from_start: false,
             first: 0,
             visited: 0,
             want: None,

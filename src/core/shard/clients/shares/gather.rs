@@ -87,7 +87,8 @@ impl<P: Page> Sharing<'_, P> {
         if self.catalog.topic_by_id(&part.named.0).is_none() {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
-        let spot = Spot::find(self.catalog, &group, part.named)?;
+        let mut spot = Spot::find(self.catalog, &group, part.named)?;
+        spot.from_start = call.from_start;
         let (place, committed_only) = (spot.place, spot.config.committed_only);
         let read =
             |offsets, bytes_max, since| Read { place, offsets, bytes_max, committed_only, since };

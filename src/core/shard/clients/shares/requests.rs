@@ -18,7 +18,7 @@ use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
-use hutong_protocol::kafka::share::{CLOSING_EPOCH, Flags, OPENING_EPOCH, Verdict};
+use hutong_protocol::kafka::share::{CLOSING_EPOCH, FROM_START_TAG, Flags, OPENING_EPOCH, Verdict};
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
 
@@ -59,6 +59,7 @@ impl<P: Page> Sharing<'_, P> {
         let (caller, mut call) = self.begin_call(ticket, &request.group_id);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u32;
         call.deadline = self.now.time.after_ms(wait_ms);
+        call.from_start = request.unknown_tagged_fields.contains_key(&FROM_START_TAG);
         let session = self
             .check_names(&request.group_id, &request.member_id)
             .and_then(|names| check_fetch(request, flags, &said).map(|()| names))
@@ -182,14 +183,18 @@ impl<P: Page> Sharing<'_, P> {
         true
     }
 
-    /// Ends a session, and releases the records that it still has. A lost one may claim them.
+    /// Ends a session, and releases the records that it still has. A lost one may claim them, and
+    /// keeps them for a moment if it has renewed locks.
     pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
         let Some(session) = self.state.sessions.remove(owner) else { return };
         session.fetch.into_iter().for_each(|caller| self.end_gathering(caller));
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
         let member = is_lost.then_some(session.claimant);
         for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
-            spot.with(self.groups, self.now, |live, env| live.release_all(env, owner, member));
+            spot.with(self.groups, self.now, |live, env| match member {
+                Some(member) if session.renews => live.keep_for(env, owner, member),
+                _ => live.release_all(env, owner, member),
+            });
             self.state.lines.stir(spot.named(), spot.group);
         }
     }
@@ -255,6 +260,7 @@ impl<P: Page> Sharing<'_, P> {
         let session = self.state.sessions.get_mut(call.owner).ok_or(unknown)?;
         // A renewal may bring the lock of an earlier session back.
         session.held.extend(flags.is_renewal.then_some(spot.id));
+        session.renews |= flags.is_renewal;
         let (start, owner) =
             (stored.map_or(0, |queue| queue.start()), (call.owner, session.claimant));
         self.state.lines.stir(named, &call.group);

@@ -18,6 +18,8 @@ pub(super) struct Session {
     /// The hash of `member`, by which it claims the records of an earlier session.
     pub claimant: u64,
     pub connection: ConnectionId,
+    /// Whether it has renewed a lock. Such a consumer's jobs go on while it connects again.
+    pub renews: bool,
     /// Counts its fetches, from a random number on.
     pub turn: Option<usize>,
     /// The epoch of its next request.
@@ -71,6 +73,7 @@ impl ShareSessions {
                 group,
                 member,
                 claimant,
+                renews: false,
                 turn: None,
                 connection,
                 epoch: 0,

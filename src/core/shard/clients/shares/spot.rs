@@ -28,6 +28,10 @@ pub(crate) struct Spot<'a> {
     subscription: &'a Subscription,
     /// The version of the catalog.
     version: u64,
+    /// Whether the records before its start would be deleted at once, though no group got them.
+    pub(super) drops_skipped: bool,
+    /// Whether the consumer wants all records, unless the group says where to begin.
+    pub(super) from_start: bool,
 }
 
 /// Whether a queue has begun as the catalog wants it to, and where it must otherwise.
@@ -52,7 +56,22 @@ impl<'a> Spot<'a> {
         let place = place(topic, partition)?;
         let id = QueueId { partition: place.key, subscription: subscription.key };
         let (config, version) = (catalog.group_configs().of_share(group), catalog.version);
-        Some(Spot { group, topic, partition, place, id, config, subscription, version })
+        let is_first = || {
+            let first = catalog.share_groups().readers(topic.id).next();
+            first.is_some_and(|(_, first)| first.key == subscription.key)
+        };
+        Some(Spot {
+            group,
+            topic,
+            partition,
+            place,
+            id,
+            config,
+            subscription,
+            version,
+            drops_skipped: topic.config.drops_finished && is_first(),
+            from_start: false,
+        })
     }
 
     /// `None` if the subscription has ended, or the catalog doesn't have it yet.
@@ -104,9 +123,10 @@ impl<'a> Spot<'a> {
             (Some(number), ..) if number >= self.number() => Start::Begun,
             (_, Some((_, offset)), _) => Start::At(within(partition, offset)),
             _ if self.is_added() => Start::At(first),
-            (.., Reset::Earliest) => Start::At(first),
-            (.., Reset::Latest) => Start::At(end),
-            (.., Reset::Ago(ms)) => {
+            (.., None) if self.drops_skipped || self.from_start => Start::At(first),
+            (.., Some(Reset::Earliest)) => Start::At(first),
+            (.., None | Some(Reset::Latest)) => Start::At(end),
+            (.., Some(Reset::Ago(ms))) => {
                 let timestamp = now.wallclock.0.saturating_sub(ms).max(0);
                 match search_from(partition, &log.settled, timestamp) {
                     Some(from) => Start::Search { from: from.0.max(first), timestamp },

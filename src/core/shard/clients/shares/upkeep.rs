@@ -86,6 +86,17 @@ impl<P: Page> Sharing<'_, P> {
         let leader = log.leaders.queues.leader.as_mut().expect("it has a start");
         let beginning = (spot.number(), spot.topic.config.priorities, offset);
         if leader.begin(&log.stores.queues, spot.id, beginning) {
+            let first = log.partitions.by_key(spot.place.key).map(|own| own.log_start().0);
+            let skipped = first.map_or(0, |first| offset - first);
+            if spot.drops_skipped && spot.altered().is_none() && skipped > 0 {
+                self.complain(
+                    spot,
+                    &format!(
+                        "skips {skipped} records as its share.auto.offset.reset says, and \
+                     hutong.retention.queues=follow deletes them: with earliest, a group gets all"
+                    ),
+                );
+            }
             // Its consumers should know the partition long before the first letter.
             self.letter_partition(spot).ok();
             return true;
@@ -155,7 +166,7 @@ impl<P: Page> Sharing<'_, P> {
                 readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
             });
         let fixed = spots.filter(|it| {
-            it.altered().is_some() || it.is_added() || it.config.reset == Reset::Earliest
+            it.altered().is_some() || it.is_added() || it.config.reset == Some(Reset::Earliest)
         });
         let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
             Start::At(offset) => Some((spot, offset)),
