@@ -14,5 +14,7 @@ pub const CONSOLE_FETCH_BYTES: i32 = 2 << 20;
 pub const CONSOLE_DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 /// How many jobs a worker runs at a time. They fit into the usual limit of 1,024 open files.
 pub const WORKER_JOBS_MAX: u64 = 256;
+/// How many more jobs it keeps locked, which have failed and wait for another try.
+pub const WORKER_WAITING_JOBS_MAX: u64 = 100;
 /// How much `--post` puts into the headers of a request. Most servers take less.
 pub const POST_HEADER_BYTES_MAX: usize = 64 << 10;

@@ -5,6 +5,7 @@ mod faults;
 mod forms;
 mod groups;
 mod queues;
+mod unruly_endpoint;
 mod web_workers;
 mod workers;
 

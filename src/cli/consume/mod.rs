@@ -22,6 +22,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ureq::http::HeaderValue;
 
 use super::limits::WORKER_JOBS_MAX;
 use super::position::Position;
@@ -33,7 +34,7 @@ use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::records::retry::Interrupted;
 use hutong_protocol::model::units::duration;
 pub(super) use queue::guard;
-use queue::request::Url;
+use queue::post::url::Url;
 
 #[derive(Debug, Args)]
 #[command(
@@ -97,14 +98,23 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "URL", requires = "queue", group = "work")]
     #[arg(conflicts_with_all = ["format", "null"])]
     post: Option<Url>,
+    /// The Content-Type of the requests of --post, such as application/json [default:
+    /// application/octet-stream, and application/json with --json]
+    #[arg(long, value_name = "TYPE", requires = "post", conflicts_with = "exec")]
+    #[arg(value_parser = content_type)]
+    content_type: Option<HeaderValue>,
     /// How many commands of --exec or requests of --post run at a time
     #[arg(long, value_name = "N", default_value_t = 1, requires = "work")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=WORKER_JOBS_MAX))]
     jobs: u64,
     /// End a command or a request after this time, such as 30s or 10m, and have its record
     /// delivered again [default: never]
-    #[arg(long, value_name = "TIME", requires = "work", value_parser = job_timeout)]
+    #[arg(long, value_name = "TIME", requires = "work", value_parser = timeout)]
     job_timeout: Option<Duration>,
+    /// End with an error when jobs have waited this long for an endpoint or a command with which
+    /// none succeeds [default: 10m with --until-end, and else never]
+    #[arg(long, value_name = "TIME", requires = "work", value_parser = timeout)]
+    outage_timeout: Option<Duration>,
     /// Print each record as a line of JSON, which 'hutong produce --json' reads
     #[arg(long, conflicts_with_all = ["format", "null"])]
     json: bool,
@@ -125,7 +135,12 @@ pub struct ConsumeArgs {
     connect: ConnectArgs,
 }
 
-fn job_timeout(text: &str) -> Result<Duration, String> {
+fn content_type(text: &str) -> Result<HeaderValue, &'static str> {
+    let header = HeaderValue::from_str(text).ok().filter(|_| text.is_ascii() && text.contains('/'));
+    header.ok_or("write a type such as application/json")
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
     Some(duration(text)?).filter(|it| !it.is_zero()).ok_or("leave it out for no timeout".into())
 }
 

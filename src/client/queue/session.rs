@@ -20,8 +20,8 @@ use crate::group::coordinator::group_id;
 use hutong_protocol::kafka::fetch::next_session_epoch;
 use hutong_protocol::kafka::record_batch::batches;
 use hutong_protocol::kafka::share::{
-    ACKNOWLEDGE_KEY, CLOSING_EPOCH, FETCH_KEY, Flags, OPENING_EPOCH, Verdict, add_flags,
-    without_lock_duration,
+    ACKNOWLEDGE_KEY, CLOSING_EPOCH, FETCH_KEY, FROM_START_TAG, Flags, OPENING_EPOCH, Verdict,
+    add_flags, without_lock_duration,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::model::ids::TopicId;
@@ -40,6 +40,11 @@ pub struct Session {
     partitions: (TopicId, Vec<i32>),
     /// How long the last records are locked.
     pub lock: Duration,
+    /// Whether a queue that hasn't begun should begin at the first record, unless the group says
+    /// where. Kafka ignores that.
+    pub from_start: bool,
+    /// Whether the broker has answered a renewal on this connection.
+    pub has_renewed: bool,
 }
 
 /// The records that a fetch has acquired in one partition.
@@ -55,7 +60,8 @@ impl Session {
     pub fn new(connection: Connection, group: &str, member: &str) -> Session {
         let (group, partitions) = (group.to_owned(), (TopicId([0; 16]), Vec::new()));
         let (member, lock) = (member.to_owned(), Duration::ZERO);
-        Session { connection, group, member, epoch: OPENING_EPOCH, partitions, lock }
+        let (epoch, from_start, has_renewed) = (OPENING_EPOCH, false, false);
+        Session { connection, group, member, epoch, partitions, lock, from_start, has_renewed }
     }
 
     /// Whether the broker has taken the last request. If not, the next fetch opens the session.
@@ -116,6 +122,9 @@ impl Session {
         }
         request.topics.extend((!named.is_empty()).then(|| topic.with_partitions(named)));
         request.share_session_epoch = self.take_epoch();
+        request
+            .unknown_tagged_fields
+            .extend(self.from_start.then_some((FROM_START_TAG, Bytes::new())));
         // Without this mode, Kafka would lock the whole batch of a single record.
         let strict = |body: &mut _| {
             Ok(add_flags(FETCH_KEY, body, Flags { acquire_mode: 1, is_renewal: false })?)
@@ -159,6 +168,7 @@ impl Session {
         let answer = self.send(epoch, verdicts)?;
         check(answer.error_code, answer.error_message.as_ref())?;
         self.epoch = next_session_epoch(epoch);
+        self.has_renewed |= verdicts.iter().any(|(.., verdict)| *verdict == Verdict::Renew);
         let errors = answer.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| {
             Some((it.partition_index, check(it.error_code, it.error_message.as_ref()).err()?))
         });

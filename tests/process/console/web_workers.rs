@@ -3,7 +3,9 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use nix::sys::socket::{setsockopt, sockopt};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
@@ -14,25 +16,25 @@ use crate::program::{ask, block, system};
 use crate::waiting::{PATIENCE, wait_for};
 use hutong_testkit::or_skip;
 
-struct Request<S = TcpStream> {
-    stream: S,
+pub struct Request<S = TcpStream> {
+    pub stream: S,
     head: Vec<String>,
-    body: Vec<u8>,
+    pub body: Vec<u8>,
 }
 
 impl<S: Read + Write> Request<S> {
     /// `None` if the connection ends first.
-    fn read(mut stream: S) -> Option<Request<S>> {
+    pub fn read(mut stream: S) -> Option<Request<S>> {
         let mut reader = BufReader::new(&mut stream);
         let lines = reader.by_ref().lines().map_while(Result::ok);
         let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: "))?;
         let mut body = vec![0; length.parse().unwrap()];
-        reader.read_exact(&mut body).unwrap();
+        reader.read_exact(&mut body).ok()?;
         Some(Request { stream, head, body })
     }
 
-    fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.head.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
@@ -88,7 +90,7 @@ fn the_web_worker_of_the_manual_works_as_written() {
     assert!(lines.lines().count() <= 10);
     let ran = script(&broker.address(), &lines.replace("8000", &free_ports(1).to_string()));
     ran.expect(0, "ann b'welcome'");
-    ran.expect(0, "bob b'invoice'");
+    assert!(!ran.expect(0, "bob b'invoice'").contains("drops"));
 }
 
 #[test]
@@ -131,12 +133,17 @@ fn the_answer_decides_and_a_request_without_one_is_ended() {
     (0..2).for_each(|_| drop(app.next().is("a", 4)));
     let mut endless = app.next().is("a", 5).stream;
     endless.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
-    while endless.write_all(&[0; 1 << 16]).is_ok() {}
+    while endless.write_all(b"working").is_ok() {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    worker.wait_for_words("(it took longer than --job-timeout); the job is given up and dropped");
     produce(at, "t", "b\nc\n");
     app.next().is("b", 1).answer(400);
     app.next().is("c", 1).answer(422);
     worker.ends_with(0);
-    assert_eq!(["lag", "dead"].map(|it| partitions(at, "g")[0][it].take()), [0, 2]);
+    assert_eq!(["lag", "dead"].map(|it| partitions(at, "g")[0][it].take()), [0, 3]);
+    assert_eq!(worker.said().matches("given up and dropped").count(), 3);
+    worker.wait_for_words("group g drops a job that is rejected or fails in delivery 5");
     assert!(!worker.said().contains("pw"), "{}", worker.said());
 }
 
@@ -157,7 +164,8 @@ fn an_endpoint_that_is_down_or_busy_uses_up_no_deliveries() {
     [429, 502, 503].into_iter().for_each(|status| app.next().is("a", 1).answer(status));
     let mut kept = app.next().is("a", 1).stream;
     kept.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
-    let unanswered = Request::read(kept).unwrap().is("b", 1);
+    // A worker that was held up has closed the connection.
+    let unanswered = Request::read(kept).unwrap_or_else(|| app.next()).is("b", 1);
     drop((app, unanswered));
     wait_for("it is down again", PATIENCE, || worker.said().matches("jobs wait").nth(2).map(drop));
     App::at(port).next().is("b", 1).answer(200);
@@ -178,6 +186,80 @@ fn a_job_that_alone_is_turned_away_is_released() {
         bad.answer(503);
     }
     app.next().is("bad", 2);
+}
+
+#[test]
+fn a_success_counts_when_its_body_is_complete() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    run(at, "group alter g --config hutong.order=key");
+    produce(at, "t -K :", "ann:pay\nann:ship\n");
+    let mut worker = worker(at, app.port(), "--jobs 2 --until-end");
+    let chunked = "Transfer-Encoding: chunked\r\n\r\n2\r\nso\r\n";
+    for (rest, delivery) in [(chunked, 1), ("Content-Length: 9\r\n\r\nso", 1)] {
+        write!(app.next().is("pay", delivery).stream, "HTTP/1.1 200 OK\r\n{rest}").unwrap();
+    }
+    let mut reset = app.next().is("pay", 2).stream;
+    reset.write_all(b"HTTP/1.1 200 OK\r\n\r\nso").unwrap();
+    setsockopt(&reset, sockopt::Linger, &nix::libc::linger { l_onoff: 1, l_linger: 0 }).unwrap();
+    drop(reset);
+    let mut slow = app.next().is("pay", 2).stream;
+    write!(slow, "HTTP/1.1 200 OK\r\nConnection: close\r\n{chunked}").unwrap();
+    slow.set_read_timeout(Some(Duration::from_millis(1500))).unwrap();
+    assert!(slow.read(&mut [0]).is_err(), "the connection stays open");
+    assert_eq!(partitions(at, "g")[0]["lag"], 2);
+    slow.write_all(b"0\r\n\r\n").unwrap();
+    app.next().is("ship", 1).stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nuntil the end").unwrap();
+    worker.ends_with(0);
+}
+
+#[test]
+fn the_login_is_decoded_and_the_type_and_a_date_to_retry_count() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    produce(at, "t", "a\n");
+    let url = format!("http://shop:a%2Fb%23c@127.0.0.1:{}#part", app.port());
+    let line = format!("consume t --queue g --post {url} --content-type text/csv --until-end");
+    let mut worker = Tool::start(at, &line);
+    let mut request = app.next().is("a", 1);
+    assert_eq!(request.head[0], "POST / HTTP/1.1");
+    assert_eq!(request.header("authorization"), Some("Basic c2hvcDphL2IjYw=="));
+    assert_eq!(request.header("content-type"), Some("text/csv"));
+    let (day, refused) = ("Sun, 01 Mar 2020 12:00", Instant::now());
+    let dates = format!("Date: {day}:00 GMT\r\nRetry-After: {day}:02 GMT");
+    write!(request.stream, "HTTP/1.1 503 No\r\n{dates}\r\n\r\n").unwrap();
+    app.next().is("a", 1).answer(200);
+    assert!(refused.elapsed() >= Duration::from_secs(2));
+    worker.ends_with(0);
+}
+
+#[test]
+fn a_server_with_one_thread_that_keeps_connections_gets_all_jobs() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    produce(at, "t", "a\n".repeat(20));
+    let mut worker = worker(at, app.port(), "--jobs 4 --until-end");
+    let mut done = 0;
+    while done < 20 {
+        let mut next = Some(app.next());
+        while let Some(mut request) = next {
+            request.stream.write_all(b"HTTP/1.1 204 Done\r\n\r\n").unwrap();
+            (next, done) = (Request::read(request.stream), done + 1);
+        }
+    }
+    worker.ends_with(0);
+    assert_eq!(done, 20);
+}
+
+#[test]
+fn a_port_that_stays_closed_ends_the_worker_after_its_outage_timeout() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    produce(at, "t", "a\n");
+    let mut worker = worker(at, free_ports(1), "--outage-timeout 1s");
+    worker.ends_with(1);
+    worker.wait_for_words("(--outage-timeout)");
+    assert_eq!(partitions(at, "g")[0]["lag"], 1);
 }
 
 #[test]
@@ -212,6 +294,9 @@ fn options_that_make_no_sense_are_refused() {
         (format!("--queue g --post http://{at}999"), "write a URL"),
         (format!("--queue g --post http://{at} --exec true"), "cannot be used"),
         (format!("--group g --post http://{at}"), "--queue"),
+        (format!("--queue g --post http://{at} --content-type json"), "write a type"),
+        ("--queue g --exec true --content-type a/b".into(), "cannot be used"),
+        ("--queue g --outage-timeout 1m".into(), "--exec"),
         ("--queue g --jobs 2".into(), "--exec"),
         ("--queue g --exec true --jobs 0".into(), "--jobs"),
         ("--queue g --exec true --job-timeout 0s".into(), "leave it out"),

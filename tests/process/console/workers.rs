@@ -1,13 +1,16 @@
 //! Tests that `hutong consume --queue` gives each job its turn, and runs it once at a time.
 
 use std::io::{Read, read_to_string};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
 use super::queues::{partitions, script};
-use super::{Tool, consume, keyed, produce, run};
-use crate::broker::Broker;
+use super::{Tool, consume, keyed, produce, run, sorted_numbers};
+use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
 use crate::program::{ask, block};
 use crate::waiting::{PATIENCE, wait_until};
@@ -108,6 +111,107 @@ fn a_timeout_ends_all_processes_of_a_job_and_releases_it() {
 }
 
 #[test]
+fn an_ended_command_leaves_no_process_in_any_group_or_session() {
+    // A group of its own, an orphan in its own session, and such a child without an environment.
+    let job = "export say='echo $HUTONG_DELIVERY $$; exec sleep 300'
+        timeout 300 sh -c \"$say\" & (setsid sh -c \"$say\" &)
+        env -i HUTONG_DELIVERY=$HUTONG_DELIVERY PATH=\"$PATH\" setsid sh -c \"$say\" & wait";
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    produce(at, "t", "long\n");
+    let mut timed = worker(at, "--job-timeout 2s --count 1", job);
+    timed.ends_with(0);
+    assert_eq!(running(&timed), [0; 0]);
+
+    // The last child is only known by its parent, which ends with the worker.
+    let killed = worker(at, "", &job.replace("env -i", "env"));
+    wait_for_running(&killed, &[2; 3]);
+    killed.signal(Signal::SIGKILL);
+    wait_for_running(&killed, &[]);
+}
+
+#[test]
+fn a_command_that_fails_for_all_jobs_costs_none_of_them() {
+    let (broker, dir) = (Broker::start(1, &[]), Scratch::new());
+    let (at, mended) = (&broker.address(), dir.path.join("mended"));
+    run(at, "group alter g --config hutong.backoff.ms=10 --config share.delivery.count.limit=10");
+    produce(at, "t -K :", keyed(0..40));
+    let job = format!("[ -e {} ] && cat", mended.display());
+    let mut bounded = worker(at, "--jobs 2 --until-end --outage-timeout 1s", &job);
+    bounded.ends_with(1);
+    bounded.wait_for_words("(--outage-timeout)");
+    assert_eq!(partitions(at, "g")[0]["lag"], 40);
+
+    let mut patient = worker(at, "--jobs 2 --until-end", &job);
+    patient.wait_for_words("none succeeds (exit status: 1); the worker stops fetching");
+    std::fs::write(mended, "").unwrap();
+    assert!(sorted_numbers(&patient.ends_with(0)).into_iter().eq(0..40));
+    patient.wait_for_words("the worker fetches again");
+}
+
+#[test]
+fn a_worker_gets_the_first_jobs_of_a_topic_that_was_made_anew() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    run(at, "group alter g --config share.heartbeat.interval.ms=200");
+    produce(at, "t", "old\n");
+    let worker = worker(at, "", "cat");
+    wait_until("the job is done", PATIENCE, || worker.printed() == "old\n");
+    wait_until("it is accepted", PATIENCE, || partitions(at, "g")[0]["lag"] == 0);
+    worker.signal(Signal::SIGSTOP);
+    run(at, "topic delete t");
+    produce(at, "t", "first\nsecond\n");
+    worker.signal(Signal::SIGCONT);
+    worker.wait_for_lines(3);
+    assert_eq!(worker.printed(), "old\nfirst\nsecond\n");
+    worker.wait_for_words("the topic was made anew");
+}
+
+/// Carries the connections of a listener to a broker. Returns their ends at the listener.
+fn forward(listener: TcpListener, broker: String) -> Arc<Mutex<Vec<TcpStream>>> {
+    let sockets = Arc::<Mutex<Vec<TcpStream>>>::default();
+    let shared = Arc::clone(&sockets);
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&broker) else { return };
+            for ends in [[&near, &far], [&far, &near]] {
+                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
+                thread::spawn(move || {
+                    let _ = std::io::copy(&mut from, &mut to);
+                    let _ = to.shutdown(Shutdown::Both);
+                });
+            }
+            shared.lock().unwrap().push(near);
+        }
+    });
+    sockets
+}
+
+#[test]
+fn lost_connections_cost_a_running_job_no_delivery() {
+    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), Scratch::new());
+    let at = &listener.local_addr().unwrap().to_string();
+    let broker = Broker::start(1, &["--advertise", at]);
+    let (sockets, go) = (forward(listener, broker.address()), dir.path.join("go"));
+    run(at, "group alter g --config hutong.order=key --config share.delivery.count.limit=2");
+    produce(at, "t -K :", "ann:pay\nann:ship\n");
+    let job = format!("cat; until [ -e {} ]; do sleep 0.1; done", go.display());
+    let mut worker = worker(at, "--jobs 4 --until-end", &job);
+    worker.wait_for_lines(1);
+    for _ in 0..4 {
+        let cut = std::mem::take(&mut *sockets.lock().unwrap());
+        cut.iter().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        // The worker connects again meanwhile.
+        thread::sleep(Duration::from_millis(400));
+        wait_until("the record is locked", PATIENCE, || partitions(at, "g")[0]["locked"] == 1);
+    }
+    assert_eq!(worker.printed(), "pay\n");
+    std::fs::write(go, "").unwrap();
+    assert_eq!(worker.ends_with(0), "pay\nship\n");
+    assert_eq!(partitions(at, "g")[0]["dead"], 0);
+}
+
+#[test]
 fn records_stay_locked_while_standard_output_is_blocked() {
     let broker = Broker::start(1, &[]);
     let (at, lines) = (&broker.address(), format!("{}\n", "x".repeat(9999)).repeat(30));
@@ -118,7 +222,7 @@ fn records_stay_locked_while_standard_output_is_blocked() {
     reader.read_exact(&mut [0]).unwrap();
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(4) {
-        std::thread::sleep(Duration::from_millis(500));
+        thread::sleep(Duration::from_millis(500));
         assert_eq!(partitions(at, "g")[0]["locked"], 30);
     }
     assert_eq!(read_to_string(reader).unwrap().len() + 1, lines.len());

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::Error;
+use anyhow::{Error, anyhow};
 
+use super::breaker::Breaker;
 use super::lease::Lease;
+use super::policy::Policy;
+use crate::cli::consume::ConsumeArgs;
 use hutong_client::cluster::Dialer;
 use hutong_client::queue::session::{Acknowledgement, Acquired};
 use hutong_client::records::retry::{TICK, is_final};
@@ -16,6 +19,9 @@ use hutong_protocol::model::ids::TopicId;
 /// Locks are renewed this often, however long they last. So the connection is never idle, and a
 /// lost lock or a new leader is noticed at once.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The default of `--outage-timeout` for a worker that is expected to end.
+const OUTAGE_UNTIL_END: Duration = Duration::from_secs(600);
 
 /// A record from its fetch until its verdict is stored. When records are printed, a job has all
 /// that one fetch got from a partition.
@@ -30,9 +36,11 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn needs_renewal(&self) -> bool {
+    /// The first renewal on a connection is due at once. It brings back the locks of a lost
+    /// connection, and tells the broker to keep them when this one is lost.
+    pub fn needs_renewal(&self, is_first: bool) -> bool {
         !self.is_done
-            && self.renewed.elapsed() >= RENEWAL_INTERVAL.min(self.lease.length / 3)
+            && (is_first || self.renewed.elapsed() >= RENEWAL_INTERVAL.min(self.lease.length / 3))
             && !self.lease.is_lost()
     }
 }
@@ -52,19 +60,23 @@ pub struct Broker {
     pub is_failing: bool,
 }
 
-#[derive(Default)]
 pub struct State {
     /// `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
+    /// Whether the queues that haven't begun should begin at their first records.
+    pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
     pub jobs: BTreeMap<u64, Job>,
     /// The jobs that no thread has begun.
     unbegun: VecDeque<(u64, Acquired, Lease)>,
+    idle_runners: usize,
     last_job: u64,
     /// How many more records `--count` allows, with those of the running jobs.
     pub records_left: u64,
     pub lacks_leader: bool,
-    pub is_endpoint_down: bool,
+    pub breaker: Breaker,
+    pub policy: Policy,
+    outage_timeout: Option<Duration>,
     /// The last error that may pass, and the last refusal of a verdict. The main thread tells them.
     pub trouble: Option<Error>,
     pub refusal: Option<String>,
@@ -93,9 +105,27 @@ impl State {
     }
 
     /// Forgets all jobs if the topic was made anew: their offsets name other records there.
-    pub fn set_topic(&mut self, id: TopicId) {
-        if self.topic.replace(id) != Some(id) {
+    /// Returns whether it was.
+    pub fn set_topic(&mut self, id: TopicId) -> bool {
+        let is_anew = self.topic.replace(id).is_some_and(|old| old != id);
+        if is_anew {
             std::mem::take(&mut self.jobs).values().for_each(|job| job.lease.lose());
+            self.breaker.forget_records();
+            // All its records are younger than the worker, whatever `--from` says.
+            self.from_start = true;
+        }
+        is_anew
+    }
+
+    /// Ends the worker if jobs have waited too long for the endpoint, which has just failed again.
+    pub fn check_outage(&mut self, why: &str) {
+        let outage = self.breaker.outage(Instant::now());
+        if self.outage_timeout.is_some_and(|timeout| outage >= timeout) {
+            self.fail(anyhow!(
+                "no job has succeeded for {} s (--outage-timeout), so mend the endpoint or the \
+                 command, unless all jobs are bad: {why}",
+                outage.as_secs()
+            ));
         }
     }
 
@@ -110,14 +140,45 @@ impl State {
 }
 
 /// The state, and the means to wait for its changes.
-#[derive(Default)]
 pub struct Board {
     state: Mutex<State>,
     changed: Condvar,
     has_job: Condvar,
 }
 
+/// A job for a runner.
+pub struct Work {
+    pub id: u64,
+    pub records: Acquired,
+    pub lease: Lease,
+    /// Whether no other runner is left for the next job.
+    pub takes_last_runner: bool,
+}
+
 impl Board {
+    pub fn new(args: &ConsumeArgs) -> Board {
+        let state = State {
+            topic: None,
+            from_start: false,
+            brokers: BTreeMap::new(),
+            jobs: BTreeMap::new(),
+            unbegun: VecDeque::new(),
+            idle_runners: 0,
+            last_job: 0,
+            records_left: args.count.unwrap_or(u64::MAX),
+            lacks_leader: false,
+            breaker: Breaker::new(args.jobs),
+            policy: Policy::Unknown,
+            outage_timeout: args.outage_timeout.or(args.until_end.then_some(OUTAGE_UNTIL_END)),
+            trouble: None,
+            refusal: None,
+            failure: None,
+            is_stopping: false,
+            is_over: false,
+        };
+        Board { state: Mutex::new(state), changed: Condvar::new(), has_job: Condvar::new() }
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics")
     }
@@ -154,15 +215,21 @@ impl Board {
     }
 
     /// Waits for a job to run. `None` when the worker ends.
-    pub fn next_job(&self) -> Option<(u64, Acquired, Lease)> {
-        let state = self.has_job.wait_while(self.lock(), |it| it.unbegun.is_empty() && !it.is_over);
-        state.expect("nothing panics").unbegun.pop_front()
+    pub fn next_job(&self) -> Option<Work> {
+        let mut state = self.lock();
+        state.idle_runners += 1;
+        let has_none = |state: &mut State| state.unbegun.is_empty() && !state.is_over;
+        let mut state = self.has_job.wait_while(state, has_none).expect("nothing panics");
+        state.idle_runners -= 1;
+        let (id, records, lease) = state.unbegun.pop_front()?;
+        Some(Work { id, records, lease, takes_last_runner: state.idle_runners == 0 })
     }
 
     /// Takes the verdicts of a job that has had so many records.
     pub fn finish(&self, id: u64, verdicts: Vec<Acknowledgement>, records: u64) {
         self.change(|state| {
             state.records_left -= records;
+            state.breaker.remove(id);
             if let Some(job) = state.jobs.get_mut(&id) {
                 (job.to_send, job.is_done) = (verdicts, true);
             }

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::prctl::set_pdeathsig;
-use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, setsid};
 
+use super::family::{Family, MARK_VARIABLE, new_mark};
 use super::guard::Guard;
 use super::lease::{LOST, Lease, TIMED_OUT};
-use super::task::{Outcome, Task};
+use super::task::{Ending, Outcome, Task};
 use hutong_client::records::retry::TICK;
-use hutong_protocol::kafka::share::Verdict;
 
 /// The exit code for input that is wrong, as in `sysexits.h`.
 const WRONG_DATA: i32 = 65;
@@ -36,20 +36,21 @@ impl Exec<'_> {
     ///
     /// # Errors
     /// The command can't be run at all. Going on would turn every record into a dead letter.
-    pub fn run(&self, task: Task, lease: &Lease) -> Result<Outcome> {
+    pub fn run(&self, task: &Task, lease: &Lease) -> Result<Outcome> {
         let mut command = Command::new("sh");
         command.args(["-c", self.line]).stdin(Stdio::piped());
-        for (name, value) in task.fields {
+        for (name, value) in &task.fields {
             command.env(format!("HUTONG_{}", name.to_uppercase()), value);
         }
-        let (guard, left) = (self.guard.clone(), lease.left());
+        let (guard, left, mark) = (self.guard.clone(), lease.left(), new_mark());
+        command.env(MARK_VARIABLE, mark.to_string());
         // SAFETY: these calls are async-signal-safe, and allocate nothing.
         unsafe {
             command.pre_exec(move || {
                 // In a mere process group, a command that reads the terminal would stop for ever.
-                let group = setsid()?;
+                let session = setsid()?;
                 // The worker may be stopped before it could tell the guard.
-                guard.send(group, Some(left))?;
+                guard.send(session, mark, Some(left))?;
                 // The guard may be killed with the worker.
                 set_pdeathsig(Signal::SIGKILL)?;
                 // This process blocks Ctrl-C in all threads but one, which a command inherits.
@@ -57,19 +58,32 @@ impl Exec<'_> {
             });
         }
         let child = command.spawn().context("can't start sh for --exec")?;
-        let group = Pid::from_raw(child.id() as i32);
-        let outcome = self.wait(child, group, task.input, lease);
-        if !matches!(outcome, Ok((Verdict::Accept | Verdict::Reject, _))) {
+        let session = Pid::from_raw(child.id() as i32);
+        let mut family = Family::new(session, mark);
+        let limit = |time| self.guard.limit(session, mark, time);
+        let outcome = limit(Some(lease.left())).and_then(|()| {
+            let extend = || drop(limit(Some(lease.left())));
+            self.wait(child, &mut family, task.input.clone(), lease, extend)
+        });
+        let ending = outcome.as_ref().map(|outcome| outcome.ending);
+        if !matches!(ending, Ok(Ending::Accepted | Ending::Rejected)) {
             // No part of this delivery may run beside the next one.
-            let _ = killpg(group, Signal::SIGKILL);
+            family.kill();
         }
         // If the guard is gone, the next job finds that out.
-        let _ = self.guard.limit(group, None);
+        let _ = limit(None);
         outcome
     }
 
-    fn wait(&self, mut child: Child, group: Pid, input: Vec<u8>, lease: &Lease) -> Result<Outcome> {
-        self.guard.limit(group, Some(lease.left()))?;
+    /// `extend` tells the guard how long the command may still run.
+    fn wait(
+        &self,
+        mut child: Child,
+        family: &mut Family,
+        input: Vec<u8>,
+        lease: &Lease,
+        extend: impl Fn(),
+    ) -> Result<Outcome> {
         let mut stdin = child.stdin.take().expect("it is a pipe");
         // A command need not read its input, so writing may fail, or wait for ever.
         thread::Builder::new()
@@ -81,7 +95,7 @@ impl Exec<'_> {
             .context("can't start a thread")?;
         let (began, mut is_late) = (Instant::now(), false);
         let may_live = || {
-            let _ = self.guard.limit(group, Some(lease.left()));
+            extend();
             !lease.is_lost() && began.elapsed() < self.timeout.saturating_add(GRACE)
         };
         let status = loop {
@@ -90,25 +104,25 @@ impl Exec<'_> {
                 status => break status?.context("can't wait for the command")?,
             }
             if !may_live() {
-                let _ = killpg(group, Signal::SIGKILL);
+                family.kill();
             } else if began.elapsed() >= self.timeout && !std::mem::replace(&mut is_late, true) {
-                let _ = killpg(group, Signal::SIGTERM);
+                family.signal(Some(Signal::SIGTERM));
             }
         };
         // The shell ends at once, while the programs below it may still clean up.
-        while is_late && killpg(group, None).is_ok() && may_live() {
+        while is_late && family.signal(None) && may_live() {
             thread::sleep(TICK);
         }
-        let verdict = match status.code() {
-            _ if is_late => return Ok((Verdict::Release, TIMED_OUT.into())),
-            None if lease.is_lost() => return Ok((Verdict::Release, LOST.into())),
-            Some(0) => Verdict::Accept,
-            Some(WRONG_DATA) => Verdict::Reject,
+        let ending = match status.code() {
+            _ if is_late => return Ok(Outcome::new(Ending::Failed, TIMED_OUT)),
+            None if lease.is_lost() => return Ok(Outcome::new(Ending::Abandoned, LOST)),
+            Some(0) => Ending::Accepted,
+            Some(WRONG_DATA) => Ending::Rejected,
             Some(code) if NOT_RUN.contains(&code) => bail!(
                 "the command of --exec can't be run (exit code {code}): check its name and rights"
             ),
-            _ => Verdict::Release,
+            _ => Ending::Failed,
         };
-        Ok((verdict, status.to_string()))
+        Ok(Outcome::new(ending, status.to_string()))
     }
 }

@@ -11,14 +11,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::sys::signal::SigSet;
 use nix::unistd::{Pid, read};
+
+use super::family::Family;
 
 /// The program is a guard if it is called by this name.
 pub const NAME: &str = "hutong-guard";
 
-/// The worker's end of the pipe to its guard. A message has a process group, and the milliseconds
-/// for which that may still run. Zero takes the group off the list.
+/// The worker's end of the pipe to its guard. A message has a command's session and mark, and the
+/// milliseconds for which the command may still run. Zero takes it off the list.
 #[derive(Clone)]
 pub struct Guard(Arc<PipeWriter>);
 
@@ -32,16 +34,16 @@ impl Guard {
         Ok(Guard(Arc::new(pipe)))
     }
 
-    /// Has a process group killed after this time, or at the worker's end. `None` takes that back.
-    pub fn limit(&self, group: Pid, time: Option<Duration>) -> Result<()> {
-        let sent = self.send(group, time);
+    /// Has a command killed after this time, or at the worker's end. `None` takes that back.
+    pub fn limit(&self, session: Pid, mark: u64, time: Option<Duration>) -> Result<()> {
+        let sent = self.send(session, mark, time);
         sent.with_context(|| format!("the process {NAME} was killed: start the worker again"))
     }
 
     /// The same with nothing but a write, so that a new process can do it before its `exec`.
-    pub fn send(&self, group: Pid, time: Option<Duration>) -> io::Result<()> {
-        let ms = time.map_or(0, |time| (time.as_millis() + 1).min(i32::MAX as u128) as i32);
-        let message = [group.as_raw(), ms].map(i32::to_ne_bytes);
+    pub fn send(&self, session: Pid, mark: u64, time: Option<Duration>) -> io::Result<()> {
+        let ms = time.map_or(0, |time| (time.as_millis() + 1).min(i32::MAX as u128) as u64);
+        let message = [session.as_raw() as u64, mark, ms].map(u64::to_ne_bytes);
         (&*self.0).write_all(message.as_flattened())
     }
 }
@@ -50,8 +52,8 @@ impl Guard {
 pub fn run() -> ExitCode {
     // A supervisor may send its signal to all processes of the service.
     let _ = SigSet::all().thread_block();
-    let (pipe, mut ends) = (io::stdin(), BTreeMap::<i32, Instant>::new());
-    let kill = |(group, _)| _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+    let (pipe, mut ends) = (io::stdin(), BTreeMap::<(u64, u64), Instant>::new());
+    let kill = |((session, mark), _)| Family::new(Pid::from_raw(session as i32), mark).kill();
     loop {
         let left = ends.values().min().map(|end| end.saturating_duration_since(Instant::now()));
         let left = left.and_then(|left| left.try_into().ok()).unwrap_or(PollTimeout::NONE);
@@ -59,11 +61,11 @@ pub fn run() -> ExitCode {
             ends.extract_if(.., |_, end| *end <= Instant::now()).for_each(kill);
             continue;
         }
-        let mut message = [[0; 4]; 2];
-        match (read(&pipe, message.as_flattened_mut()), message.map(i32::from_ne_bytes)) {
-            (Ok(8), [group, 0]) => ends.remove(&group),
-            (Ok(8), [group, ms]) if group > 1 && ms > 0 => {
-                ends.insert(group, Instant::now() + Duration::from_millis(ms as u64))
+        let mut message = [[0; 8]; 3];
+        match (read(&pipe, message.as_flattened_mut()), message.map(u64::from_ne_bytes)) {
+            (Ok(24), [session, mark, 0]) => ends.remove(&(session, mark)),
+            (Ok(24), [session, mark, ms]) if session > 1 => {
+                ends.insert((session, mark), Instant::now() + Duration::from_millis(ms))
             }
             _ => break,
         };

@@ -72,8 +72,10 @@ impl Link<'_> {
                 && !own.partitions.is_empty()
             {
                 let partitions = (topic, own.partitions.clone());
-                if !session.is_some_and(|it| it.is_open_for(&partitions))
-                    || jobs_in(&state, &partitions).any(|(_, it)| it.is_done || it.needs_renewal())
+                let is_first = session.is_some_and(|session| !session.has_renewed);
+                let is_due = |job: &Job| job.is_done || job.needs_renewal(is_first);
+                if !session.is_some_and(|session| session.is_open_for(&partitions))
+                    || jobs_in(&state, &partitions).any(|(_, job)| is_due(job))
                     || self.room(&state) > 0
                 {
                     self.own(&mut state).is_waiting = false;
@@ -96,7 +98,7 @@ impl Link<'_> {
             outcome = self.fetch(session, of, 0, Duration::ZERO);
         }
         for are_verdicts in [false, true] {
-            let reports = self.reports(of, are_verdicts);
+            let reports = self.reports(session, of, are_verdicts);
             if !reports.is_empty() && session.is_open_for(of) {
                 outcome = outcome.and(self.report(session, &reports));
             }
@@ -110,9 +112,9 @@ impl Link<'_> {
     }
 
     /// All verdicts, or all renewals if one is due.
-    fn reports(&self, of: &Partitions, are_verdicts: bool) -> Vec<Report> {
+    fn reports(&self, session: &Session, of: &Partitions, are_verdicts: bool) -> Vec<Report> {
         let state = self.board.lock();
-        let renews = jobs_in(&state, of).any(|(_, job)| job.needs_renewal());
+        let renews = jobs_in(&state, of).any(|(_, job)| job.needs_renewal(!session.has_renewed));
         let due = jobs_in(&state, of).filter(|(_, job)| match are_verdicts {
             true => job.is_done,
             false => renews && !job.is_done && !job.lease.is_lost(),
@@ -169,7 +171,6 @@ impl Link<'_> {
         };
         let is_before = |it: &Broker| it.is_waiting && is_due(it) && it.last_fetch < own.last_fetch;
         if state.is_stopping
-            || state.is_endpoint_down
             || !is_due(own)
             || state.leaders().any(is_before)
             // Its record could come again before the job has ended.
@@ -182,7 +183,8 @@ impl Link<'_> {
             return if taken == 0 { RECORDS_PER_FETCH.min(state.records_left) } else { 0 };
         };
         let sharers = if own.empty_fetches == 0 { 1 } else { state.leaders().count().max(1) };
-        places.min(state.records_left).saturating_sub(taken).min(places.div_ceil(sharers as u64))
+        let capacity = state.breaker.capacity(Instant::now()).min(state.records_left);
+        capacity.saturating_sub(taken).min(places.div_ceil(sharers as u64))
     }
 
     /// Takes places for a fetch, and says how long that may wait.
@@ -207,6 +209,7 @@ impl Link<'_> {
         most: u64,
         wait: Duration,
     ) -> Result<()> {
+        session.from_start = self.board.lock().from_start;
         let sent = Instant::now();
         let fetched = session.fetch(of.clone(), (most as i32, CONSOLE_FETCH_BYTES), wait);
         let has_records = fetched.as_ref().is_ok_and(|all| !all.is_empty());

@@ -5,16 +5,21 @@
 //!
 //! - `routes` finds the leaders, and `link` talks to one of them
 //! - `runner` prints records, or makes a `task` of each, which may run as long as its `lease`
-//! - `exec` runs a command for a task, and `guard` ends the commands of a killed worker
-//! - `post` sends a task to an endpoint, as a `request`
+//! - `breaker` decides when a job is tried, and whether a failure is the job's own
+//! - `policy` knows what the group does with a job that keeps failing
+//! - `exec` runs a command for a task, `family` finds the command's processes, and `guard` ends the
+//!   commands of a killed worker
+//! - `post` sends a task to an endpoint
 
 mod board;
+mod breaker;
 mod exec;
+mod family;
 pub mod guard;
 mod lease;
 mod link;
-mod post;
-pub mod request;
+mod policy;
+pub mod post;
 mod routes;
 mod runner;
 mod task;
@@ -40,12 +45,15 @@ use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::{Interrupted, Patience, TICK, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use link::Link;
+use policy::Policy;
 use runner::Runner;
 
 /// After this many looks at a queue in which dead letters are missing, the user is told.
 const DYING_ROUNDS: u32 = 10;
 /// How long a worker that stops tries to send its last verdicts. An election takes less.
 const LAST_VERDICTS: Duration = Duration::from_secs(5);
+/// How often the group's settings are read again.
+const POLICY_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Worker<'a> {
     args: &'a ConsumeArgs,
@@ -56,6 +64,7 @@ struct Worker<'a> {
     /// The rounds of fetches without records at the last look at the queue.
     empty_rounds: u64,
     dying_rounds: u32,
+    policy_read: Instant,
 }
 
 /// Consumes until the options or a signal end it. The jobs that run then are finished first.
@@ -74,13 +83,17 @@ pub fn run(
         ),
         _ => error,
     })?;
-    let (board, name) = (&Board::default(), &args.topics[0]);
-    board.lock().records_left = args.count.unwrap_or(u64::MAX);
-    let runner = &Runner::new(args, board)?;
-    while runner.post.as_ref().is_some_and(|post| !post.probe()) {
-        patience.check_stop()?;
-        thread::sleep(post::DOWN_INTERVAL);
+    let (board, name) = (&Board::new(args), &args.topics[0]);
+    if args.runs_jobs() {
+        let policy = patience.retry(|| Policy::ask(&mut cluster, group, name))?;
+        policy.warning(group).iter().for_each(|warning| complain(warning));
+        board.lock().policy = policy;
     }
+    let runner = &Runner::new(args, board)?;
+    runner.post.iter().try_for_each(|post| post.wait_for_port(&patience))?;
+    let from_start = args.from == Position::BEGINNING
+        && patience.retry(|| is_unread(&mut cluster, group, name))?;
+    board.lock().from_start = from_start;
     ensure!(
         is_placed || !patience.retry(|| would_skip(args, &mut cluster, &leaders))?,
         "the group's members read other topics, so it can't begin this one at --from: stop them \
@@ -89,15 +102,16 @@ pub fn run(
     );
     let (member, second) = (Member::new(group, name)?, patience.retry(|| cluster.another())?);
     let (id, places) = (&member.id.clone(), args.runs_jobs().then_some(args.jobs));
+    let (empty_rounds, dying_rounds, policy_read) = (0, 0, Instant::now());
     let mut worker =
-        Worker { args, board, cluster, patience, member, empty_rounds: 0, dying_rounds: 0 };
+        Worker { args, board, cluster, patience, member, empty_rounds, dying_rounds, policy_read };
     thread::scope(|scope| {
         let link = move |broker| Link { board, broker, group, member: id, places };
         let start = move |broker| spawn(scope, board, move || link(broker).run());
         spawn(scope, board, move || routes::follow(board, second, name, start));
-        (0..args.jobs).for_each(|_| spawn(scope, board, || runner.run()));
+        runner.start(scope);
         if let Some(post) = &runner.post {
-            spawn(scope, board, || post.keep_probing());
+            spawn(scope, board, || post.keep_trying_port());
             spawn(scope, board, || post.keep_watching());
         }
         worker.work().unwrap_or_else(|error| board.lock().fail(error));
@@ -157,6 +171,13 @@ fn begin(
     Ok(queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]))
 }
 
+/// Whether the group has begun none of the topic's queues. Other members may have subscribed to a
+/// topic that was made anew, so that its start can't be set any more.
+fn is_unread(cluster: &mut Cluster, group: &str, topic: &str) -> Result<bool> {
+    let all = queues(cluster, group)?;
+    Ok(all.iter().all(|((name, _), queue)| name.as_str() != topic || queue.start.is_none()))
+}
+
 /// Whether `--from` asks for records that a group misses if it begins at the end.
 fn would_skip(args: &ConsumeArgs, cluster: &mut Cluster, leaders: &Leaders) -> Result<bool> {
     let partitions = Vec::from_iter(0..leaders.count());
@@ -173,9 +194,8 @@ impl Worker<'_> {
                 check_reader()?;
             }
             let mut trouble = self.member.keep_up(&mut self.cluster).err();
-            if !self.member.assigned.1.is_empty() {
-                self.board.change(|state| state.set_topic(self.member.assigned.0));
-            }
+            self.follow_topic();
+            self.follow_policy();
             match self.is_finished() {
                 Ok(true) => return Ok(()),
                 finished => trouble = trouble.or(finished.err()),
@@ -194,6 +214,30 @@ impl Worker<'_> {
             }
             thread::sleep(TICK);
         }
+    }
+
+    fn follow_topic(&self) {
+        let (id, partitions) = &self.member.assigned;
+        if !partitions.is_empty() && self.board.change(|state| state.set_topic(*id)) {
+            complain(
+                "the topic was made anew; the group begins where its share.auto.offset.reset says, \
+                 and without one at the first record (Kafka: at the end)",
+            );
+        }
+    }
+
+    /// Reads the settings again, unless the broker has refused them. Old ones do while it fails.
+    fn follow_policy(&mut self) {
+        if self.policy_read.elapsed() < POLICY_INTERVAL
+            || matches!(self.board.lock().policy, Policy::Unknown)
+        {
+            return;
+        }
+        let asked = Policy::ask(&mut self.cluster, self.member.group, &self.args.topics[0]);
+        if let Ok(policy @ Policy::Known { .. }) = asked {
+            self.board.lock().policy = policy;
+        }
+        self.policy_read = Instant::now();
     }
 
     /// Fetches no more, and waits for the running jobs and their verdicts.

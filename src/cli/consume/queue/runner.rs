@@ -1,33 +1,41 @@
-//! The threads that run jobs, one for each place of `--jobs`.
+//! The threads that run jobs. Each takes one job through its tries, as the breaker allows them.
 
 use std::sync::Mutex;
-use std::time::Duration;
+use std::thread::{self, Scope};
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 
-use super::board::Board;
+use super::board::{Board, Work};
+use super::breaker::{Delivery, FAILED_JOBS_MAX, RecordId, Turn};
 use super::exec::Exec;
 use super::guard::Guard;
-use super::lease::Lease;
-use super::post::Post;
-use super::request;
-use super::task::Task;
+use super::lease::{LOST, Lease};
+use super::post::{Post, request};
+use super::task::{Ending, Outcome, Task};
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::consume::printer::Printer;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
-use hutong_client::queue::session::Acquired;
 use hutong_client::records::Record;
 use hutong_protocol::kafka::share::Verdict;
+
+/// How often a job that waits asks for its turn.
+const TURN_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the log says that jobs wait.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// With neither a command nor an endpoint, a runner prints.
 pub struct Runner<'a> {
     board: &'a Board,
+    args: &'a ConsumeArgs,
     topic: &'a str,
     /// Its lock also lets only one batch be decompressed at a time.
     printer: Mutex<Printer>,
     exec: Option<Exec<'a>>,
     pub post: Option<Post<'a>>,
+    /// When the log has last said that jobs wait.
+    logged: Mutex<Option<Instant>>,
 }
 
 impl<'a> Runner<'a> {
@@ -36,56 +44,146 @@ impl<'a> Runner<'a> {
         let exec = |line| Guard::start().map(|guard| Exec { line, timeout, guard });
         Ok(Runner {
             board,
+            args,
             topic: &args.topics[0],
             printer: Mutex::new(Printer::new(args)?),
             exec: args.exec.as_deref().map(exec).transpose()?,
-            post: args.post.as_ref().map(|url| Post::new(board, url, args.json, timeout)),
+            post: args.post.as_ref().map(|url| Post::new(board, url, args)),
+            logged: Mutex::default(),
         })
     }
 
-    /// Runs one job after the other until the worker ends.
-    pub fn run(&self) {
-        while let Some((id, records, lease)) = self.board.next_job() {
-            if let Err(error) = self.run_job(id, &records, &lease) {
-                self.board.lock().fail(error);
-                // Unlike the end of a session, a release has its backoff at every broker.
-                self.board.finish(id, records.all(Verdict::Release), 0);
+    /// Starts a thread that runs one job after the other until the worker ends. A job that waits
+    /// keeps its thread, so there is always one more.
+    pub fn start<'s>(&'s self, scope: &'s Scope<'s, '_>) {
+        let run = move || {
+            while let Some(work) = self.board.next_job() {
+                if work.takes_last_runner && self.args.runs_jobs() {
+                    self.start(scope);
+                }
+                if let Err(error) = self.run_job(&work) {
+                    self.board.lock().fail(error);
+                    // Unlike the end of a session, a release has its backoff at every broker.
+                    self.board.finish(work.id, work.records.all(Verdict::Release), 0);
+                }
             }
+        };
+        if let Err(error) = thread::Builder::new().spawn_scoped(scope, run) {
+            self.board.lock().fail(Error::new(error).context("can't start a thread: lower --jobs"));
         }
     }
 
-    fn run_job(&self, id: u64, records: &Acquired, lease: &Lease) -> Result<()> {
+    fn run_job(&self, Work { id, records, lease, .. }: &Work) -> Result<()> {
         let mut printer = self.printer.lock().expect("nothing panics");
         let (partition, left, mut found) = (records.partition, printer.records_left(), None);
         let verdicts =
             records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, delivery| {
                 if printer.has_enough() || lease.is_lost() {
                     return Ok(Verdict::Release);
-                } else if self.exec.is_none() && self.post.is_none() {
-                    printer.print(self.topic, partition, record)?;
-                } else {
+                } else if self.args.runs_jobs() {
                     let task = self.task(&mut printer, partition, record, delivery)?;
-                    found = Some((task, record.offset, delivery));
+                    found = Some((task, record.offset, delivery.unsigned_abs().into()));
+                } else {
+                    printer.print(self.topic, partition, record)?;
                 }
                 Ok(Verdict::Accept)
             })?;
         printer.flush()?;
         let count = left - printer.records_left();
         drop(printer);
-        let ((verdict, why), offset, delivery) = match (found, &self.exec, &self.post) {
-            (Some((task, offset, nth)), Some(exec), _) => (exec.run(task, lease)?, offset, nth),
-            (Some((task, offset, nth)), _, Some(post)) => (post.run(&task, lease), offset, nth),
-            _ => {
-                self.board.finish(id, verdicts, count);
-                return Ok(());
-            }
+        let Some((task, offset, number)) = found else {
+            self.board.finish(*id, verdicts, count);
+            return Ok(());
         };
-        self.board.finish(id, records.all(verdict), count);
+        let (record, limit) = (RecordId { partition, offset }, self.board.lock().policy.limit());
+        let delivery = Delivery { record, number, limit };
+        self.board.lock().breaker.add(*id, delivery, Instant::now());
+        let (verdict, why) = self.run_tries(*id, &task, lease);
+        self.board.finish(*id, records.all(verdict), count);
         if verdict != Verdict::Accept {
+            let fate = self.board.lock().policy.fate(delivery, verdict == Verdict::Reject);
             let which = format!("offset {offset} of partition {partition}");
-            complain(&format!("delivery {delivery} of {which} has failed ({why})"));
+            complain(&format!("delivery {number} of {which} has failed ({why}){fate}"));
         }
         Ok(())
+    }
+
+    /// Tries a job until it has a verdict. Returns that, and its reason for the log.
+    fn run_tries(&self, id: u64, task: &Task, lease: &Lease) -> (Verdict, String) {
+        let mut last: Option<Outcome> = None;
+        loop {
+            if lease.is_lost() {
+                return (Verdict::Release, LOST.into());
+            }
+            let mut state = self.board.lock();
+            // A worker that stops still runs the jobs that it has just fetched.
+            let turn = match &last {
+                Some(_) if state.is_stopping => Turn::Release,
+                _ => state.breaker.turn(id, Instant::now()),
+            };
+            let is_stopping = state.is_stopping;
+            drop(state);
+            match (turn, &last) {
+                (Turn::Run, _) => {}
+                (Turn::Wait, _) if !is_stopping => {
+                    thread::sleep(TURN_INTERVAL);
+                    continue;
+                }
+                (_, Some(last)) => return (Verdict::Release, last.why.clone()),
+                (_, None) => return (Verdict::Release, "the worker stops before its turn".into()),
+            }
+            let outcome = self.try_once(task, lease);
+            self.note(id, &outcome);
+            match outcome.ending {
+                Ending::Accepted => return (Verdict::Accept, outcome.why),
+                Ending::Rejected => return (Verdict::Reject, outcome.why),
+                Ending::Abandoned => return (Verdict::Release, outcome.why),
+                _ => last = Some(outcome),
+            }
+        }
+    }
+
+    fn try_once(&self, task: &Task, lease: &Lease) -> Outcome {
+        let outcome = match (&self.exec, &self.post) {
+            (Some(exec), _) => exec.run(task, lease),
+            (_, Some(post)) => Ok(post.run(task, lease)),
+            _ => unreachable!("a printed record is no task"),
+        };
+        outcome.unwrap_or_else(|error| {
+            self.board.lock().fail(error);
+            Outcome::new(Ending::Abandoned, "the command wasn't run")
+        })
+    }
+
+    /// Tells the breaker of an outcome, and the user if that opens or closes it.
+    fn note(&self, id: u64, outcome: &Outcome) {
+        let (was_open, is_open) = self.board.change(|state| {
+            let was_open = state.breaker.is_open();
+            state.breaker.on_outcome(id, outcome, Instant::now());
+            state.check_outage(&outcome.why);
+            (was_open, state.breaker.is_open())
+        });
+        // A port that is down has its own lines.
+        if outcome.ending.is_refusal() && !self.board.lock().breaker.is_port_down() {
+            self.tell_of_waiting(&outcome.why);
+        }
+        match (was_open, is_open) {
+            (false, true) => complain(&format!(
+                "{FAILED_JOBS_MAX} different jobs have failed and none succeeds ({}); the worker \
+                 stops fetching, and probes with single jobs",
+                outcome.why
+            )),
+            (true, false) => complain("a job has succeeded, so the worker fetches again"),
+            _ => {}
+        }
+    }
+
+    fn tell_of_waiting(&self, why: &str) {
+        let mut logged = self.logged.lock().expect("nothing panics");
+        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            complain(&format!("a job isn't taken ({why}); jobs wait for the endpoint"));
+        }
     }
 
     fn task(
@@ -101,7 +199,7 @@ impl<'a> Runner<'a> {
             ("Offset", record.offset.to_string()),
             ("Delivery", delivery.to_string()),
         ];
-        if self.post.as_ref().is_some_and(|post| !post.is_json) {
+        if self.post.is_some() && !self.args.json {
             fields.extend(request::fields(record));
         }
         Ok(Task { input: printer.shape(self.topic, partition, record)?, fields })

@@ -1,0 +1,75 @@
+//! Reads the header `Retry-After`, which has seconds or a date (RFC 9110, section 10.2.3).
+
+use std::time::Duration;
+
+use time::{Date, Month, OffsetDateTime};
+use ureq::http::HeaderMap;
+
+/// The longest pause for which an endpoint can ask.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+const MONTHS: [&str; 12] =
+    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+
+/// The pause for which an answer asks. `now` is in seconds since 1970.
+pub fn pause(headers: &HeaderMap, now: i64) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
+    let asked = text("retry-after").filter(|asked| !asked.is_empty())?;
+    let seconds = if asked.bytes().all(|byte| byte.is_ascii_digit()) {
+        asked.parse().unwrap_or(u64::MAX)
+    } else {
+        // The date is that of the server's clock.
+        let sent = text("date").and_then(|sent| date(sent, now)).unwrap_or(now);
+        u64::try_from(date(asked, now)? - sent).unwrap_or(0)
+    };
+    Some(Duration::from_secs(seconds).min(PAUSE_MAX))
+}
+
+/// The seconds since 1970 of a date in one of HTTP's three forms (RFC 9110, section 5.6.7).
+fn date(text: &str, now: i64) -> Option<i64> {
+    let parts = Vec::from_iter(text.split([' ', '-', ':']).filter(|part| !part.is_empty()));
+    let ([_, day, month, year, hour, minute, second, "GMT"]
+    | [_, month, day, hour, minute, second, year]) = parts[..]
+    else {
+        return None;
+    };
+    let month = Month::January.nth_next(MONTHS.iter().position(|name| *name == month)? as u8);
+    let year = match i32::from(year.parse::<u16>().ok()?) {
+        short @ ..100 => {
+            let latest = OffsetDateTime::from_unix_timestamp(now).ok()?.year() + 50;
+            latest - (latest - short) % 100
+        }
+        year => year,
+    };
+    let day = Date::from_calendar_date(year, month, day.parse().ok()?).ok()?;
+    let time = day.with_hms(hour.parse().ok()?, minute.parse().ok()?, second.parse().ok()?).ok()?;
+    Some(time.assume_utc().unix_timestamp())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seconds_and_all_forms_of_dates_are_read() {
+        // 2026-03-01T12:00:00Z
+        let now = 1_772_366_400;
+        for (asked, sent, seconds) in [
+            ("7", "", Some(7)),
+            ("99999999999999999999999", "", Some(60)),
+            ("Sun, 01 Mar 2026 12:00:09 GMT", "", Some(9)),
+            ("Sunday, 01-Mar-26 12:00:10 GMT", "", Some(10)),
+            ("Sun Mar  1 12:00:11 2026", "", Some(11)),
+            ("Sun, 01 Mar 2026 11:00:12 GMT", "Sun, 01 Mar 2026 11:00:00 GMT", Some(12)),
+            ("Monday, 01-Mar-99 12:00:10 GMT", "", Some(0)),
+            ("Sun, 31 Feb 2026 12:00:09 GMT", "", None),
+            ("-1", "", None),
+            ("", "", None),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("retry-after", asked.parse().unwrap());
+            headers.insert("date", sent.parse().unwrap());
+            assert_eq!(pause(&headers, now), seconds.map(Duration::from_secs), "{asked}");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The connection to the endpoint. A job may take any time, so only TCP can tell a slow server from
+//! one that has vanished. The HTTP client's own sockets have no options for that.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::socket::{setsockopt, sockopt};
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, RustlsConnector, Transport,
+};
+use ureq::{Agent, Error};
+
+use hutong_client::connection::{Endpoint, dial};
+
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A silent connection is probed after the first of these seconds, and then at the second.
+const KEEPALIVE_IDLE: u32 = 10;
+const KEEPALIVE_INTERVAL: u32 = 5;
+const KEEPALIVE_PROBES: u32 = 4;
+/// A connection is dead when the other host has confirmed nothing for so long.
+const DEAD_MS: u32 = 1000 * (KEEPALIVE_IDLE + KEEPALIVE_PROBES * KEEPALIVE_INTERVAL);
+/// The other host confirms this much even while a busy server doesn't read. For a larger request,
+/// the system's own limit on retransmissions holds.
+const WINDOW_BYTES: usize = 32 << 10;
+
+/// A client that connects to this server.
+pub fn agent(config: &Config, server: &Endpoint) -> Agent {
+    let connector = Dial(server.clone()).chain(RustlsConnector::default());
+    Agent::with_parts(config.clone(), Unsent(connector), NoLookup)
+}
+
+/// Whether a request has failed before it had a connection.
+pub fn is_unsent(error: &Error) -> bool {
+    // InvalidData is the kind of all mistakes with TLS. A server may tell of one late.
+    matches!(error, Error::Io(error)
+        if matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::InvalidData))
+}
+
+/// Marks all errors of a connector for [`is_unsent`].
+#[derive(Debug)]
+struct Unsent<C>(C);
+
+impl<C: Connector> Connector for Unsent<C> {
+    type Out = C::Out;
+
+    fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<C::Out>, Error> {
+        let unsent = |error: Error| io::Error::new(ErrorKind::NotConnected, error.into_io());
+        Ok(self.0.connect(details, None).map_err(unsent)?)
+    }
+}
+
+/// [`Dial`] looks the host up itself.
+#[derive(Debug)]
+struct NoLookup;
+
+impl Resolver for NoLookup {
+    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        Ok(self.empty())
+    }
+}
+
+#[derive(Debug)]
+struct Dial(Endpoint);
+
+impl Connector for Dial {
+    type Out = Socket;
+
+    fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<Socket>, Error> {
+        let config = details.config;
+        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
+        let socket = Socket::open(&self.0, buffers)?;
+        let handle = Arc::downgrade(&socket.stream);
+        (details.register_shutdown)(handle)?;
+        Ok(Some(socket))
+    }
+}
+
+#[derive(Debug)]
+struct Socket {
+    stream: Arc<TcpStream>,
+    buffers: LazyBuffers,
+    timeout: Option<Duration>,
+    /// How many bytes were sent since the last ones were received.
+    unanswered: usize,
+}
+
+impl Socket {
+    fn open(server: &Endpoint, buffers: LazyBuffers) -> io::Result<Socket> {
+        let stream = dial(server, CONNECT_TIMEOUT).map_err(io::Error::other)?;
+        setsockopt(&stream, sockopt::KeepAlive, &true)?;
+        setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
+        setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
+        setsockopt(&stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
+        setsockopt(&stream, sockopt::TcpUserTimeout, &DEAD_MS)?;
+        let (stream, timeout) = (Arc::new(stream), Some(CONNECT_TIMEOUT));
+        Ok(Socket { stream, buffers, timeout, unanswered: 0 })
+    }
+
+    fn set_timeout(&mut self, timeout: NextTimeout) -> io::Result<()> {
+        let timeout = timeout.not_zero().map(|after| *after);
+        if std::mem::replace(&mut self.timeout, timeout) != timeout {
+            self.stream.set_read_timeout(timeout)?;
+            self.stream.set_write_timeout(timeout)?;
+        }
+        Ok(())
+    }
+
+    fn set_unanswered(&mut self, bytes: usize) -> io::Result<()> {
+        let is_large = bytes > WINDOW_BYTES;
+        if (std::mem::replace(&mut self.unanswered, bytes) > WINDOW_BYTES) != is_large {
+            let ms = if is_large { 0 } else { DEAD_MS };
+            setsockopt(&*self.stream, sockopt::TcpUserTimeout, &ms)?;
+        }
+        Ok(())
+    }
+}
+
+impl Transport for Socket {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.set_timeout(timeout)?;
+        self.set_unanswered(self.unanswered + amount)?;
+        let sent = (&*self.stream).write_all(&self.buffers.output()[..amount]);
+        Ok(sent.map_err(as_timeout)?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.set_timeout(timeout)?;
+        let amount = loop {
+            match (&*self.stream).read(self.buffers.input_append_buf()) {
+                Ok(amount) => break amount,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // The client would take a reset for the end of a body that has no length.
+                Err(error) => return Err(io::Error::other(as_timeout(error)).into()),
+            }
+        };
+        self.buffers.input_appended(amount);
+        self.set_unanswered(0)?;
+        Ok(amount > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        let peeked = self.stream.set_nonblocking(true).and_then(|()| self.stream.peek(&mut [0]));
+        peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+            && self.stream.set_nonblocking(false).is_ok()
+    }
+}
+
+/// A socket reports its timeout as `WouldBlock`, which TLS would take for a reason to try again.
+fn as_timeout(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use nix::sys::socket::getsockopt;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_host_is_given_up_but_not_a_server_that_reads_a_large_request_late() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server =
+            Endpoint { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
+        let mut socket = Socket::open(&server, LazyBuffers::new(1, 1)).unwrap();
+        assert!(getsockopt(&*socket.stream, sockopt::KeepAlive).unwrap());
+        for (unanswered, ms) in [(100, 30_000), (WINDOW_BYTES + 1, 0), (0, 30_000)] {
+            socket.set_unanswered(unanswered).unwrap();
+            assert_eq!(getsockopt(&*socket.stream, sockopt::TcpUserTimeout), Ok(ms));
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The URL of `--post`.
+
+use std::str::FromStr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use percent_encoding::percent_decode_str;
+use ureq::http::{HeaderValue, Uri};
+
+use hutong_client::connection::Endpoint;
+
+const WRONG: &str = "write a URL such as http://localhost:8080/job, or one with https";
+
+#[derive(Clone, Debug)]
+pub struct Url {
+    /// The URL without its user, its password and its fragment.
+    pub target: Uri,
+    pub authorization: Option<HeaderValue>,
+    /// The log only names this part, because the others may hold a secret.
+    pub server: Endpoint,
+}
+
+impl FromStr for Url {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Url, &'static str> {
+        let whole: Uri = text.parse().map_err(|_| WRONG)?;
+        let (scheme, authority) = whole.scheme_str().zip(whole.authority()).ok_or(WRONG)?;
+        let (login, place) = match authority.as_str().rsplit_once('@') {
+            Some((login, place)) => (Some(login), place),
+            None => (None, authority.as_str()),
+        };
+        // RFC 3986 allows an empty port.
+        let (host, place) = (authority.host(), place.strip_suffix(':').unwrap_or(place));
+        let port = match scheme {
+            _ if host.is_empty() => return Err(WRONG),
+            "http" | "https" if place != host => whole.port_u16().ok_or(WRONG)?,
+            "http" => 80,
+            "https" => 443,
+            _ => return Err(WRONG),
+        };
+        let query = whole.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Ok(Url {
+            target: format!("{scheme}://{place}{}{query}", whole.path()).parse().or(Err(WRONG))?,
+            authorization: login.filter(|login| !login.is_empty()).map(basic),
+            server: Endpoint { host: host.trim_matches(['[', ']']).into(), port },
+        })
+    }
+}
+
+/// The header for `USER:PASSWORD`, which a URL has percent-encoded (RFC 3986, section 3.2.1).
+fn basic(login: &str) -> HeaderValue {
+    let mut plain = Vec::from_iter(percent_decode_str(login));
+    plain.extend((!login.contains(':')).then_some(b':'));
+    let header = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(plain)));
+    let mut header = header.expect("Base64 is ASCII");
+    header.set_sensitive(true);
+    header
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_read_as_rfc_3986_says() {
+        for (text, target, port, login) in [
+            ("http://h", "http://h/", 80, ""),
+            ("HTTPS://h:/a%2Fb?c#d", "https://h/a%2Fb?c", 443, ""),
+            ("http://[::1]:81?q", "http://[::1]:81/?q", 81, ""),
+            ("http://a%40b:c%2F%23+:d@h:8/", "http://h:8/", 8, "a@b:c/#+:d"),
+            ("http://token@h/", "http://h/", 80, "token:"),
+        ] {
+            let url: Url = text.parse().unwrap();
+            let sent = url.authorization.map(|header| STANDARD.decode(&header.as_bytes()[6..]));
+            assert_eq!((&*url.target.to_string(), url.server.port), (target, port));
+            assert_eq!(sent.transpose().unwrap().unwrap_or_default(), login.as_bytes());
+        }
+        for text in ["h:80", "ftp://h/", "http://:80/", "http://h:99999/", "http://h:x/"] {
+            assert!(text.parse::<Url>().is_err(), "{text}");
+        }
+    }
+}
