@@ -58,6 +58,7 @@ $(call each,transactions,tests/interop/transactions --nodes 3,java java-3 conflu
     kafkajs aiokafka platformatic kafka-transactions streams connect)
 $(call script,queues-1,tests/interop/queues)
 $(call script,queues-3,tests/interop/queues --nodes 3)
+$(call script,web-worker,tests/web_worker/run)
 $(call script,kills,tests/interop/kills)
 $(call script,kill-and-compare,tests/kill_and_compare.sh)
 
