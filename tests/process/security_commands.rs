@@ -307,7 +307,7 @@ fn a_worker_keeps_its_lock_when_it_must_log_in_again() {
     let tool = site.tool("--user admin --password-file admin.txt");
     fs::write(site.dir.path.join("job"), "sleep 5; echo delivery $HUTONG_DELIVERY").unwrap();
     tool.ok("produce t job");
-    assert_eq!(tool.ok("consume t --queue g --exec sh --count 1"), "delivery 1\n");
+    assert_eq!(tool.run("consume t --queue g --exec sh --count 1").ok(), "delivery 1\n");
 }
 
 #[test]
