@@ -46,7 +46,7 @@ impl FeatureLevel {
     pub const BUCKETS: FeatureLevel = FeatureLevel(4);
 
     /// The newest level that this program supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel(4);
+    pub const NEWEST: FeatureLevel = FeatureLevel(5);
 
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
@@ -55,6 +55,7 @@ impl FeatureLevel {
             2 => "0.2.0",
             3 => "0.3.0",
             4 => "0.4.0",
+            5 => "0.5.0",
             _ => "a later one than this",
         }
     }

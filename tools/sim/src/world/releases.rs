@@ -45,14 +45,16 @@ impl Releases {
         // Nothing is promised for failed links beside an older release.
         let is_newest = plan.lasting.cuts_links() && random.chance(70);
         let formed = match lot {
-            _ if plan.bucket.is_some() || is_newest => FeatureLevel::NEWEST,
+            _ if is_newest => FeatureLevel::NEWEST,
+            ..88 if plan.bucket.is_some() => FeatureLevel::NEWEST,
             0..30 if !needs_second => FeatureLevel::FIRST,
             30..45 => FeatureLevel(2),
             45..60 => FeatureLevel(3),
+            88.. => FeatureLevel(4),
             _ => FeatureLevel::NEWEST,
         };
         let raise_at = (formed < FeatureLevel::NEWEST).then(|| random.below(within));
-        let has_older = raise_at.is_some() || (lot >= 88 && !is_newest);
+        let has_older = raise_at.is_some();
         Releases { random, formed, has_older, raise_at, stays_until: 0, has_risen: false }
     }
 
