@@ -37,7 +37,7 @@ impl Catalog {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => self
                 .checked_creation(name, id, *partitions, *replication_factor, config, down)
                 .map(drop),
-            Command::DeleteTopic { id } => self.checked_topic(id).map(drop),
+            Command::DeleteTopic { id, .. } => self.checked_topic(id).map(drop),
             Command::CreatePartitions { id, total, .. } => {
                 self.checked_growth(id, *total).map(drop)
             }
@@ -75,7 +75,7 @@ impl Catalog {
                 let new = self.checked_creation(name, id, partitions, factor, config, down)?;
                 Ok(self.create_topic(name, *id, new))
             }
-            Command::DeleteTopic { id } => self.delete_topic(id),
+            Command::DeleteTopic { id, terms } => self.delete_topic(id, terms),
             Command::CreatePartitions { id, total, down } => {
                 let (first, count) = self.checked_growth(id, *total)?;
                 let added = self.place_more(id, count, down);
@@ -226,8 +226,11 @@ impl Catalog {
         }
     }
 
-    fn delete_topic(&mut self, id: &TopicId) -> Result<Applied, CatalogError> {
+    fn delete_topic(&mut self, id: &TopicId, terms: &[u32]) -> Result<Applied, CatalogError> {
         let topic = self.remove(id).ok_or(CatalogError::UnknownTopic(*id))?;
+        if self.level >= FeatureLevel::EPOCH_BASES {
+            self.epoch_floor.pass(&topic.partitions, terms);
+        }
         let keys = topic.partitions.iter().map(|partition| partition.key).collect();
         Ok(Applied::TopicDeleted { id: *id, name: topic.name.to_string(), keys })
     }
@@ -237,7 +240,8 @@ impl Catalog {
     fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
         let mut key = self.next_key;
         let give = |group| {
-            let placement = PartitionPlacement { key: PartitionKey(key), group };
+            let epoch_base = self.epoch_floor.base_in(group);
+            let placement = PartitionPlacement { key: PartitionKey(key), group, epoch_base };
             key += 1;
             placement
         };

@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 
 use super::access::Access;
 use super::broker_config::{BrokerConfig, ConsumerGroupConfig};
+use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
@@ -49,6 +50,8 @@ pub struct PartitionPlacement {
     pub key: PartitionKey,
     /// The group whose journal contains the partition.
     pub group: RaftGroupId,
+    /// How far its leader epochs are above the terms of that group.
+    pub epoch_base: i32,
 }
 
 /// All topics and settings of the cluster after a certain command.
@@ -65,6 +68,7 @@ pub struct Catalog {
     pub(super) loads: Vec<u32>,
     pub(super) next_key: u32,
     pub(super) next_producer_id: i64,
+    pub(super) epoch_floor: EpochFloor,
     pub(super) broker_config: BrokerConfig,
     pub(super) group_configs: GroupConfigs,
     pub(super) share_groups: ShareGroups,
@@ -95,6 +99,7 @@ impl Catalog {
             layout,
             next_key: FIRST_KEY,
             next_producer_id: 0,
+            epoch_floor: EpochFloor::default(),
             broker_config: BrokerConfig::default(),
             group_configs: GroupConfigs::default(),
             share_groups: ShareGroups::default(),
@@ -161,6 +166,11 @@ impl Catalog {
     pub fn partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
         let &(slot, number) = self.by_key.get(&key)?;
         Some((self.slot(slot)?, number))
+    }
+
+    /// The place of the partition with this key.
+    pub fn placement(&self, key: PartitionKey) -> Option<PartitionPlacement> {
+        self.partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
 
     /// Whether a partition was deleted. If it isn't in the catalog, it may also be one that is
@@ -302,6 +312,17 @@ impl Catalog {
         }
     }
 
+    /// Gives all partitions the bases of their epochs, in the order of `topics`.
+    pub(super) fn set_epoch_bases(&mut self, bases: Vec<i32>) {
+        let mut bases = bases.into_iter();
+        for slot in self.by_name.values() {
+            let topic = self.slots[*slot as usize].iter_mut();
+            for (partition, base) in topic.flat_map(|topic| &mut topic.partitions).zip(&mut bases) {
+                partition.epoch_base = base;
+            }
+        }
+    }
+
     /// Replaces the settings of an existing topic.
     pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
         let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
@@ -339,6 +360,7 @@ impl PartialEq for Catalog {
         };
         facts(self) == facts(other)
             && self.layout == other.layout
+            && self.epoch_floor == other.epoch_floor
             && self.broker_config == other.broker_config
             && self.group_configs == other.group_configs
             && self.share_groups == other.share_groups

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
+use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
 use super::mirrored::ReceiptChange;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
@@ -61,6 +62,8 @@ pub enum Command {
     DeleteTopic {
         /// The topic.
         id: TopicId,
+        /// The terms that tell how high its leader epochs are. Below level 5 there are none.
+        terms: Terms,
     },
     /// Gives a topic more partitions.
     CreatePartitions {
@@ -158,7 +161,12 @@ impl Command {
                 put_settings(out, config);
                 put_down(out, down);
             }
-            Command::DeleteTopic { id } => out.extend_from_slice(&id.0),
+            Command::DeleteTopic { id, terms } => {
+                out.extend_from_slice(&id.0);
+                if !terms.is_empty() {
+                    put_terms(out, terms);
+                }
+            }
             Command::CreatePartitions { id, total, down } => {
                 out.extend_from_slice(&id.0);
                 out.extend_from_slice(&total.to_le_bytes());
@@ -217,7 +225,7 @@ impl Command {
     fn tag(&self) -> u8 {
         match self {
             Command::CreateTopic { down: None, .. } => 1,
-            Command::DeleteTopic { .. } => 2,
+            Command::DeleteTopic { terms, .. } if terms.is_empty() => 2,
             Command::CreatePartitions { down: None, .. } => 3,
             Command::AlterTopicConfig { .. } => 4,
             Command::AlterBrokerConfig { .. } => 5,
@@ -233,6 +241,7 @@ impl Command {
             Command::AddPartitionIn { .. } => 15,
             Command::AllocateOwnProducerIds { .. } => 16,
             Command::ChangeReceipts(_) => 17,
+            Command::DeleteTopic { .. } => 18,
         }
     }
 
@@ -246,7 +255,7 @@ impl Command {
                 config: read_settings(reader)?,
                 down: read_down(tag == 8, reader)?,
             },
-            2 => Command::DeleteTopic { id: reader.topic_id()? },
+            2 => Command::DeleteTopic { id: reader.topic_id()?, terms: Terms::new() },
             3 | 9 => Command::CreatePartitions {
                 id: reader.topic_id()?,
                 total: reader.i32()?,
@@ -281,6 +290,10 @@ impl Command {
             },
             16 => Command::AllocateOwnProducerIds { count: reader.u32()?, random: reader.u64()? },
             17 => Command::ChangeReceipts(ReceiptChange::decode(reader)?),
+            18 => match (reader.topic_id()?, read_terms(reader)?) {
+                (id, terms) if !terms.is_empty() => Command::DeleteTopic { id, terms },
+                _ => return Err(DecodeError::Inconsistent("a deletion names no term".to_owned())),
+            },
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

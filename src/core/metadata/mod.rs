@@ -17,6 +17,7 @@
 //! - `error`: the reasons for which a command is refused
 //! - `snapshot`, `codec`: the encoded catalog
 //! - `placement`: chooses the groups for new partitions and for consumer groups
+//! - `epochs`: the leader epochs of partitions, which never fall under one topic name
 //! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
 //!   the new layout when nodes come and go
 //! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
@@ -48,6 +49,7 @@ mod bucket_config;
 mod catalog;
 mod codec;
 pub mod command;
+pub(crate) mod epochs;
 mod error;
 pub mod first_settings;
 mod group_config;
@@ -74,6 +76,7 @@ pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
 pub use bucket_config::{BucketConfig, Tiering};
 pub use catalog::{Catalog, PartitionPlacement, Topic};
 pub use command::Command;
+pub use epochs::Terms;
 pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;

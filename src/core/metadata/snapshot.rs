@@ -24,11 +24,18 @@
 //!         each: partition i32 | number u64 | offset i64
 //! ```
 //!
-//! If it remembers anything of mirrors, this comes first of all:
+//! If it remembers anything of mirrors, this comes before that:
 //!
 //! ```text
 //! 8 u8 | promoted topics u32, in name order, each: name string | version u64 | origin string
 //! receipts u32, in order, each: list u64 | receipt u64
+//! ```
+//!
+//! If a deletion has raised the floor of leader epochs, this comes first of all:
+//!
+//! ```text
+//! 9 u8 | floor u32 | groups u32, each: term u32
+//! partitions u32, in the order of the topics, each: the base of its epochs i32
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -43,6 +50,7 @@ use super::access::Access;
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
 use super::codec::{put_settings, read_settings};
+use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
@@ -68,6 +76,8 @@ const WITH_GROUPS: u8 = 6;
 const WITH_SHARES: u8 = 7;
 /// What it remembers of mirrors, and behind that a catalog of another format.
 const WITH_MIRRORED: u8 = 8;
+/// The floor and the bases of leader epochs, and behind them a catalog of another format.
+const WITH_EPOCHS: u8 = 9;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -75,6 +85,14 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if self.epoch_floor.is_raised() {
+            out.push(WITH_EPOCHS);
+            self.epoch_floor.encode(out);
+            put_count(out, self.partition_count());
+            for partition in self.topics().flat_map(|topic| &topic.partitions) {
+                out.extend_from_slice(&partition.epoch_base.to_le_bytes());
+            }
+        }
         if !self.mirrored.is_empty() {
             out.push(WITH_MIRRORED);
             self.mirrored.encode(out);
@@ -121,6 +139,23 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        let [WITH_EPOCHS, bytes @ ..] = bytes else { return Catalog::decode_mirrored(bytes) };
+        let mut reader = Reader::new(bytes);
+        let floor = EpochFloor::decode(&mut reader)?;
+        let count = reader.count("bases of epochs", PARTITIONS_MAX)?;
+        let bases = (0..count).map(|_| reader.i32()).collect::<Result<Vec<_>, _>>()?;
+        let mut catalog = Catalog::decode_mirrored(reader.rest)?;
+        let fits = count == catalog.partition_count() && bases.iter().all(|at| floor.allows(*at));
+        if !fits || catalog.level < FeatureLevel::EPOCH_BASES {
+            return inconsistent("its partitions can't have these leader epochs".to_owned());
+        }
+        catalog.epoch_floor = floor;
+        catalog.set_epoch_bases(bases);
+        Ok(catalog)
+    }
+
+    /// Reads what it remembers of mirrors, and all behind that.
+    fn decode_mirrored(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_MIRRORED, bytes @ ..] = bytes else { return Catalog::decode_shares(bytes) };
         let mut reader = Reader::new(bytes);
         let mirrored = Mirrored::decode(&mut reader)?;
@@ -218,7 +253,7 @@ impl Catalog {
         }
         // The keys within a topic must be ascending. So this also finds duplicate keys.
         let mut last = PartitionKey(0);
-        for &PartitionPlacement { key, group } in &topic.partitions {
+        for &PartitionPlacement { key, group, .. } in &topic.partitions {
             let free = key > last && key.0 < self.next_key && self.partition(key).is_none();
             if !free || group.0 >= self.groups() {
                 return inconsistent(format!("topic {} has a partition misplaced", topic.name));
@@ -257,7 +292,7 @@ fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, D
     let mut partitions = Vec::with_capacity(count);
     for _ in 0..count {
         let (key, group) = (PartitionKey(reader.u32()?), RaftGroupId(reader.u32()?));
-        partitions.push(PartitionPlacement { key, group });
+        partitions.push(PartitionPlacement { key, group, epoch_base: 0 });
     }
     Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })
 }

@@ -24,6 +24,10 @@ fn create(name: &str, number: u8, partitions: i32) -> Command {
     }
 }
 
+fn delete(number: u8) -> Command {
+    Command::DeleteTopic { id: id(number), terms: Vec::new() }
+}
+
 fn bytes(catalog: &Catalog) -> Vec<u8> {
     let mut bytes = Vec::new();
     catalog.encode(&mut bytes);

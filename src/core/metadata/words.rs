@@ -15,7 +15,7 @@ impl Catalog {
                 let settings: String = settings.collect();
                 format!("create topic {name} with {partitions} partitions{settings}")
             }
-            Command::DeleteTopic { id } => format!("delete topic {}", topic(id)),
+            Command::DeleteTopic { id, .. } => format!("delete topic {}", topic(id)),
             Command::CreatePartitions { id, total, .. } => {
                 format!("grow topic {} to {total} partitions", topic(id))
             }

@@ -44,6 +44,8 @@ impl FeatureLevel {
     pub const SAFE_RESTORES: FeatureLevel = FeatureLevel(4);
     /// The first level with records and backups in a bucket.
     pub const BUCKETS: FeatureLevel = FeatureLevel(4);
+    /// The first level at which each partition has a base for its leader epochs.
+    pub const EPOCH_BASES: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

@@ -33,7 +33,7 @@ fn a_topic_lives_and_dies() {
     assert_eq!(catalog.partition(PartitionKey(2)), Some((topic, 1)));
     assert_eq!((catalog.partition_count(), catalog.topic_count()), (3, 1));
 
-    let deleted = apply(&mut catalog, &Command::DeleteTopic { id: id(1) }).unwrap();
+    let deleted = apply(&mut catalog, &delete(1)).unwrap();
     assert_eq!(deleted, Applied::TopicDeleted { id: id(1), name: "orders".to_owned(), keys });
     assert_eq!(catalog.topic(b"orders"), None);
     assert_eq!(catalog.partition(PartitionKey(2)), None);
@@ -156,7 +156,7 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     };
     let command = without(&catalog);
     assert_eq!(refusal(&mut catalog, &command), CatalogError::LayoutChanged);
-    apply(&mut catalog, &Command::DeleteTopic { id: id(1) }).unwrap();
+    apply(&mut catalog, &delete(1)).unwrap();
     let command = without(&catalog);
     apply(&mut catalog, &command).unwrap();
     assert!(catalog.layout().is_given_up(RaftGroupId(5)));
@@ -170,7 +170,7 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
 fn a_deleted_name_collides_no_more() {
     let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("a_b", 1, 1)).unwrap();
-    apply(&mut catalog, &Command::DeleteTopic { id: id(1) }).unwrap();
+    apply(&mut catalog, &delete(1)).unwrap();
     // This topic reuses the slot of the deleted one.
     apply(&mut catalog, &create("other", 2, 1)).unwrap();
     apply(&mut catalog, &create("a.b", 3, 1)).unwrap();
@@ -201,7 +201,7 @@ fn unknown_topics_are_named() {
     let unknown = CatalogError::UnknownTopic(id(9));
     let alter = Command::AlterTopicConfig { id: id(9), changes: Vec::new(), replace_all: false };
     let grow = Command::CreatePartitions { id: id(9), total: 2, down: None };
-    for command in [Command::DeleteTopic { id: id(9) }, grow, alter] {
+    for command in [delete(9), grow, alter] {
         assert_eq!(refusal(&mut catalog, &command), unknown);
     }
 }
@@ -283,4 +283,24 @@ fn the_last_settings_without_effect_are_only_stored_from_the_third_level_on() {
         apply(&mut catalog, command).unwrap();
     }
     assert_eq!(Catalog::decode(&bytes(&catalog)), Ok(catalog));
+}
+
+#[test]
+fn only_from_level_5_on_a_deletion_gives_later_partitions_a_base() {
+    for (level, bases) in [(FeatureLevel(4), [0, 0]), (FeatureLevel::EPOCH_BASES, [138, 100])] {
+        let mut catalog = Catalog::new(2, &[NodeId(0)], level);
+        apply(&mut catalog, &create("old", 1, 2)).unwrap();
+        apply(&mut catalog, &create("t", 2, 2)).unwrap();
+        apply(&mut catalog, &Command::DeleteTopic { id: id(2), terms: vec![2, 40] }).unwrap();
+        apply(&mut catalog, &create("t", 3, 1)).unwrap();
+        let grow = Command::CreatePartitions { id: id(3), total: 2, down: Some(vec![]) };
+        apply(&mut catalog, &grow).unwrap();
+        let stored = bytes(&catalog);
+        let read = Catalog::decode(&stored).unwrap();
+        let bases_of = |name: &[u8]| {
+            Vec::from_iter(read.topic(name).unwrap().partitions.iter().map(|at| at.epoch_base))
+        };
+        assert_eq!((bases_of(b"old"), bases_of(b"t")), (vec![0, 0], bases.to_vec()));
+        assert_eq!((&read, stored[0] == 9), (&catalog, level == FeatureLevel::EPOCH_BASES));
+    }
 }

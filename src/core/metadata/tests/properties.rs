@@ -52,7 +52,8 @@ fn command() -> impl Strategy<Value = Command> {
         6 => creation.prop_map(|(name, id, partitions, replication_factor, config, down)| {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down }
         }),
-        2 => topic().prop_map(|id| Command::DeleteTopic { id }),
+        2 => (topic(), prop::collection::vec(0..3000u32, 0..4))
+            .prop_map(|(id, terms)| Command::DeleteTopic { id, terms }),
         2 => (topic(), -1..9i32, down()).prop_map(|(id, total, down)| {
             Command::CreatePartitions { id, total, down }
         }),

@@ -509,8 +509,7 @@ impl CatalogControl {
 }
 
 fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups<P>) {
-    let Some((topic, number)) = catalog.partition(key) else { return };
-    let placement = topic.partitions[number as usize];
+    let Some(placement) = catalog.placement(key) else { return };
     if let Some(group) = groups.get_mut(placement.group) {
         group.log.partitions.insert(Partition::new(key));
     }

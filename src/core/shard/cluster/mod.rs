@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::layout::{Layout, LayoutNode};
+use crate::metadata::{PartitionPlacement, Terms};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
@@ -21,6 +22,7 @@ use hutong_protocol::model::ids::{
     BROKERS_PER_NODE, CATALOG_GROUP, ListenerId, NodeId, RaftGroupId, ShardId, broker_id,
     shard_of_group,
 };
+use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
 pub mod catalog_control;
@@ -265,7 +267,12 @@ impl Cluster {
         leader.is_some() && leader.as_ref() == self.holders(group).first()
     }
 
-    /// The broker that leads a group, and its leader epoch, for clients. It is always one of
+    /// The term of each group's latest known leader.
+    pub(crate) fn terms(&self) -> Terms {
+        self.leaders.iter().map(|leader| leader.map_or(0, |leader| leader.term.0 as u32)).collect()
+    }
+
+    /// The broker that leads a group, and its term, for clients. It is always one of
     /// `brokers`. Clients that get `None` ask again.
     pub fn leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         let leader = self.leading(group)?;
@@ -278,6 +285,17 @@ impl Cluster {
     /// may not have heard yet that it was replaced.
     pub(crate) fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         self.leader(group).filter(|(leader, _)| *leader != self.own_id())
+    }
+
+    /// Like `leader`, with the leader epoch of a partition.
+    pub(crate) fn leader_of(&self, partition: PartitionPlacement) -> Option<(i32, i32)> {
+        let (broker, term) = self.leader(partition.group)?;
+        Some((broker, partition.epoch(Term(term as u64))))
+    }
+
+    /// Like `other_leader`, with the leader epoch of a partition.
+    pub(crate) fn other_leader_of(&self, partition: PartitionPlacement) -> Option<(i32, i32)> {
+        self.leader_of(partition).filter(|(leader, _)| *leader != self.own_id())
     }
 
     /// The address of the leader that a response names, for clients of a listener. `None` if the
@@ -501,7 +519,6 @@ fn address_of<'a>(
 mod tests {
     use super::*;
     use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
-    use hutong_protocol::model::position::Term;
 
     const FIRST: ListenerId = ListenerId(0);
 

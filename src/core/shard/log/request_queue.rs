@@ -27,6 +27,8 @@ pub struct QueuedBatch {
     /// The partition's key. By the time the batch is appended, the slot may belong to another
     /// partition.
     pub key: PartitionKey,
+    /// How far the partition's leader epochs are above the terms.
+    pub epoch_base: i32,
     pub place: BatchPlace,
     /// Whether the topic uses the append time as the records' timestamp.
     pub append_time: bool,
@@ -254,6 +256,7 @@ mod tests {
             queue.push(QueuedBatch {
                 partition: PartitionSlot(0),
                 key: PartitionKey(0),
+                epoch_base: 0,
                 place,
                 append_time: false,
                 goes_on: false,

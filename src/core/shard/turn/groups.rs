@@ -114,7 +114,8 @@ impl<P: Page> Shard<P> {
         let now = self.clocks.for_dates(now);
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
-        append::append(&mut group.log, &mut self.workspace, now, |batch, outcome| {
+        let catalog = &self.control.catalog;
+        append::append(&mut group.log, &mut self.workspace, catalog, now, |batch, outcome| {
             refused.push((batch.answer, outcome));
         });
         let mut produce = self.produce();

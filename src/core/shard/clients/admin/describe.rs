@@ -278,7 +278,7 @@ impl<P: Page> Admin<'_, P> {
         placement: &PartitionPlacement,
         asker: Asker,
     ) -> (ErrorCode, BrokerId, i32) {
-        match self.cluster.leader(placement.group) {
+        match self.cluster.leader_of(*placement) {
             Some((leader, _)) if !self.cluster.has_listener(leader, asker.listener) => {
                 (asker.unreached, BrokerId(-1), -1)
             }

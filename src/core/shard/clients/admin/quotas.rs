@@ -104,7 +104,7 @@ impl<P: Page> Admin<'_, P> {
         let partitions = match command {
             Command::CreateTopic { partitions, .. } => *partitions as usize,
             Command::CreatePartitions { id, total, .. } => *total as usize - count(id),
-            Command::DeleteTopic { id } => count(id),
+            Command::DeleteTopic { id, .. } => count(id),
             _ => return Ok(()),
         };
         let (key, now) = (QuotaKey::Partitions, self.connections.now());

@@ -26,6 +26,7 @@ use crate::shard::clients::admin::{
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of CreateTopics whose response has the topic's settings.
@@ -211,6 +212,8 @@ impl<P: Page> Admin<'_, P> {
             Some(topic) => (None, topic.id.0),
             None => (name.clone(), id.0),
         });
+        let has_bases = self.control.catalog.level() >= FeatureLevel::EPOCH_BASES;
+        let terms = if has_bases { self.cluster.terms() } else { Vec::new() };
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for ((topic, name, id, is_allowed), again) in found {
@@ -231,7 +234,9 @@ impl<P: Page> Admin<'_, P> {
                     .with_error_message(message),
             );
             let topic = topic.filter(|_| is_allowed && !again);
-            commands.push(topic.map(|topic| Command::DeleteTopic { id: topic.id }));
+            commands.push(
+                topic.map(|topic| Command::DeleteTopic { id: topic.id, terms: terms.clone() }),
+            );
         }
         let response = DeleteTopicsResponse::default().with_responses(results);
         let response = Response::DeleteTopics(response);

@@ -89,7 +89,7 @@ pub(super) fn check_epoch<P: Page>(
     placement: PartitionPlacement,
     epoch: i32,
 ) -> ErrorCode {
-    let own = group.log.replica.term().0 as i32;
+    let own = placement.epoch(group.log.replica.term());
     match epoch {
         _ if group.log.partitions.slot(placement.key).is_none() => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

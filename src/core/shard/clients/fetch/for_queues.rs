@@ -89,7 +89,7 @@ impl<P: Page> Fetches<P> {
         let asked = Asked { committed_only, until, ..Asked::all(place.key, offset) };
         let part = match since {
             Some(timestamp) => FetchPartition::of_lookup(place, Goal::Timestamp(timestamp), offset),
-            None => FetchPartition::new(0, Some(place), ErrorCode::NONE, asked),
+            None => FetchPartition::new(0, Some(place.group), ErrorCode::NONE, asked),
         };
         let part = FetchPartition { asked, ..part };
         let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });

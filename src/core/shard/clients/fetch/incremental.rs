@@ -7,7 +7,6 @@
 use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
-use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
@@ -146,9 +145,9 @@ impl<P: Page> Fetches<P> {
         while let Some((&(_, session_id), (name, group_id))) =
             self.session_cache.sleepers.range((key, 0)..).next().filter(|(at, _)| at.0 == key)
         {
-            let (name, placement) = (name.clone(), PartitionPlacement { key, group: *group_id });
+            let (name, place) = (name.clone(), (key, *group_id));
             let (session, sleepers) = self.session_cache.get_mut(session_id).expect("a session");
-            let part = session.rouse(&name, placement, sleepers);
+            let part = session.rouse(&name, place, sleepers);
             let Some(id) = session.job else { continue };
             let job = &mut self.jobs[id];
             if let Purpose::Fetch(fetch) = &mut job.purpose {

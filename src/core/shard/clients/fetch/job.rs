@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::journal::page::Page;
-use crate::metadata::{PartitionPlacement, Topic};
+use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_queues::ReadFor;
@@ -17,7 +17,7 @@ use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED, UNDELAYED_TAG,
 };
 use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
-use hutong_protocol::model::ids::{PartitionKey, TopicId};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
@@ -141,12 +141,12 @@ impl<P: Page> FetchPartition<P> {
     /// A partition of a fetch that has passed its checks before.
     pub(super) fn of_checked(
         partition: i32,
-        placement: PartitionPlacement,
+        (key, group_id): (PartitionKey, RaftGroupId),
         wanted: Wanted,
         committed_only: bool,
     ) -> FetchPartition<P> {
-        let asked = wanted.asked(placement.key, committed_only);
-        FetchPartition::new(partition, Some(placement), ErrorCode::NONE, asked)
+        let asked = wanted.asked(key, committed_only);
+        FetchPartition::new(partition, Some(group_id), ErrorCode::NONE, asked)
     }
 }
 
@@ -219,7 +219,8 @@ impl<P: Page> Job<P> {
             };
             let key = placement.map_or(PartitionKey(0), |placement| placement.key);
             let asked = wanted.asked(key, committed_only);
-            let mut part = FetchPartition::new(partition, placement, error, asked);
+            let group_id = placement.map(|placement| placement.group);
+            let mut part = FetchPartition::new(partition, group_id, error, asked);
             if !rack.is_empty()
                 && let Some(placement) = placement
             {

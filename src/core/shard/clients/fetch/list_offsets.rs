@@ -45,9 +45,9 @@ const LATEST_TIERED: i64 = -5;
 enum Found {
     /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
     /// epoch of the next one.
-    Offset(Offset, Term),
+    Offset(Offset, i32),
     /// The same for the latest offset, and where the records end.
-    Latest(Offset, Term, Offset),
+    Latest(Offset, i32, Offset),
     Lookup(Wanted, Goal, Range<Offset>),
     Nothing,
     Error(ErrorCode),
@@ -80,11 +80,11 @@ pub(crate) fn on_list_offsets<P: Page>(
             match found {
                 Found::Offset(offset, epoch) => {
                     answer.offset = offset.0;
-                    name_epoch(&mut answer, ticket.version(), epoch.0 as i32);
+                    name_epoch(&mut answer, ticket.version(), epoch);
                 }
                 Found::Latest(offset, epoch, end) => {
                     answer.offset = offset.0;
-                    name_epoch(&mut answer, ticket.version(), epoch.0 as i32);
+                    name_epoch(&mut answer, ticket.version(), epoch);
                     if request.unknown_tagged_fields.contains_key(&records_end::TAG) {
                         records_end::add_to(&mut answer, end.0);
                     }
@@ -129,26 +129,27 @@ fn find<P: Page>(
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            find_in(partition, &group.log.settled, group.log.replica.term(), wanted.timestamp, end)
+            let (settled, current) = (&group.log.settled, group.log.replica.term());
+            find_in(partition, placement, settled, current, wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
 }
 
-/// Looks for an offset up to `end` in a partition. `current` is the epoch of its leader.
+/// Looks for an offset up to `end` in a partition. `current` is the term of its leader.
 fn find_in(
     partition: &Partition,
+    placement: PartitionPlacement,
     settled: &Settled,
     current: Term,
     timestamp: i64,
     end: Offset,
 ) -> Found {
-    let at = |offset| Found::Offset(offset, partition.epoch_at(offset).unwrap_or(current));
+    let epoch = |term: Option<Term>| placement.epoch(term.unwrap_or(current));
+    let at = |offset| Found::Offset(offset, epoch(partition.epoch_at(offset)));
     match timestamp {
-        LATEST => Found::Latest(end, current, partition.records_end()),
-        EARLIEST => {
-            Found::Offset(partition.log_start(), partition.first_epoch().unwrap_or(current))
-        }
+        LATEST => Found::Latest(end, epoch(None), partition.records_end()),
+        EARLIEST => Found::Offset(partition.log_start(), epoch(partition.first_epoch())),
         EARLIEST_LOCAL => at(settled.local_start(partition)),
         LATEST_TIERED => match settled.packed.end(partition.key) {
             packed if packed > partition.log_start() => at(Offset(packed.0 - 1)),
@@ -236,10 +237,11 @@ pub(crate) fn on_leader_epoch<P: Page>(
             let (Some((group, partition)), true) = (found, error.is_none()) else {
                 return answer.with_error_code(error.code());
             };
-            let asked = u64::try_from(wanted.leader_epoch).ok().map(Term);
+            let asked = placement.term_of(wanted.leader_epoch);
             match asked.and_then(|asked| partition.end_of_epoch(asked, group.log.replica.term())) {
-                Some((epoch, end)) => {
-                    answer.with_leader_epoch(epoch.0 as i32).with_end_offset(end.0)
+                Some((term, end)) => {
+                    let epoch = placement.epoch(term).min(wanted.leader_epoch);
+                    answer.with_leader_epoch(epoch).with_end_offset(end.0)
                 }
                 None => answer,
             }

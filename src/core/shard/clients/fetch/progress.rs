@@ -169,11 +169,10 @@ impl<P: Page> FetchPartition<P> {
     /// A partition whose batches are read. `error` says what is wrong with it, if anything is.
     pub(super) fn new(
         partition: i32,
-        placement: Option<PartitionPlacement>,
+        group_id: Option<RaftGroupId>,
         error: ErrorCode,
         asked: Asked,
     ) -> FetchPartition<P> {
-        let group_id = placement.map(|placement| placement.group);
         FetchPartition {
             partition,
             group_id,

@@ -95,6 +95,7 @@ pub(crate) fn partition_header<P: Page>(
     }
     let group = || part.group_id.and_then(|id| context.groups.get(id));
     let is_led_here = || group().is_some_and(|group| group.log.is_serving());
+    let placement = || context.catalog.placement(part.asked.key);
     match part.error {
         ErrorCode::NONE => {
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
@@ -106,10 +107,10 @@ pub(crate) fn partition_header<P: Page>(
         // A follower may lack offsets that exist, and its consumer would give up its position.
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::OFFSET_OUT_OF_RANGE => {
             header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            header.current_leader = part.group_id.and_then(|id| context.cluster.other_leader(id));
+            header.current_leader = placement().and_then(|at| context.cluster.other_leader_of(at));
         }
         ErrorCode::FENCED_LEADER_EPOCH => {
-            header.current_leader = part.group_id.and_then(|id| context.cluster.leader(id));
+            header.current_leader = placement().and_then(|at| context.cluster.leader_of(at));
         }
         _ => {}
     }

@@ -10,7 +10,6 @@ use std::iter::repeat_n;
 use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
-use crate::metadata::PartitionPlacement;
 use crate::shard::clients::fetch::context::FetchContext;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Named, Wanted, is_follower, push_partition};
@@ -159,12 +158,12 @@ impl FetchSession {
     pub(crate) fn rouse<P: Page>(
         &mut self,
         name: &Name,
-        placement: PartitionPlacement,
+        place: (PartitionKey, RaftGroupId),
         sleepers: &mut Sleepers,
     ) -> FetchPartition<P> {
         let wanted = self.wake(name, sleepers).expect("a sleeper is in its session").wanted;
         let committed_only = self.checked.as_ref().is_some_and(|it| it.committed_only);
-        FetchPartition::of_checked(name.1, placement, wanted, committed_only)
+        FetchPartition::of_checked(name.1, place, wanted, committed_only)
     }
 
     /// Wakes all partitions, so that `sleepers` has nothing of this session.

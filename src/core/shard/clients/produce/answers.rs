@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use crate::metadata::Catalog;
+use crate::shard::clients::fetch::place;
 use crate::shard::clients::produce::MultiProduce;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
@@ -10,11 +12,29 @@ use crate::shard::log::request_queue::SingleProduce;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::{
-    PartitionOutcome, ProducePartition, ProduceRequest, ProduceResponseEncoder, ResponseTemplate,
-    encode_single_response,
+    PRODUCE_TOPIC_IDS_FROM, PartitionOutcome, ProducePartition, ProduceRequest,
+    ProduceResponseEncoder, ResponseTemplate, encode_single_response,
 };
 use hutong_protocol::kafka::record_batch::{BadRecords, BatchError};
-use hutong_protocol::model::ids::ListenerId;
+use hutong_protocol::model::ids::{ListenerId, TopicId};
+
+/// Finds the leaders to which responses send producers on.
+#[derive(Clone, Copy)]
+pub(crate) struct Leaders<'a> {
+    pub catalog: &'a Catalog,
+    pub cluster: &'a Cluster,
+}
+
+impl Leaders<'_> {
+    /// The leader of a partition and its epoch. `topic` is as a request of this version names it.
+    fn of(self, version: i16, topic: &[u8], partition: i32) -> Option<(i32, i32)> {
+        let topic = match version >= PRODUCE_TOPIC_IDS_FROM {
+            true => self.catalog.topic_by_id(&TopicId(topic.try_into().ok()?)),
+            false => self.catalog.topic(topic),
+        };
+        self.cluster.other_leader_of(place(topic?, partition)?)
+    }
+}
 
 /// The template that was used last, with its topic and version. Responses for the same topic and
 /// version often follow each other. If they don't, a new template costs little more than encoding a
@@ -65,13 +85,15 @@ fn success(appended: Appended) -> PartitionOutcome<'static> {
 /// Encodes the response to a request with one batch, for a client of this listener.
 pub(crate) fn encode_outcome(
     out: &mut Vec<u8>,
-    cluster: &Cluster,
+    leaders: Leaders<'_>,
     single: &SingleProduce,
     outcome: ProduceOutcome,
     listener: ListenerId,
 ) {
     let message = message(&outcome);
-    let wire = wire_outcome(cluster, outcome, message.as_deref());
+    let wire = wire_outcome(outcome, message.as_deref(), || {
+        leaders.of(single.version, &single.topic, single.partition)
+    });
     encode_single_response(
         out,
         single.version,
@@ -79,33 +101,34 @@ pub(crate) fn encode_outcome(
         &single.topic,
         single.partition,
         &wire,
-        cluster.hint(wire.current_leader, listener).as_slice(),
+        leaders.cluster.hint(wire.current_leader, listener).as_slice(),
     );
 }
 
 /// Encodes the response to a request whose only batch was refused at once.
 pub(crate) fn encode_refusal(
     out: &mut Vec<u8>,
-    cluster: &Cluster,
+    leaders: Leaders<'_>,
     header: &RequestHeader,
     partition: &ProducePartition<'_>,
     outcome: ProduceOutcome,
     listener: ListenerId,
 ) {
     let message = message(&outcome);
-    let wire = wire_outcome(cluster, outcome, message.as_deref());
     let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let leader = || leaders.of(version, partition.topic, partition.partition);
+    let wire = wire_outcome(outcome, message.as_deref(), leader);
     let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, 1);
     encoder.topic(partition.topic, 1);
     encoder.partition_blaming(partition.partition, &wire, bad_records(&outcome));
-    encoder.finish(cluster.hint(wire.current_leader, listener).as_slice());
+    encoder.finish(leaders.cluster.hint(wire.current_leader, listener).as_slice());
 }
 
 /// Encodes the response to a request with several batches. The topics are read from the request's
 /// frame again, which was already decoded without an error.
 pub(crate) fn encode_multi(
     out: &mut Vec<u8>,
-    cluster: &Cluster,
+    leaders: Leaders<'_>,
     multi: &MultiProduce,
     listener: ListenerId,
 ) {
@@ -132,8 +155,9 @@ pub(crate) fn encode_multi(
                 continue;
             }
             let message = message(outcome);
-            let wire = wire_outcome(cluster, *outcome, message.as_deref());
-            hints.extend(cluster.hint(wire.current_leader, listener));
+            let leader = || leaders.of(version, partition.topic, partition.partition);
+            let wire = wire_outcome(*outcome, message.as_deref(), leader);
+            hints.extend(leaders.cluster.hint(wire.current_leader, listener));
             encoder.partition_blaming(partition.partition, &wire, bad_records(outcome));
         }
     }
@@ -164,15 +188,15 @@ fn message(outcome: &ProduceOutcome) -> Option<Cow<'static, str>> {
 
 /// An outcome in the form that the protocol has.
 fn wire_outcome<'m>(
-    cluster: &Cluster,
     outcome: ProduceOutcome,
     error_message: Option<&'m str>,
+    leader: impl FnOnce() -> Option<(i32, i32)>,
 ) -> PartitionOutcome<'m> {
     if let ProduceOutcome::Appended(appended) = outcome {
         return success(appended);
     }
     let current_leader = match outcome {
-        ProduceOutcome::Elsewhere(group) => cluster.other_leader(group),
+        ProduceOutcome::Elsewhere(_) => leader(),
         _ => None,
     };
     PartitionOutcome {

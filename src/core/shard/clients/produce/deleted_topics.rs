@@ -19,7 +19,7 @@ pub struct DeletedTopics(VecDeque<Rc<str>>);
 impl DeletedTopics {
     /// Looks at a command before it changes the catalog.
     pub fn note(&mut self, command: &Command, catalog: &Catalog) {
-        if let Command::DeleteTopic { id } = command
+        if let Command::DeleteTopic { id, .. } = command
             && let Some(topic) = catalog.topic_by_id(id)
             && !self.has(&topic.name)
         {

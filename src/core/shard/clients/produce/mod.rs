@@ -9,13 +9,13 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::journal::page::Page;
-use crate::metadata::{Catalog, Topic, TopicConfig};
+use crate::metadata::{Catalog, PartitionPlacement, Topic, TopicConfig};
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
-    LastTemplate, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
+    LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
 };
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
 use crate::shard::clients::transactions::Refusals;
@@ -104,6 +104,7 @@ struct Checked {
     group: GroupIndex,
     partition: PartitionSlot,
     key: PartitionKey,
+    epoch_base: i32,
     ack_level: AckLevel,
     append_time: bool,
     /// The largest timestamp of its records, if the header has a different one.
@@ -116,11 +117,12 @@ struct Checked {
 impl Checked {
     /// A plain batch for this partition that waits until it is durable.
     #[inline(always)]
-    fn at(group: GroupIndex, partition: PartitionSlot, key: PartitionKey) -> Self {
+    fn at(group: GroupIndex, partition: PartitionSlot, placement: &PartitionPlacement) -> Self {
         Checked {
             group,
             partition,
-            key,
+            key: placement.key,
+            epoch_base: placement.epoch_base,
             ack_level: AckLevel::Durable,
             append_time: false,
             max_timestamp: None,
@@ -249,10 +251,10 @@ impl<'a, P: Page> Produce<'a, P> {
             }
             Err(outcome) => {
                 self.count_failure(&outcome);
-                let cluster = self.cluster;
+                let leaders = self.leaders();
                 let listener = self.connections.listener(request_id.connection);
                 self.connections.answer(request_id, |out| {
-                    encode_refusal(out, cluster, &header, &only, outcome, listener);
+                    encode_refusal(out, leaders, &header, &only, outcome, listener);
                 });
             }
         }
@@ -390,7 +392,7 @@ impl<'a, P: Page> Produce<'a, P> {
         if MIRROR {
             let excerpt = &frame[partition.records.clone().unwrap_or_default()];
             self.check_mirrored(topic, excerpt)?;
-            let place = Checked::at(group, slot, placement.key);
+            let place = Checked::at(group, slot, placement);
             return Ok((topic, Checked { is_mirrored: true, ..place }));
         }
         let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
@@ -416,7 +418,7 @@ impl<'a, P: Page> Produce<'a, P> {
             && !self.state.deleted_topics.is_empty()
             && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
             && self.state.deleted_topics.has(&topic.name);
-        let place = Checked::at(group, slot, key);
+        let place = Checked::at(group, slot, placement);
         Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
     }
 
@@ -468,6 +470,7 @@ impl<'a, P: Page> Produce<'a, P> {
         queue.push(QueuedBatch {
             partition: checked.partition,
             key: checked.key,
+            epoch_base: checked.epoch_base,
             place,
             append_time: checked.append_time,
             goes_on: checked.goes_on,
@@ -504,12 +507,17 @@ impl<'a, P: Page> Produce<'a, P> {
             ProduceAnswer::None => {}
             ProduceAnswer::Single(single) => {
                 let listener = self.connections.listener(single.request_id.connection);
+                let leaders = self.leaders();
                 self.connections.answer(single.request_id, |out| {
-                    encode_outcome(out, self.cluster, &single, outcome, listener);
+                    encode_outcome(out, leaders, &single, outcome, listener);
                 });
             }
             ProduceAnswer::Multi { request, part } => self.complete_part(request, part, outcome),
         }
+    }
+
+    fn leaders(&self) -> Leaders<'a> {
+        Leaders { catalog: self.catalog, cluster: self.cluster }
     }
 
     fn count_failure(&mut self, outcome: &ProduceOutcome) {
@@ -532,12 +540,12 @@ impl<'a, P: Page> Produce<'a, P> {
         if multi.silent {
             return;
         }
-        let cluster = self.cluster;
+        let leaders = self.leaders();
         let listener = self.connections.listener(multi.request_id.connection);
         let throttle_ms = self.connections.throttle_ms(multi.request_id.connection);
         let names_leader = |it: &ProduceOutcome| matches!(it, ProduceOutcome::Elsewhere(_));
         self.connections.answer(multi.request_id, |out| {
-            encode_multi(out, cluster, &multi, listener);
+            encode_multi(out, leaders, &multi, listener);
             if throttle_ms > 0 && !multi.outcomes.iter().any(names_leader) {
                 set_throttle_time(out, multi.header.api_version, throttle_ms);
             }

@@ -374,13 +374,16 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     fn in_response<'p>(&self, part: &'p Part<P>) -> SharePartition<'p> {
-        let moved = part.raft_group.filter(|_| part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let has_moved = part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        let topic = has_moved.then(|| self.catalog.topic_by_id(&part.named.0)).flatten();
+        let moved =
+            topic.and_then(|topic| crate::shard::clients::fetch::place(topic, part.named.1));
         SharePartition {
             topic: part.named.0,
             partition: part.named.1,
             fetched: (part.error, None),
             acknowledged: told(part.acknowledged.and_then(Result::err)),
-            leader: moved.and_then(|raft_group| self.cluster.other_leader(raft_group)),
+            leader: moved.and_then(|placement| self.cluster.other_leader_of(placement)),
             records_bytes: part.taken.bytes(),
             acquired: &part.taken.acquired,
         }

@@ -71,7 +71,8 @@ pub(super) fn place<P: Page>(
     }
     run.line.bytes += all.len() as u32;
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
-    workspace.own.insert(at, (index, OwnBatch::Mirrored(excerpt.slice(FROM_BYTES..))));
+    let copied = OwnBatch::Mirrored(excerpt.slice(FROM_BYTES..), log.queue.get(number).epoch_base);
+    workspace.own.insert(at, (index, copied));
     Fate::Placed { base_offset: from }
 }
 

@@ -8,6 +8,7 @@ use crate::dense::remains::Erasure;
 use crate::journal::Blocked;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
 use crate::journal::page::{Page, align_up};
+use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;
 use crate::partition::producers::{Sequence, Verdict};
@@ -90,6 +91,7 @@ const NONE: u32 = u32::MAX;
 pub fn append<P: Page>(
     log: &mut Log<P>,
     workspace: &mut Workspace,
+    catalog: &Catalog,
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
@@ -126,7 +128,7 @@ pub fn append<P: Page>(
                 return;
             }
         }
-        append_entry(log, workspace, EntryPlan { term, index, count, now }, &mut answered);
+        append_entry(log, workspace, catalog, EntryPlan { term, index, count, now }, &mut answered);
         if count > 0 {
             log.settled.write_throttle.charge(unpadded, now.time);
         }
@@ -167,6 +169,7 @@ struct EntryPlan {
 fn append_entry<P: Page>(
     log: &mut Log<P>,
     workspace: &mut Workspace,
+    catalog: &Catalog,
     plan: EntryPlan,
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
@@ -174,7 +177,8 @@ fn append_entry<P: Page>(
     let (control, commands) = take_control(log);
     workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
     if !control.is_empty() {
-        own::place_all(&control, &log.partitions, workspace, plan.term, plan.now);
+        let epochs = own::Epochs { catalog, term: plan.term };
+        own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
     decide(log, workspace, count, plan.now);
     workspace.lines.clear();
@@ -336,14 +340,14 @@ fn write_entry<P: Page>(
 /// Copies the payloads from the received frames to the page that goes to disk. This is their only
 /// copy.
 fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], plan: &EntryPlan) {
-    let epoch = plan.term.0 as i32;
+    let term = plan.term.0 as i32;
     let mut at = 0;
     let mut own = &workspace.own[..];
     for (index, run) in workspace.runs.iter().enumerate() {
         while let [(of, batch), rest @ ..] = own
             && *of as usize == index
         {
-            (at, own) = (at + batch.copy_to(&mut into[at..], epoch), rest);
+            (at, own) = (at + batch.copy_to(&mut into[at..], term), rest);
         }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
@@ -351,7 +355,7 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
             let records = queue.bytes_of(queued);
             let batch = &mut into[at..at + records.len()];
             batch.copy_from_slice(records);
-            set_base_offset_and_epoch(batch, base_offset.0, epoch);
+            set_base_offset_and_epoch(batch, base_offset.0, queued.epoch_base.wrapping_add(term));
             if queued.append_time {
                 set_append_time(batch, plan.now.wallclock.0);
             }

@@ -5,6 +5,8 @@ use bytes::Bytes;
 
 use super::{NONE, RunInProgress, Workspace, mirror, transactions};
 use crate::journal::format::{Run, RunKind};
+use crate::metadata::Catalog;
+use crate::metadata::epochs::NO_EPOCH;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::{PartitionSlot, Partitions};
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
@@ -20,7 +22,8 @@ use hutong_protocol::model::time::Now;
 pub(super) enum OwnBatch {
     Marker([u8; MARKER_BYTES]),
     Letters(Vec<u8>),
-    Mirrored(Bytes),
+    /// With the base of their partition's epochs.
+    Mirrored(Bytes, i32),
     /// The zeros in front of a run that begins with a disk block.
     Padding(u16),
 }
@@ -28,7 +31,7 @@ pub(super) enum OwnBatch {
 impl OwnBatch {
     /// Returns its size.
     #[inline(always)]
-    pub(super) fn copy_to(&self, into: &mut [u8], epoch: i32) -> usize {
+    pub(super) fn copy_to(&self, into: &mut [u8], term: i32) -> usize {
         let mut copy = |bytes: &[u8]| {
             into[..bytes.len()].copy_from_slice(bytes);
             bytes.len()
@@ -36,9 +39,26 @@ impl OwnBatch {
         match self {
             OwnBatch::Marker(bytes) => copy(bytes),
             OwnBatch::Letters(bytes) => copy(bytes),
-            OwnBatch::Mirrored(batches) => mirror::copy(batches, into, epoch),
+            OwnBatch::Mirrored(batches, base) => {
+                mirror::copy(batches, into, base.wrapping_add(term))
+            }
             OwnBatch::Padding(bytes) => copy(&[0; ENTRY_ALIGN_BYTES][..usize::from(*bytes)]),
         }
+    }
+}
+
+/// The leader epochs of the partitions in the term of a new entry.
+#[derive(Clone, Copy)]
+pub(super) struct Epochs<'a> {
+    pub catalog: &'a Catalog,
+    pub term: Term,
+}
+
+impl Epochs<'_> {
+    /// A new leader may have to end a transaction in a partition that its catalog still lacks. Too
+    /// low an epoch would look like a truncation to consumers, so the marker gets none.
+    fn of(self, key: PartitionKey) -> i32 {
+        self.catalog.placement(key).map_or(NO_EPOCH, |placement| placement.epoch(self.term))
     }
 }
 
@@ -47,19 +67,19 @@ pub(super) fn place_all(
     control: &[ControlItem],
     partitions: &Partitions,
     workspace: &mut Workspace,
-    term: Term,
+    epochs: Epochs<'_>,
     now: Now,
 ) {
     for item in control {
         let ControlItem::State(decided) = item else { continue };
         for ending in &decided.endings {
-            transactions::place_markers(ending, partitions, workspace, term, now);
+            transactions::place_markers(ending, partitions, workspace, epochs, now);
         }
         for letters in &decided.letters {
             let header = BatchHeader::read(&letters.batch).expect("the broker has built it");
             let mut bytes = letters.batch.to_vec();
             let batch = (&mut bytes[..], header.record_count, header.max_timestamp);
-            if let Some((run, _)) = place(letters.partition, batch, partitions, workspace, term) {
+            if let Some((run, _)) = place(letters.partition, batch, partitions, workspace, epochs) {
                 workspace.own.push((run, OwnBatch::Letters(bytes)));
             }
         }
@@ -75,7 +95,7 @@ pub(super) fn place(
     (batch, records, max_timestamp): (&mut [u8], i32, i64),
     partitions: &Partitions,
     workspace: &mut Workspace,
-    term: Term,
+    epochs: Epochs<'_>,
 ) -> Option<(u32, Offset)> {
     let run = run_of(key, partitions.slot(key)?, partitions, workspace);
     let line = &mut workspace.runs[run as usize].line;
@@ -84,7 +104,7 @@ pub(super) fn place(
     line.batches += 1;
     line.last_offset.0 += i64::from(records);
     line.max_timestamp = line.max_timestamp.max(max_timestamp);
-    set_base_offset_and_epoch(batch, offset.0, term.0 as i32);
+    set_base_offset_and_epoch(batch, offset.0, epochs.of(key));
     Some((run, offset))
 }
 

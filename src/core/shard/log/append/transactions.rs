@@ -16,7 +16,6 @@ use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::MARKER_RUN_BYTES;
-use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Now;
 
 const _: () = assert!(MARKER_RUN_BYTES == RUN_BYTES + MARKER_BYTES);
@@ -34,7 +33,7 @@ pub(super) fn place_markers(
     ending: &Ending,
     partitions: &Partitions,
     workspace: &mut Workspace,
-    term: Term,
+    epochs: own::Epochs<'_>,
     now: Now,
 ) {
     let Outcome { producer, commit, .. } = ending.outcome;
@@ -44,7 +43,7 @@ pub(super) fn place_markers(
     for &partition in &ending.partitions {
         let batch = (&mut bytes[..], 1, now.wallclock.0);
         // A partition that was deleted needs no marker.
-        if let Some((run, offset)) = own::place(partition, batch, partitions, workspace, term) {
+        if let Some((run, offset)) = own::place(partition, batch, partitions, workspace, epochs) {
             workspace.own.push((run, own::OwnBatch::Marker(bytes)));
             workspace.edges.push(Edge { partition, producer_id, offset, end });
         }

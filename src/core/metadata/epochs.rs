@@ -1,0 +1,146 @@
+//! The leader epochs of partitions. An epoch is the term of the partition's group plus a *base*,
+//! which the partition gets when it is created.
+//!
+//! Clients remember epochs by the topic's name, and ignore a leader with a lower one. A topic that
+//! takes the name of a deleted one lies in other groups, whose terms may be lower. So each deletion
+//! raises a *floor* above the epochs of its partitions, and new partitions begin at that floor. One
+//! floor serves all names, so no deleted name has to be remembered.
+
+use super::catalog::PartitionPlacement;
+use hutong_protocol::limits::GROUPS_MAX;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Term;
+
+/// How many elections a group may be ahead of the term that a deletion names. Nodes go on telling
+/// clients of a topic's leaders until they have applied its deletion.
+const TERMS_AHEAD: u32 = 100;
+/// For a group whose term a deletion doesn't name: how far it may be ahead of all other groups.
+const UNKNOWN_TERMS_AHEAD: u32 = 1000;
+/// The floor stops here, which leaves room for terms in an `i32`. It takes about twenty million
+/// topics to get there, each created after the last one was deleted.
+const FLOOR_MAX: u32 = 2_000_000_000;
+
+/// The leader epoch of a batch that says nothing about its leader.
+pub(crate) const NO_EPOCH: i32 = -1;
+
+/// The latest term of each group, from group 0 on, as one shard knows them. 0 stands for an unknown
+/// term.
+pub type Terms = Vec<u32>;
+
+impl PartitionPlacement {
+    /// The partition's leader epoch in a term of its group.
+    #[inline]
+    pub fn epoch(&self, term: Term) -> i32 {
+        self.epoch_base.wrapping_add(term.0 as i32)
+    }
+
+    /// The term of one of the partition's leader epochs. The epochs of an earlier topic get term 0,
+    /// which is before all records.
+    pub(crate) fn term_of(&self, epoch: i32) -> Option<Term> {
+        (epoch >= 0).then(|| Term((epoch - self.epoch_base).max(0) as u64))
+    }
+}
+
+/// The lowest leader epoch of new partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct EpochFloor {
+    floor: u32,
+    /// Terms that the groups have reached. A base only makes up for the rest, so that the floor
+    /// doesn't grow by a whole term with each deletion.
+    terms: Terms,
+}
+
+impl EpochFloor {
+    /// Whether a deletion has raised it. If not, all bases are 0.
+    pub(super) fn is_raised(&self) -> bool {
+        self.floor > 0
+    }
+
+    /// The base of a new partition in a group.
+    pub(super) fn base_in(&self, group: RaftGroupId) -> i32 {
+        self.floor.saturating_sub(term_in(&self.terms, group)) as i32
+    }
+
+    /// Whether a partition can have got this base.
+    pub(super) fn allows(&self, base: i32) -> bool {
+        u32::try_from(base).is_ok_and(|base| base <= self.floor)
+    }
+
+    /// Raises the floor above the epochs of deleted partitions.
+    pub(super) fn pass(&mut self, deleted: &[PartitionPlacement], told: &[u32]) {
+        let latest = self.terms.iter().chain(told).copied().max().unwrap_or(0);
+        for partition in deleted {
+            let term = match term_in(told, partition.group) {
+                0 => latest.saturating_add(UNKNOWN_TERMS_AHEAD),
+                term => term.max(term_in(&self.terms, partition.group)).saturating_add(TERMS_AHEAD),
+            };
+            let epoch = (partition.epoch_base as u32).saturating_add(term);
+            self.floor = self.floor.max(epoch.min(FLOOR_MAX));
+        }
+        self.terms.resize(self.terms.len().max(told.len()), 0);
+        for (own, told) in self.terms.iter_mut().zip(told).filter(|(_, told)| **told > 0) {
+            *own = *told;
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.floor.to_le_bytes());
+        put_terms(out, &self.terms);
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<EpochFloor, DecodeError> {
+        match reader.u32()? {
+            floor @ 1..=FLOOR_MAX => Ok(EpochFloor { floor, terms: read_terms(reader)? }),
+            floor => Err(DecodeError::Inconsistent(format!("no deletion leads to epoch {floor}"))),
+        }
+    }
+}
+
+fn term_in(terms: &[u32], group: RaftGroupId) -> u32 {
+    terms.get(group.0 as usize).copied().unwrap_or(0)
+}
+
+pub(super) fn put_terms(out: &mut Vec<u8>, terms: &Terms) {
+    put_list(out, terms, |out, term| out.extend(term.to_le_bytes()));
+}
+
+pub(super) fn read_terms(reader: &mut Reader<'_>) -> Result<Terms, DecodeError> {
+    (0..reader.count("terms", GROUPS_MAX as usize)?).map(|_| reader.u32()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::model::ids::PartitionKey;
+
+    fn new_in(floor: &EpochFloor, group: u32) -> PartitionPlacement {
+        let group = RaftGroupId(group);
+        PartitionPlacement { key: PartitionKey(1), group, epoch_base: floor.base_in(group) }
+    }
+
+    #[test]
+    fn each_successor_is_one_margin_higher_however_high_the_terms_are() {
+        let (mut floor, terms) = (EpochFloor::default(), [5000, 2, 70]);
+        for turn in 0..10 {
+            let partition = new_in(&floor, turn % 3);
+            let epoch = partition.epoch(Term(terms[turn as usize % 3].into()));
+            assert_eq!(epoch as u32, 5000 + turn * TERMS_AHEAD);
+            floor.pass(&[partition], &terms);
+        }
+    }
+
+    #[test]
+    fn an_unknown_term_counts_as_far_ahead_and_a_new_group_begins_at_the_floor() {
+        let mut floor = EpochFloor::default();
+        floor.pass(&[new_in(&floor, 1)], &[30, 0]);
+        assert_eq!([0, 1, 9].map(|group| new_in(&floor, group).epoch_base), [1000, 1030, 1030]);
+    }
+
+    #[test]
+    fn the_floor_leaves_room_for_terms() {
+        let mut floor = EpochFloor::default();
+        floor.pass(&[new_in(&floor, 0)], &[u32::MAX, 1]);
+        assert_eq!(new_in(&floor, 1).epoch(Term(100_000_001)), 2_100_000_000);
+    }
+}
