@@ -158,6 +158,7 @@ fn cluster_settings() -> Vec<DescribedConfig> {
         num_partitions: 1,
         initial_rebalance_delay_ms: 3000,
         auto_create_topics: true,
+        ..BrokerFacts::default()
     };
     let mut all = BrokerConfig::default().describe(&facts, FeatureLevel::NEWEST);
     all.retain(|setting| !setting.read_only);

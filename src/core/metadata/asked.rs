@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use super::broker_config::{self, FETCH_SESSION_SLOTS, RETENTION_HOLD};
+use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
 use super::placement::JOURNALS_PER_NODE;
@@ -93,6 +94,11 @@ impl Asked {
                 return Err(ConfigError(format!(
                     "Configuration {name} can't be set. {NO_TRANSACTIONS}"
                 )));
+            }
+            if is_set && is_fact(name) && without_effect::of_brokers(name).is_none() {
+                let cure = other_names::instead(name).map(|cure| format!("; {cure}"));
+                let cure = cure.unwrap_or_default();
+                return Err(ConfigError(format!("Configuration {name} is read-only{cure}")));
             }
             let needed = match name.as_str() {
                 FETCH_SESSION_SLOTS => ALL_KEPT_FROM,

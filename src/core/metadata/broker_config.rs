@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::broker_facts::BrokerFacts;
 use super::placement::JOURNALS_PER_NODE;
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
     Setting, Tables, Value, boolean, change_settings, find, int, text,
 };
 use super::topic_config::ForAllTopics;
-use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
+use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS, RETENTION_MS_DEFAULT, stands_for};
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
@@ -162,23 +163,6 @@ const fn fact(name: &'static str, kind: ConfigKind, documentation: &'static str)
     Setting { kind, ..text(name, "", AT_START).about(documentation) }
 }
 
-/// The values with which a broker was started, for [`BrokerConfig::describe`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokerFacts {
-    /// The broker's id, as clients know it.
-    pub broker_id: i32,
-    /// The addresses told to clients, such as `PLAINTEXT://host:9092`.
-    pub advertised_listeners: String,
-    /// The data directory.
-    pub data_directory: String,
-    /// The number of partitions of a topic that is created without one.
-    pub num_partitions: i32,
-    /// Whether a topic is created when a client asks for one that doesn't exist.
-    pub auto_create_topics: bool,
-    /// How long an empty consumer group waits for more members.
-    pub initial_rebalance_delay_ms: u32,
-}
-
 /// The settings of consumer groups, with Kafka's names and units. All of them can be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
@@ -322,10 +306,13 @@ impl BrokerConfig {
     }
 
     /// All settings of a broker, with their values. Those without effect only come if they are set.
+    /// They then hide a fact of the same name, since tools read back what they have set.
     pub fn describe(&self, facts: &BrokerFacts, level: FeatureLevel) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
         let more = at(level).iter().copied().flatten().map(|setting| setting.name);
         let mut seen = BTreeSet::new();
+        let retention_ms = self.topic_defaults.get(RETENTION_MS).and_then(|ms| ms.parse().ok());
+        let unstored = facts.describe(retention_ms.unwrap_or(RETENTION_MS_DEFAULT));
         settings
             .chain(more)
             .filter(|name| seen.insert(*name))
@@ -343,6 +330,7 @@ impl BrokerConfig {
                 }
                 described
             })
+            .chain(unstored.filter(|fact| !self.raw.contains_key(fact.name)))
             .collect()
     }
 }
@@ -424,6 +412,7 @@ mod tests {
             num_partitions: 4,
             initial_rebalance_delay_ms: 3000,
             auto_create_topics: true,
+            ..BrokerFacts::default()
         }
     }
 

@@ -26,6 +26,7 @@
 //!   groups
 //! - `setting`: the type of a setting. It checks the values that are set
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
+//! - `broker_facts`: the broker settings that no command stores, such as the numbers of replicas
 //! - `transaction_config`: the settings of transactions, and the level that they need
 //! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
@@ -45,6 +46,7 @@ pub mod access;
 mod apply;
 mod asked;
 pub mod broker_config;
+mod broker_facts;
 mod bucket_config;
 mod catalog;
 mod codec;
@@ -72,7 +74,8 @@ mod words;
 mod tests;
 
 pub use asked::Asked;
-pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
+pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
+pub use broker_facts::BrokerFacts;
 pub use bucket_config::{BucketConfig, Tiering};
 pub use catalog::{Catalog, PartitionPlacement, Topic};
 pub use command::Command;

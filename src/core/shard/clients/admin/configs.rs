@@ -125,16 +125,9 @@ impl<P: Page> Admin<'_, P> {
             }
             BROKER => {
                 self.check_broker(name)?;
-                let facts = BrokerFacts {
-                    broker_id: self.cluster.own_id(),
-                    advertised_listeners: self.cluster.own_listeners(),
-                    data_directory: self.config.data_directory.clone(),
-                    num_partitions: self.config.default_partitions,
-                    initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
-                    auto_create_topics: self.config.auto_create_topics,
-                };
                 let catalog = &self.control.catalog;
-                let mut all = catalog.broker_config().describe(&facts, catalog.level());
+                let mut all =
+                    catalog.broker_config().describe(&self.broker_facts(), catalog.level());
                 if catalog.level() >= ACCESS_LEVEL {
                     all.extend(catalog.access().describe_settings(&self.config.access.super_users));
                 }
@@ -147,6 +140,26 @@ impl<P: Page> Admin<'_, P> {
                 Ok(catalog.group_configs().describe(name, catalog.broker_config(), catalog.level()))
             }
             kind => Err(unknown_kind(kind)),
+        }
+    }
+
+    fn broker_facts(&self) -> BrokerFacts {
+        let (config, catalog) = (self.config, &self.control.catalog);
+        let layout = catalog.layout();
+        let coordinators = layout.group_ids().take(layout.formed_groups as usize);
+        let replicas = coordinators.map(|group| layout.holders(group).len());
+        BrokerFacts {
+            broker_id: self.cluster.own_id(),
+            advertised_listeners: self.cluster.own_listeners(),
+            data_directory: config.data_directory.clone(),
+            num_partitions: config.default_partitions,
+            initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
+            auto_create_topics: config.auto_create_topics,
+            rack: config.rack.clone(),
+            connections_max_idle_ms: config.connections_max_idle.map(|max| max.as_millis() as u64),
+            replicas_of_topics: catalog.copies_default(),
+            coordinators: layout.formed_groups,
+            replicas_of_coordinators: replicas.filter(|count| *count > 0).min().unwrap_or(1),
         }
     }
 
