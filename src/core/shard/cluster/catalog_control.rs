@@ -22,6 +22,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::changes::Changes;
+use crate::shard::cluster::repeats::{PROBE, Repeats, Verdict};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -85,6 +86,7 @@ pub struct CatalogControl {
     heard: Option<Layout>,
     next_request: u64,
     waiting: FxHashMap<u64, CommandWaiter>,
+    repeats: Repeats,
     /// On shard 0: commands that are applied here, but not yet acknowledged by all shards.
     spreading: VecDeque<Spreading>,
     done: VecDeque<CommandDone>,
@@ -122,6 +124,7 @@ impl CatalogControl {
             heard: None,
             next_request: 0,
             waiting: FxHashMap::default(),
+            repeats: Repeats::default(),
             spreading: VecDeque::new(),
             done: VecDeque::new(),
             proposals: VecDeque::new(),
@@ -182,6 +185,53 @@ impl CatalogControl {
             let too_large = CatalogError::InvalidConfig(format!("It can't be stored: {why}."));
             return self.finish(request, self.catalog.check(&command).and(Err(too_large)));
         }
+        if matches!(waiter, CommandWaiter::Admin { .. }) && may_find_leader(cluster) {
+            self.repeats.watch(request, bytes);
+        }
+        self.submit(request, command, cluster, groups, outputs);
+    }
+
+    /// Goes on with the commands in doubt. Raft's clock paces the attempts. `is_open` says whether
+    /// an admin request still waits.
+    pub(crate) fn repeat_lost<P: Page>(
+        &mut self,
+        is_open: impl Fn(usize) -> bool,
+        cluster: &Cluster,
+        groups: &mut RaftGroups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        for request in self.repeats.in_doubt() {
+            let verdict = match self.waiting.get(&request) {
+                Some(CommandWaiter::Admin { request: admin, .. })
+                    if is_open(*admin) && may_find_leader(cluster) =>
+                {
+                    self.repeats.judge(request, &self.catalog)
+                }
+                _ => Some(Verdict::Done(Err(CatalogError::NoLeader))),
+            };
+            match verdict {
+                Some(Verdict::Done(result)) => self.conclude(request, result),
+                Some(Verdict::Repeat(command)) => {
+                    self.submit(request, command, cluster, groups, outputs);
+                }
+                None => {}
+            }
+        }
+        let request = self.next_request;
+        if self.repeats.begins_probe(request) {
+            self.next_request += 1;
+            self.submit(request, PROBE, cluster, groups, outputs);
+        }
+    }
+
+    fn submit<P: Page>(
+        &mut self,
+        request: u64,
+        command: Command,
+        cluster: &Cluster,
+        groups: &mut RaftGroups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
         match groups.get_mut(CATALOG_GROUP) {
             Some(group) => {
                 let request_id = CommandId::Shard { from: cluster.shard(), request };
@@ -311,10 +361,7 @@ impl CatalogControl {
         groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        let result = self.catalog.apply(&command);
-        if let Ok(applied) = &result {
-            self.follow(applied, groups);
-        }
+        let result = self.apply(&command, groups);
         let version = self.catalog.version;
         let request_id = request_id.or_else(|| self.accepted.remove(&version));
         if cluster.has_others() {
@@ -356,6 +403,7 @@ impl CatalogControl {
         outputs: &mut VecDeque<Output<P>>,
     ) {
         self.catalog = catalog;
+        self.repeats.on_skipped();
         let version = self.catalog.version;
         let mut passed: Vec<u64> =
             self.accepted.keys().copied().filter(|it| *it <= version).collect();
@@ -397,13 +445,12 @@ impl CatalogControl {
         match message {
             ShardMessage::Catalog { snapshot } => {
                 self.catalog = Catalog::decode(&snapshot).expect("shard 0 has just encoded it");
+                self.repeats.on_skipped();
                 self.has_catalog = true;
                 self.deleted.extend(adopt(&self.catalog, groups));
             }
             ShardMessage::Applied { version, command } => {
-                if let Ok(applied) = self.catalog.apply(&command) {
-                    self.follow(&applied, groups);
-                }
+                _ = self.apply(&command, groups);
                 assert_eq!(self.catalog.version, version, "commands come in order");
                 let message = ShardMessage::Acknowledged { version };
                 outputs.push_back(Output::SendShard { to: from, message });
@@ -464,6 +511,13 @@ impl CatalogControl {
     }
 
     fn finish(&mut self, request: u64, result: Result<Applied, CatalogError>) {
+        if !self.repeats.holds_back(request, &result) {
+            self.conclude(request, result);
+        }
+    }
+
+    fn conclude(&mut self, request: u64, result: Result<Applied, CatalogError>) {
+        self.repeats.forget(request);
         self.changes.finished(request, result.as_ref().err());
         if let Some(waiter) = self.waiting.remove(&request) {
             self.done.push_back(CommandDone { waiter, result });
@@ -483,6 +537,19 @@ impl CatalogControl {
     /// Takes the partitions that were deleted since the last call.
     pub(crate) fn take_deleted(&mut self) -> Vec<PartitionKey> {
         std::mem::take(&mut self.deleted)
+    }
+
+    fn apply<P: Page>(
+        &mut self,
+        command: &Command,
+        groups: &mut RaftGroups<P>,
+    ) -> Result<Applied, CatalogError> {
+        let result = self.catalog.apply(command);
+        if let Ok(applied) = &result {
+            self.follow(applied, groups);
+        }
+        self.repeats.on_applied(command, &result);
+        result
     }
 
     /// Creates or removes partitions as a command did in the catalog.
@@ -506,6 +573,11 @@ impl CatalogControl {
             _ => {}
         }
     }
+}
+
+/// Whether it makes sense to wait for a leader of group 0. It doesn't on a node that was removed.
+fn may_find_leader(cluster: &Cluster) -> bool {
+    cluster.has_others() && cluster.holders(CATALOG_GROUP).contains(&cluster.node())
 }
 
 fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups<P>) {

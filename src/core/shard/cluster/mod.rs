@@ -2,6 +2,7 @@
 //!
 //! - `catalog_control`: holds this shard's copy of the catalog, and changes the catalog
 //! - `changes`: remembers who asked for each change, for the audit log
+//! - `repeats`: finds out what became of a change whose leader was lost, and repeats it if need be
 //! - `confirmations`: has a majority confirm that the catalog is current
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
@@ -30,6 +31,7 @@ pub(crate) mod catalog_lag;
 pub mod changes;
 pub(crate) mod confirmations;
 pub(crate) mod links;
+mod repeats;
 mod replicas;
 
 /// How long producers and consumers are still told of a lost node, as in Kafka.

@@ -70,6 +70,8 @@ impl<P: Page> Shard<P> {
             if self.admin_requests.has_elections() {
                 self.admin(now).look_at_elections();
             }
+            let is_open = |request| self.admin_requests.is_open(request);
+            self.control.repeat_lost(is_open, &self.cluster, &mut self.groups, &mut self.outputs);
             self.tend_news(now.time);
             self.tend_members(now.time);
             self.balance().move_leaders(now.time);

@@ -4,7 +4,7 @@
 //! Requests that only read are answered at once (`describe`). Requests that change the catalog, or
 //! the start of a partition's log, are *admin requests*. They have a part for each topic, setting
 //! or partition that they name. The response is sent when every part is done, or at the request's
-//! deadline.
+//! deadline. Until then, a part outlasts changes of the catalog's leader (`cluster/repeats`).
 //!
 //! If a request names a thing twice, the response has a single error for it. Clients discard a
 //! response that has two entries for one name.
@@ -247,6 +247,11 @@ impl AdminRequests {
         {
             self.finish(id, connections);
         }
+    }
+
+    /// Whether a request is still to be answered.
+    pub(crate) fn is_open(&self, id: usize) -> bool {
+        self.requests.contains_key(&id)
     }
 
     /// Whether a request waits for preferred leaders.

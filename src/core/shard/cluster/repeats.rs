@@ -1,0 +1,146 @@
+//! Repeats the commands of admin requests that a change of the catalog's leader has left in doubt.
+//!
+//! A lost answer doesn't say whether the command was committed. To repeat it blindly could refuse a
+//! topic because it exists, or bring it back after its deletion. So a *probe* goes first, a command
+//! that changes nothing. Once this shard has applied the probe, it has also applied the command in
+//! doubt, or that one is gone.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::metadata::{Applied, Catalog, CatalogError, Command};
+
+/// Each release refuses this command, so it only takes a place in the log.
+pub(super) const PROBE: Command = Command::AllocateProducerIds { count: 0 };
+
+/// How many commands may be in doubt. The clients of further ones are told to ask again.
+const DOUBTS_MAX: usize = 16_384;
+
+type Outcome = Result<Applied, CatalogError>;
+
+/// This shard's commands that may be repeated, by their request numbers.
+#[derive(Debug, Default)]
+pub(super) struct Repeats {
+    watched: BTreeMap<u64, Watched>,
+    by_bytes: BTreeMap<Rc<[u8]>, Vec<u64>>,
+    doubts: BTreeMap<u64, Doubt>,
+    /// The request number of the probe that is under way.
+    probe: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    bytes: Rc<[u8]>,
+    /// The result of the first equal command that this shard has applied since.
+    seen: Option<Outcome>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Doubt {
+    NeedsProbe,
+    /// The probe under way was proposed after the command had failed.
+    BehindProbe,
+    /// That probe is applied.
+    Cleared,
+}
+
+/// The next step for a command that was in doubt.
+pub(super) enum Verdict {
+    Done(Outcome),
+    Repeat(Command),
+}
+
+impl Repeats {
+    /// Watches for a command with these bytes, until it is forgotten.
+    pub(super) fn watch(&mut self, request: u64, bytes: Vec<u8>) {
+        let bytes: Rc<[u8]> = bytes.into();
+        self.by_bytes.entry(Rc::clone(&bytes)).or_default().push(request);
+        self.watched.insert(request, Watched { bytes, seen: None });
+    }
+
+    pub(super) fn forget(&mut self, request: u64) {
+        let Some(Watched { bytes, .. }) = self.watched.remove(&request) else { return };
+        self.doubts.remove(&request);
+        let requests = self.by_bytes.get_mut(&bytes).expect("it was watched");
+        requests.retain(|other| *other != request);
+        if requests.is_empty() {
+            self.by_bytes.remove(&bytes);
+        }
+    }
+
+    /// This shard has applied a command of any node.
+    pub(super) fn on_applied(&mut self, command: &Command, result: &Outcome) {
+        if self.watched.is_empty() {
+            return;
+        }
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        for request in self.by_bytes.get(&bytes[..]).into_iter().flatten() {
+            let watched = self.watched.get_mut(request).expect("it is watched");
+            watched.seen.get_or_insert_with(|| result.clone());
+        }
+    }
+
+    /// This shard has skipped commands, because it has got a snapshot of the catalog.
+    pub(super) fn on_skipped(&mut self) {
+        for watched in self.watched.values_mut() {
+            watched.seen.get_or_insert(Err(CatalogError::NoLeader));
+        }
+    }
+
+    /// Looks at the result of a request. Returns whether its waiter must not hear of it yet.
+    pub(super) fn holds_back(&mut self, request: u64, result: &Outcome) -> bool {
+        let is_lost = matches!(result, Err(CatalogError::NoLeader));
+        if self.probe.take_if(|probe| *probe == request).is_some() {
+            self.move_all(
+                Doubt::BehindProbe,
+                if is_lost { Doubt::NeedsProbe } else { Doubt::Cleared },
+            );
+        }
+        let doubts =
+            is_lost && self.watched.contains_key(&request) && self.doubts.len() < DOUBTS_MAX;
+        if doubts {
+            self.doubts.insert(request, Doubt::NeedsProbe);
+        }
+        doubts
+    }
+
+    /// The requests whose commands are in doubt.
+    pub(super) fn in_doubt(&self) -> Vec<u64> {
+        self.doubts.keys().copied().collect()
+    }
+
+    /// Ends the doubt about a command, if a probe has cleared it.
+    pub(super) fn judge(&mut self, request: u64, catalog: &Catalog) -> Option<Verdict> {
+        self.doubts.get(&request).filter(|doubt| **doubt == Doubt::Cleared)?;
+        self.doubts.remove(&request);
+        let watched = self.watched.get_mut(&request)?;
+        let command = Command::decode(&watched.bytes).expect("it was decoded when it was proposed");
+        // An equal command may be an earlier one of another client, unless it has a random id. So a
+        // command that can be carried out again is repeated, which leads to the same state.
+        let is_final =
+            matches!(command, Command::CreateTopic { .. }) || catalog.check(&command).is_err();
+        Some(
+            watched
+                .seen
+                .take()
+                .filter(|_| is_final)
+                .map_or(Verdict::Repeat(command), Verdict::Done),
+        )
+    }
+
+    /// Whether a probe must be proposed now. If so, it must get this request number.
+    pub(super) fn begins_probe(&mut self, request: u64) -> bool {
+        let begins =
+            self.probe.is_none() && self.doubts.values().any(|doubt| *doubt == Doubt::NeedsProbe);
+        if begins {
+            self.probe = Some(request);
+            self.move_all(Doubt::NeedsProbe, Doubt::BehindProbe);
+        }
+        begins
+    }
+
+    fn move_all(&mut self, from: Doubt, to: Doubt) {
+        self.doubts.values_mut().filter(|doubt| **doubt == from).for_each(|doubt| *doubt = to);
+    }
+}
