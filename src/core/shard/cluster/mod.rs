@@ -54,6 +54,8 @@ pub struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
     /// The racks of the nodes that have one, also of those that this node hasn't heard of.
     racks: BTreeMap<NodeId, String>,
+    /// How many shards the nodes had when they were last seen, as far as the layout says.
+    last_shards: BTreeMap<NodeId, u16>,
     /// The name of each shard, for the hosts of listeners with one port.
     shard_hosts: BTreeMap<String, Vec<String>>,
     /// Each group's latest known leader.
@@ -100,6 +102,7 @@ impl Cluster {
             addresses: config.nodes.clone(),
             nodes: BTreeMap::new(),
             racks: BTreeMap::new(),
+            last_shards: BTreeMap::new(),
             shard_hosts: BTreeMap::new(),
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
@@ -156,6 +159,8 @@ impl Cluster {
             (*id, self.nodes.get(id).map_or(&node.rack, |heard| &heard.rack).clone())
         };
         self.racks = layout.nodes.iter().map(rack).filter(|(_, rack)| !rack.is_empty()).collect();
+        let shards = layout.nodes.iter().map(|(id, node)| (*id, node.shards));
+        self.last_shards = shards.filter(|(_, shards)| *shards > 0).collect();
         self.count_reached();
     }
 
@@ -267,6 +272,11 @@ impl Cluster {
     pub(crate) fn is_led_as_preferred(&self, group: RaftGroupId) -> bool {
         let leader = self.leading(group).map(|leader| leader.node).filter(|node| self.is_up(*node));
         leader.is_some() && leader.as_ref() == self.holders(group).first()
+    }
+
+    /// The term of a group's latest known leader, which may be gone.
+    pub(crate) fn last_term(&self, group: RaftGroupId) -> Option<Term> {
+        self.leaders.get(group.0 as usize)?.map(|leader| leader.term)
     }
 
     /// The term of each group's latest known leader.
@@ -418,8 +428,17 @@ impl Cluster {
     /// The broker that holds a group on a node. It is shard 0 as long as the node's number of
     /// shards is unknown.
     pub(crate) fn replica_of(&self, group: RaftGroupId, node: NodeId) -> i32 {
-        let shards = self.heard_of(node).map_or(1, |node| node.shards);
-        broker_id(node, shard_of_group(group, shards))
+        broker_id(node, shard_of_group(group, self.shards_of(node)))
+    }
+
+    /// The number of brokers of all nodes, whether they run or not.
+    pub(crate) fn count_brokers(&self) -> usize {
+        self.members.iter().map(|node| usize::from(self.shards_of(*node))).sum()
+    }
+
+    fn shards_of(&self, id: NodeId) -> u16 {
+        let heard = self.heard_of(id).map(|node| node.shards);
+        heard.or_else(|| self.last_shards.get(&id).copied()).unwrap_or(1)
     }
 
     /// The broker id of this shard.

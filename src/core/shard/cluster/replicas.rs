@@ -6,11 +6,15 @@ use crate::shard::cluster::Cluster;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 impl Cluster {
-    /// The brokers that hold a group, with the preferred leader first. Returns those that run, and
-    /// the others.
-    pub fn replicas(&self, group: RaftGroupId) -> (Vec<i32>, Vec<i32>) {
-        let brokers = |runs| self.holding_brokers(group, |node| self.runs(node) == runs);
-        (brokers(true), brokers(false))
+    /// The brokers that hold a group, with the preferred leader first. Tools take another order for
+    /// a reassignment, so it doesn't depend on which nodes run.
+    pub fn replicas(&self, group: RaftGroupId) -> Vec<i32> {
+        self.holding_brokers(group, |_| true)
+    }
+
+    /// Those of them that don't run.
+    pub(crate) fn offline_replicas(&self, group: RaftGroupId) -> Vec<i32> {
+        self.holding_brokers(group, |node| !self.runs(node))
     }
 
     /// Those of them that run, and have caught up with their leader.

@@ -267,10 +267,10 @@ impl<P: Page> Admin<'_, P> {
         &self,
         placement: &PartitionPlacement,
     ) -> (Vec<BrokerId>, Vec<BrokerId>, Vec<BrokerId>) {
-        let (up, down) = self.cluster.replicas(placement.group);
-        let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let all = [brokers(&up), brokers(&down)].concat();
-        (all, brokers(&self.cluster.in_sync_replicas(placement.group)), brokers(&down))
+        let (cluster, group) = (self.cluster, placement.group);
+        let brokers = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect::<Vec<_>>();
+        let (all, offline) = (cluster.replicas(group), cluster.offline_replicas(group));
+        (brokers(all), brokers(cluster.in_sync_replicas(group)), brokers(offline))
     }
 
     fn leader_of(
@@ -278,12 +278,15 @@ impl<P: Page> Admin<'_, P> {
         placement: &PartitionPlacement,
         asker: Asker,
     ) -> (ErrorCode, BrokerId, i32) {
-        match self.cluster.leader_of(*placement) {
+        // As in Kafka, a partition without a leader keeps its epoch.
+        let epoch =
+            self.cluster.last_term(placement.group).map_or(-1, |term| placement.epoch(term));
+        match self.cluster.leader(placement.group) {
             Some((leader, _)) if !self.cluster.has_listener(leader, asker.listener) => {
-                (asker.unreached, BrokerId(-1), -1)
+                (asker.unreached, BrokerId(-1), epoch)
             }
-            Some((leader, epoch)) => (ErrorCode::NONE, BrokerId(leader), epoch),
-            None => (ErrorCode::LEADER_NOT_AVAILABLE, BrokerId(-1), -1),
+            Some((leader, _)) => (ErrorCode::NONE, BrokerId(leader), epoch),
+            None => (ErrorCode::LEADER_NOT_AVAILABLE, BrokerId(-1), epoch),
         }
     }
 

@@ -67,8 +67,7 @@ impl<P> Admin<'_, P> {
         let Some(replicas) = &asked.replicas else {
             return (ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, None);
         };
-        let (up, down) = self.cluster.replicas(placement.group);
-        match replicas.iter().map(|broker| broker.0).eq(up.into_iter().chain(down)) {
+        match replicas.iter().map(|broker| broker.0).eq(self.cluster.replicas(placement.group)) {
             true => (ErrorCode::NONE, None),
             false => (ErrorCode::INVALID_REPLICA_ASSIGNMENT, Some(NOT_ALONE)),
         }

@@ -135,7 +135,7 @@ impl<P: Page> Admin<'_, P> {
     fn copies_for(&self, factor: i16) -> i16 {
         let nodes = self.control.catalog.layout().count_members();
         let asked = usize::try_from(factor).unwrap_or(0);
-        match asked > nodes && asked <= self.cluster.broker_ids().count() {
+        match asked > nodes && asked <= self.cluster.count_brokers() {
             true => nodes as i16,
             false => factor,
         }
