@@ -27,11 +27,14 @@ pub const PARTITIONS_FRAME_BYTES_MAX: usize =
 /// still gets a proper error if it fits in here.
 pub const GROUP_FRAME_BYTES_MAX: usize = 2 * CONSUMER_GROUP_BYTES_MAX + SMALL_FRAME_BYTES_MAX;
 
-/// The largest record batch that a topic can allow (`max.message.bytes`).
+/// The largest record batch of any topic, whatever its `max.message.bytes` says.
 pub const RECORD_BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// The largest record batch that a topic allows by default, as in Kafka.
 pub const RECORD_BATCH_BYTES_DEFAULT: usize = 1_048_588;
+
+/// The least time that a Produce request with `acks=1`, or without a timeout, gets for its level.
+pub const PRODUCE_DISK_WAIT_MS: u32 = 5000;
 
 /// Journal writes begin at multiples of this, and their sizes are multiples of it. O_DIRECT works
 /// with this unit everywhere.

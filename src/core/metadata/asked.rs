@@ -48,6 +48,7 @@ impl Asked {
         let kept = topic_settings::at(all.level);
         let changes = for_level(changes, topic_settings::RETENTION_QUEUES, all.level)?;
         let mut asked = Asked::sort(kept, without_effect::of_topics, changes)?;
+        asked.fit_sizes(all.level);
         if all.level == FeatureLevel::FIRST {
             asked.leave_compression_to_producers();
             asked.keep_for_ever_without_a_policy(config)?;
@@ -123,7 +124,9 @@ impl Asked {
                 )));
             }
         }
-        Asked::sort(broker_config::at(level), without_effect::of_brokers, changes)
+        let mut asked = Asked::sort(broker_config::at(level), without_effect::of_brokers, changes)?;
+        asked.fit_sizes(level);
+        Ok(asked)
     }
 
     /// Translates changes of a consumer group's settings.
@@ -172,6 +175,17 @@ impl Asked {
             asked.without_effect.push(setting.name);
         }
         Ok(asked)
+    }
+
+    /// Replaces the sizes that a level can't store.
+    fn fit_sizes(&mut self, level: FeatureLevel) {
+        for (name, change) in self.changes.iter_mut().filter(|_| level < FeatureLevel::ALL_SIZES) {
+            if let ConfigChange::Set(value) = change
+                && let Some(size) = topic_settings::storable_size(name, value)
+            {
+                *value = size.to_string();
+            }
+        }
     }
 
     /// Kafka would compress the records again. Here, they are stored as they come. Consumers read

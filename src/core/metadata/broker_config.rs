@@ -12,7 +12,9 @@ use super::setting::{
     Setting, Tables, Value, boolean, change_settings, find, int, text,
 };
 use super::topic_config::ForAllTopics;
-use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS, RETENTION_MS_DEFAULT, stands_for};
+use super::topic_settings::{
+    ALL_DEFAULT_SIZES, FOR_ALL_TOPICS, RETENTION_MS, RETENTION_MS_DEFAULT, stands_for,
+};
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
@@ -64,20 +66,25 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
             FETCH_SETTINGS,
             OF_BROKERS,
         ],
-        _ => &[
-            FOR_ALL_TOPICS,
-            BROKER_SETTINGS,
-            TRANSACTION_SETTINGS,
-            PRODUCER_SETTINGS,
-            FETCH_SETTINGS,
-            HOLD_SETTINGS,
-            DISK_SETTINGS,
-            TIERING_DEFAULTS,
-            BUCKET_SETTINGS,
-            OF_BROKERS,
-        ],
+        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(1).1,
+        _ => OF_ALL_TABLES,
     }
 }
+
+/// Only level 5 has the first of these.
+const OF_ALL_TABLES: Tables<'static> = &[
+    ALL_DEFAULT_SIZES,
+    FOR_ALL_TOPICS,
+    BROKER_SETTINGS,
+    TRANSACTION_SETTINGS,
+    PRODUCER_SETTINGS,
+    FETCH_SETTINGS,
+    HOLD_SETTINGS,
+    DISK_SETTINGS,
+    TIERING_DEFAULTS,
+    BUCKET_SETTINGS,
+    OF_BROKERS,
+];
 
 const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
 

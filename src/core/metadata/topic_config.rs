@@ -20,7 +20,7 @@ use super::topic_settings::{
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::Tiering;
-use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
+use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::release::FeatureLevel;
@@ -122,7 +122,7 @@ pub struct TopicConfig {
     /// last value of a key.
     pub is_only_compacted: bool,
     /// The maximum size of a record batch, in bytes. It is at most
-    /// [`RECORD_BATCH_BYTES_MAX`](hutong_protocol::limits::RECORD_BATCH_BYTES_MAX).
+    /// [`RECORD_BATCH_BYTES_MAX`], whatever the setting says.
     pub max_message_bytes: usize,
     /// Whether records get their timestamps from the broker's clock (`LogAppendTime`).
     pub append_time: bool,
@@ -291,7 +291,8 @@ impl TopicConfig {
             }
             // The rule allows no negative values, so the default is never used.
             (MAX_MESSAGE_BYTES, Value::Number(bytes)) => {
-                self.max_message_bytes = usize::try_from(bytes).unwrap_or_default();
+                self.max_message_bytes =
+                    usize::try_from(bytes).unwrap_or_default().min(RECORD_BATCH_BYTES_MAX);
             }
             (TIMESTAMP_TYPE, Value::Text(kind)) => self.append_time = kind == LOG_APPEND_TIME,
             (TIMESTAMP_BEFORE_MAX_MS, Value::Number(ms)) => self.timestamp_before_max_ms = ms,

@@ -3,7 +3,9 @@
 //! Some of Kafka's settings have no meaning here. They are checked like in Kafka and then ignored,
 //! so that tools which set them work. Their documentation says so.
 
-use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
+use super::setting::{
+    ConfigKind, DefaultValue, Rule, Setting, Tables, Value, boolean, find, int, long, text,
+};
 use super::topic_config::Compaction;
 use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
@@ -58,16 +60,45 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
         _ if level < FeatureLevel::JOBS => {
             &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS]
         }
-        _ => &[
-            OF_COMPACTION,
-            TIERING_SETTINGS,
-            KEPT_WITHOUT_EFFECT,
-            OF_LEVEL_3,
-            OF_LEVEL_4,
-            KEPT_LATER,
-            TOPIC_SETTINGS,
-        ],
+        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(1).1,
+        _ => OF_ALL_TABLES,
     }
+}
+
+/// Only level 5 has the first of these.
+const OF_ALL_TABLES: Tables<'static> = &[
+    ALL_SIZES,
+    OF_COMPACTION,
+    TIERING_SETTINGS,
+    KEPT_WITHOUT_EFFECT,
+    OF_LEVEL_3,
+    OF_LEVEL_4,
+    KEPT_LATER,
+    TOPIC_SETTINGS,
+];
+
+/// The sizes of which Kafka accepts more values than the first levels can store.
+const ALL_SIZES: &[Setting] = &[
+    Setting { rule: Rule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
+    Setting { rule: Rule::Number { min: 0, max: i32::MAX as i64 }, ..MAX_MESSAGE_BYTES_SETTING },
+];
+
+/// The same for the defaults of all topics.
+pub(super) const ALL_DEFAULT_SIZES: &[Setting] = &[
+    Setting { name: "log.retention.bytes", ..ALL_SIZES[0] },
+    Setting { name: "message.max.bytes", ..ALL_SIZES[1] },
+];
+
+/// For a size that Kafka accepts and the first levels can't store: one that they can store, and
+/// that has the same effect.
+pub(super) fn storable_size(name: &str, value: &str) -> Option<i64> {
+    let setting = find(&[ALL_SIZES, ALL_DEFAULT_SIZES], name).ok()?;
+    let Ok(Value::Number(asked)) = setting.parse(value) else { return None };
+    let storable = match stands_for(name).unwrap_or(setting.name) {
+        RETENTION_BYTES => asked.max(-1),
+        _ => asked.min(RECORD_BATCH_BYTES_MAX as i64),
+    };
+    (storable != asked).then_some(storable)
 }
 
 /// The settings of queues and mirrors.
@@ -171,7 +202,8 @@ const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
     kind: ConfigKind::Int,
     default: DefaultValue::Number(RECORD_BATCH_BYTES_DEFAULT as i64),
     rule: Rule::Number { min: 0, max: RECORD_BATCH_BYTES_MAX as i64 },
-    documentation: "The largest record batch that is accepted, in bytes, after compression.",
+    documentation: "The largest record batch that is accepted, in bytes, after compression. \
+                    Batches above 16 MiB are refused whatever it says.",
 };
 const TIMESTAMP_TYPE_SETTING: Setting =
     text(TIMESTAMP_TYPE, "CreateTime", Rule::OneOf(&["CreateTime", LOG_APPEND_TIME])).about(

@@ -238,6 +238,8 @@ requests! {
 /// Decodes the body of any request except Produce, for which it returns `UnknownApi`. First the
 /// bytes are checked against the API's schema.
 ///
+/// As in Kafka, the bytes of a string that aren't UTF-8 become U+FFFD.
+///
 /// `header` must come from the same frame. Frames longer than `SMALL_FRAME_BYTES_MAX` are refused,
 /// with higher limits for some APIs (see `bounds`). If the version of an ApiVersions request is
 /// unsupported, the caller must answer with [`api_versions_response`]. For other APIs it must close
@@ -251,9 +253,19 @@ pub fn decode_request(header: &RequestHeader, frame: &Bytes) -> Result<Request, 
         return Err(DecodeError::UnsupportedVersion { api_key, api_version });
     }
     let body = frame.get(header.body_at..).ok_or(DecodeError::Truncated)?;
-    let walked = bounds::walk(api_key, api_version, body)?;
-    let ignored = body.len() - walked;
-    let mut body = frame.slice(header.body_at..);
+    decode_checked(api_key, api_version, frame.slice_ref(body)).or_else(|error| {
+        let valid = match error {
+            DecodeError::Malformed(_) => bounds::with_valid_strings(api_key, api_version, body),
+            _ => None,
+        };
+        decode_checked(api_key, api_version, valid.ok_or(error)?.into())
+    })
+}
+
+/// Checks the bounds of a body, and decodes it.
+#[inline]
+fn decode_checked(api_key: i16, api_version: i16, mut body: Bytes) -> Result<Request, DecodeError> {
+    let ignored = body.len() - bounds::walk(api_key, api_version, &body)?;
     let request = match decode_by_hand(api_key, api_version, &mut body)? {
         Some(request) => request,
         None => decode_body(api_key, api_version, &mut body)?,

@@ -14,9 +14,11 @@
 //! partitions of a consumer may also be longer. There, each element counts for at least as much as
 //! a fetched partition, so there can't be more short ones than in a small frame.
 
+use std::ops::Range;
+
 use super::decode_error::DecodeError;
 use super::request_schemas::{self, Field, Kind, Struct};
-use super::wire::KafkaFields;
+use super::wire::{KafkaFields, put_string};
 use crate::limits::{
     FETCHED_PARTITION_BYTES, GROUP_FRAME_BYTES_MAX, PARTITIONS_FRAME_BYTES_MAX,
     SMALL_FRAME_BYTES_MAX,
@@ -88,6 +90,26 @@ pub fn walk(api_key: i16, version: i16, body: &[u8]) -> Result<usize, DecodeErro
     Ok(walk.reader.at())
 }
 
+/// A valid body with U+FFFD for the bytes of its strings that aren't UTF-8, which is how Kafka reads
+/// them. `None` if there are no such bytes.
+#[cold]
+pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Option<Vec<u8>> {
+    let mut walk = Walk { invalid: Some(Vec::new()), ..Walk::new(api_key, version, body) };
+    walk.structure(request_schemas::of(api_key)?).ok()?;
+    let (mut valid, mut copied) = (Vec::new(), 0);
+    for (field, string) in walk.invalid.filter(|invalid| !invalid.is_empty())? {
+        let string = String::from_utf8_lossy(string);
+        if string.len() > i16::MAX as usize {
+            return None;
+        }
+        valid.extend_from_slice(&body[copied..field.start]);
+        put_string(&mut valid, walk.flexible, string.as_bytes());
+        copied = field.end;
+    }
+    valid.extend_from_slice(&body[copied..]);
+    Some(valid)
+}
+
 /// The places of all counts and lengths of arrays in a valid body, for tests that falsify them.
 #[cfg(test)]
 pub(super) fn counts(api_key: i16, version: i16, body: &[u8]) -> Vec<usize> {
@@ -123,6 +145,8 @@ struct Walk<'a> {
     /// How many bytes the remaining elements may take, if each is as short as possible.
     element_bytes_left: usize,
     element_bytes_min: usize,
+    /// If they are wanted: the strings that aren't UTF-8, each behind the place of its field.
+    invalid: Option<Vec<(Range<usize>, &'a [u8])>>,
     #[cfg(test)]
     counts: Vec<usize>,
 }
@@ -136,6 +160,7 @@ impl<'a> Walk<'a> {
             tagged_fields_left: TAGGED_FIELDS_MAX,
             element_bytes_left: element_bytes_max(api_key),
             element_bytes_min: element_bytes_min(api_key),
+            invalid: None,
             #[cfg(test)]
             counts: Vec::new(),
         }
@@ -183,7 +208,13 @@ impl<'a> Walk<'a> {
     }
 
     fn string(&mut self, nullable: bool) -> Result<(), DecodeError> {
+        let start = self.reader.at();
         match self.reader.nullable_string(self.flexible)? {
+            Some(string) if self.invalid.is_some() && str::from_utf8(string).is_err() => {
+                let field = start..self.reader.at();
+                self.invalid.get_or_insert_default().push((field, string));
+                Ok(())
+            }
             None if !nullable => Err(DecodeError::Malformed("a string is null that may not be")),
             _ => Ok(()),
         }

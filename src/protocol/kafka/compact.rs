@@ -18,7 +18,7 @@ use super::record_batch::{
     MAX_TIMESTAMP_AT, update_crc,
 };
 use super::record_check::NO_TIMESTAMP;
-use super::records::{RecordFront, record_front, take_record};
+use super::records::{RecordFront, STORED, record_front, take_record};
 use crate::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
@@ -128,7 +128,7 @@ pub(super) fn open(
     let mut records = records_of(&header, batch, scratch);
     let mut last = -1;
     for _ in 0..header.record_count {
-        let offset = take_record(&mut records).ok()?.offset;
+        let offset = take_record::<STORED>(&mut records).ok()?.offset;
         if offset <= last {
             return None;
         }

@@ -8,6 +8,7 @@
 use std::cell::Cell;
 use std::io::{self, Error, ErrorKind, Read, Write};
 
+use flate2::bufread::GzDecoder;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
@@ -15,7 +16,16 @@ use super::record_batch::{CODEC_NONE, CODEC_ZSTD};
 
 const CODEC_GZIP: u8 = 1;
 const CODEC_SNAPPY: u8 = 2;
-const CODEC_LZ4: u8 = 3;
+pub(super) const CODEC_LZ4: u8 = 3;
+
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// The beginning of a frame of LZ4, and the flags in the byte behind it.
+const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
+const LZ4_INDEPENDENT_BLOCKS: u8 = 0x20;
+const LZ4_BLOCK_CHECKSUMS: u8 = 0x10;
+const LZ4_CONTENT_SIZE: u8 = 0x08;
+const LZ4_DICTIONARY: u8 = 0x01;
 
 /// The bytes that Java's snappy writes before its blocks: magic, version, and compatible version.
 const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
@@ -53,13 +63,36 @@ pub fn reader<'a>(
 ) -> Option<impl Read + use<'a>> {
     let input: Box<dyn Read + 'a> = match codec {
         CODEC_NONE => Box::new(bytes),
-        CODEC_GZIP => Box::new(flate2::read::GzDecoder::new(bytes)),
+        CODEC_GZIP => Box::new(Gzip(GzDecoder::new(bytes))),
         CODEC_SNAPPY => Box::new(Snappy::new(bytes, *bytes_left)),
         CODEC_LZ4 => Box::new(lz4_flex::frame::FrameDecoder::new(bytes)),
         CODEC_ZSTD => Box::new(Zstd::new(bytes)?),
         _ => return None,
     };
     Some(Bounded { input, bytes_left })
+}
+
+/// Whether Java's client can read the framing of these bytes of LZ4. The decoder here also takes
+/// linked blocks, the legacy format and a frame without its end mark, which may be stored already.
+#[inline(never)]
+pub(super) fn is_portable_lz4(bytes: &[u8]) -> bool {
+    let Some([flags, _block_size, rest @ ..]) = bytes.strip_prefix(&LZ4_MAGIC) else {
+        return false;
+    };
+    if flags & (LZ4_INDEPENDENT_BLOCKS | LZ4_DICTIONARY) != LZ4_INDEPENDENT_BLOCKS {
+        return false;
+    }
+    let bytes_if = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
+    // The header ends with a checksum of one byte.
+    let mut rest = rest.get(bytes_if(LZ4_CONTENT_SIZE, 8) + 1..);
+    while let Some((size, behind)) = rest.and_then(<[u8]>::split_first_chunk::<4>) {
+        // The highest bit marks a block that isn't compressed.
+        match u32::from_le_bytes(*size) & (u32::MAX >> 1) {
+            0 => return true,
+            size => rest = behind.get(size as usize + bytes_if(LZ4_BLOCK_CHECKSUMS, 4)..),
+        }
+    }
+    false
 }
 
 /// Appends the compressed form of `records` to `out`. Framing and level are those of Kafka's own
@@ -116,6 +149,22 @@ impl Read for Bounded<'_> {
         let read = self.input.read(&mut into[..room])?;
         *self.bytes_left -= read as u64;
         Ok(read)
+    }
+}
+
+/// One member of gzip, or several in a row. Like Java, it ignores other bytes behind them.
+struct Gzip<'a>(GzDecoder<&'a [u8]>);
+
+impl Read for Gzip<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.0.read(into)?;
+            let rest = *self.0.get_ref();
+            if read > 0 || into.is_empty() || !rest.starts_with(&GZIP_MAGIC) {
+                return Ok(read);
+            }
+            self.0.reset(rest);
+        }
     }
 }
 
@@ -194,7 +243,11 @@ impl<'a> Snappy<'a> {
         }
         // There may be several streams, one after the other.
         while self.rest.len() >= XERIAL_HEADER_BYTES && self.rest.starts_with(&XERIAL_MAGIC) {
-            self.rest = &self.rest[XERIAL_HEADER_BYTES..];
+            let (header, rest) = self.rest.split_at(XERIAL_HEADER_BYTES);
+            if i32::from_be_bytes([header[8], header[9], header[10], header[11]]) < 1 {
+                return Err(broken("a further stream of a version that Java refuses"));
+            }
+            self.rest = rest;
         }
         if self.rest.is_empty() {
             return Ok(None);

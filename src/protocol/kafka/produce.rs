@@ -3,11 +3,13 @@
 //! One pass over the frame is enough, without allocations or copies. The results are ranges of the
 //! frame. The responses are in `produce_response`, which is re-exported here.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use super::decode_error::DecodeError;
 use super::header::RequestHeader;
 use super::wire::KafkaFields;
+use crate::limits::PRODUCE_DISK_WAIT_MS;
 
 pub use super::leader_hint::NodeEndpoint;
 pub use super::produce_response::{
@@ -59,6 +61,19 @@ pub struct ProducePartition<'a> {
     pub records: Option<Range<usize>>,
 }
 
+/// How long a request with these fields may wait for its level, in milliseconds.
+///
+/// In Kafka the timeout only bounds the wait for other replicas, so `acks=1` succeeds with any.
+/// Here that waits for the disk, and must get enough time for it. So must a request without a
+/// timeout.
+#[inline(always)]
+pub fn produce_wait_ms(acks: i16, timeout_ms: i32) -> u32 {
+    match timeout_ms < PRODUCE_DISK_WAIT_MS as i32 && (acks == 1 || timeout_ms <= 0) {
+        true => PRODUCE_DISK_WAIT_MS,
+        false => timeout_ms as u32,
+    }
+}
+
 impl<'a> ProduceRequest<'a> {
     /// Reads the fields before the topics. The topics are only checked as they are read. If nothing
     /// may be done for a request that turns out to be invalid, call [`ProduceRequest::check`]
@@ -93,6 +108,19 @@ impl<'a> ProduceRequest<'a> {
             topics: reader,
             flexible,
         })
+    }
+
+    /// The transactional id, as the other requests of its producer are decoded.
+    #[inline]
+    pub fn transactional_id_text(&self) -> Option<Cow<'a, str>> {
+        let text = |id| str::from_utf8(id).map_or_else(|_| String::from_utf8_lossy(id), Cow::from);
+        self.transactional_id.map(text)
+    }
+
+    /// How long its batches may take to reach their level, in milliseconds.
+    #[inline(always)]
+    pub fn wait_ms(&self) -> u32 {
+        produce_wait_ms(self.acks, self.timeout_ms)
     }
 
     /// The partitions of all topics, in the order of the frame. It ends after the first error.

@@ -16,6 +16,7 @@ use std::ops::Range;
 
 use thiserror::Error;
 
+use super::compression::{CODEC_LZ4, is_portable_lz4};
 use super::crc::crc32c;
 use super::error_code::ErrorCode;
 use super::records::RECORD_BYTES_MIN;
@@ -267,6 +268,15 @@ pub enum BatchError {
     /// The producer is idempotent, but the batch has no sequence number.
     #[error("the record batch has a producer id and no sequence number")]
     Sequence,
+    /// Only the broker gives a batch its offsets.
+    #[error("a producer's record batch must have the base offset 0, not {0}")]
+    BaseOffset(i64),
+    /// Java's client can't read the batch's frame of LZ4.
+    #[error(
+        "Kafka's consumers can't read this form of LZ4: write one whole frame with independent \
+         blocks"
+    )]
+    Lz4Frame,
     /// The codec doesn't exist, or it is zstd and the version doesn't allow that.
     #[error("compression codec {0} is not supported in this version of the request")]
     Codec(u8),
@@ -293,6 +303,8 @@ impl BatchError {
             | BatchError::NoKey(_)
             | BatchError::BadDueTime { .. }
             | BatchError::BadPriority(_)
+            | BatchError::BaseOffset(_)
+            | BatchError::Lz4Frame
             | BatchError::Control
             | BatchError::Sequence => ErrorCode::INVALID_RECORD,
         }
@@ -328,6 +340,22 @@ pub fn check(
     }
     check_fields(&header, zstd_allowed)?;
     Ok(header)
+}
+
+/// Checks the rules that only hold for a new batch, and not for one that is stored. `batch` must
+/// have passed [`check`].
+#[inline(always)]
+pub fn check_as_sent(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
+    // An uncompressed batch only pays for this comparison.
+    if header.base_offset | i64::from(header.codec()) == 0 {
+        Ok(())
+    } else if header.base_offset != 0 {
+        Err(BatchError::BaseOffset(header.base_offset))
+    } else if header.codec() == CODEC_LZ4 && !is_portable_lz4(&batch[BATCH_HEADER_BYTES..]) {
+        Err(BatchError::Lz4Frame)
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether the crc of a batch is right. `batch` must be the whole batch and nothing else.

@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, ErrorKind};
 
 use super::compression::{self, DECOMPRESSED_PIECE_BYTES};
 use super::record_batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, CODEC_NONE};
-use super::records::take_record;
+use super::records::{SENT, take_record};
 
 /// The timestamp of a record without one.
 pub(super) const NO_TIMESTAMP: i64 = -1;
@@ -169,7 +169,7 @@ fn walk(
     };
     for found in 0..claimed {
         let bad = BatchError::BadRecord { claimed, found };
-        let record = take_record(&mut records).map_err(|error| failed(error, bad))?;
+        let record = take_record::<SENT>(&mut records).map_err(|error| failed(error, bad))?;
         if record.offset != i64::from(found) {
             return Err(bad);
         }

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind};
 
 use super::compression::{self, DECOMPRESSED_PIECE_BYTES};
 use super::record_batch::{BATCH_HEADER_BYTES, BatchHeader, CODEC_NONE};
-use super::records::take_record;
+use super::records::{STORED, take_record};
 
 /// The first record from the offset `from` on with this `timestamp` (in milliseconds since 1970) or
 /// a later one. Returns its offset and timestamp. `None` if there is no such record, or the batch
@@ -111,7 +111,7 @@ fn offset_and_timestamp(
     records: &mut impl BufRead,
 ) -> io::Result<(i64, i64)> {
     let senseless = || io::Error::from(ErrorKind::InvalidData);
-    let deltas = take_record(records)?;
+    let deltas = take_record::<STORED>(records)?;
     let offset = header.base_offset.checked_add(deltas.offset).ok_or_else(senseless)?;
     let within = header.base_offset..=header.last_offset();
     let timestamp = match header.append_time() {

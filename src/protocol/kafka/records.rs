@@ -13,7 +13,7 @@
 
 use std::io::{BufRead, ErrorKind, Read};
 
-use super::varint::{Source, take_signed, take_varint};
+use super::varint::{Source, take_signed, take_varint, take_varint_of};
 
 /// The position of a record in its batch, and whether it has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(super) struct RecordFront<'a> {
 #[inline(always)]
 pub(super) fn record_front(records: &[u8]) -> Option<RecordFront<'_>> {
     let mut rest = records;
-    let length = usize::try_from(take_length(&mut rest).ok()?).ok()?;
+    let length = usize::try_from(take_length::<STORED>(&mut rest).ok()?).ok()?;
     let mut record = rest.get(..length)?;
     let bytes = records.len() - rest.len() + length;
     let _attributes = record.byte().ok()?;
@@ -66,36 +66,46 @@ pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 /// The smallest size of a record: its length, attributes, two deltas, two lengths and a count.
 pub(super) const RECORD_BYTES_MIN: usize = 7;
 
-/// Reads the next record.
+/// How many bits the varints of a new record may take, apart from its timestamp. Java's client
+/// reads no longer ones.
+pub(super) const SENT: u32 = 32;
+/// The same for a record that is stored, and may have longer ones.
+pub(super) const STORED: u32 = 64;
+
+/// Reads the next record. `BITS` is [`SENT`] or [`STORED`].
 ///
 /// # Errors
 /// `UnexpectedEof` if the bytes end inside the record, `InvalidData` if the record is invalid, or
 /// the error of the reader.
 #[inline(always)]
-pub(super) fn take_record(records: &mut impl BufRead) -> Result<RecordDeltas, ErrorKind> {
+pub(super) fn take_record<const BITS: u32>(
+    records: &mut impl BufRead,
+) -> Result<RecordDeltas, ErrorKind> {
     let held = records.fill_buf().map_err(|error| error.kind())?;
     let mut rest = held;
     // Nearly every record is completely in the buffer, and a slice is read much faster.
-    if let Ok(record_bytes) = take_length(&mut rest)
+    if let Ok(record_bytes) = take_length::<BITS>(&mut rest)
         && let Some(mut record) = usize::try_from(record_bytes).ok().and_then(|n| rest.get(..n))
     {
         let read = held.len() - rest.len() + record.len();
-        let deltas = inside(&mut record)?;
+        let deltas = inside::<BITS>(&mut record)?;
         if !record.is_empty() {
             return Err(ErrorKind::InvalidData);
         }
         records.consume(read);
         return Ok(deltas);
     }
-    take_record_in_pieces(records)
+    take_record_in_pieces::<BITS>(records)
 }
 
 /// Reads a record that goes beyond the buffer.
 #[inline(never)]
-fn take_record_in_pieces(records: &mut impl BufRead) -> Result<RecordDeltas, ErrorKind> {
-    let record_bytes = take_length(&mut Pieces(&mut *records))?;
+fn take_record_in_pieces<const BITS: u32>(
+    records: &mut impl BufRead,
+) -> Result<RecordDeltas, ErrorKind> {
+    let record_bytes = take_length::<BITS>(&mut Pieces(&mut *records))?;
     let mut record = Pieces(records.take(record_bytes));
-    let deltas = inside(&mut record)?;
+    let deltas = inside::<BITS>(&mut record)?;
     if record.0.limit() == 0 { Ok(deltas) } else { Err(ErrorKind::InvalidData) }
 }
 
@@ -126,24 +136,24 @@ impl<R: BufRead> Source for Pieces<R> {
 
 /// Reads the part of a record that its length counts.
 #[inline(always)]
-fn inside(record: &mut impl Source) -> Result<RecordDeltas, ErrorKind> {
+fn inside<const BITS: u32>(record: &mut impl Source) -> Result<RecordDeltas, ErrorKind> {
     let _attributes = record.byte()?;
     let timestamp = take_varint(record)?;
-    let offset = take_varint(record)?;
-    let has_key = skip_field(record)?;
-    skip_field(record)?;
-    for _ in 0..take_length(record)? {
-        let key_bytes = take_length(record)?;
+    let offset = take_varint_of::<BITS>(record)?;
+    let has_key = skip_field::<BITS>(record)?;
+    skip_field::<BITS>(record)?;
+    for _ in 0..take_length::<BITS>(record)? {
+        let key_bytes = take_length::<BITS>(record)?;
         record.skip(key_bytes)?;
-        skip_field(record)?;
+        skip_field::<BITS>(record)?;
     }
     Ok(RecordDeltas { timestamp, offset, has_key })
 }
 
 /// Skips a field with its length. Returns whether there is one: a length of -1 stands for null.
 #[inline(always)]
-fn skip_field(record: &mut impl Source) -> Result<bool, ErrorKind> {
-    match take_varint(record)? {
+fn skip_field<const BITS: u32>(record: &mut impl Source) -> Result<bool, ErrorKind> {
+    match take_varint_of::<BITS>(record)? {
         -1 => Ok(false),
         bytes => {
             record.skip(u64::try_from(bytes).map_err(|_| ErrorKind::InvalidData)?)?;
@@ -153,6 +163,6 @@ fn skip_field(record: &mut impl Source) -> Result<bool, ErrorKind> {
 }
 
 #[inline(always)]
-fn take_length(bytes: &mut impl Source) -> Result<u64, ErrorKind> {
-    u64::try_from(take_varint(bytes)?).map_err(|_| ErrorKind::InvalidData)
+fn take_length<const BITS: u32>(bytes: &mut impl Source) -> Result<u64, ErrorKind> {
+    u64::try_from(take_varint_of::<BITS>(bytes)?).map_err(|_| ErrorKind::InvalidData)
 }

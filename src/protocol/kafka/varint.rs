@@ -57,7 +57,7 @@ pub(super) fn unsigned_bytes(value: u32) -> usize {
 pub fn take_unsigned(bytes: &mut &[u8]) -> Option<u64> {
     match u64::from(bytes.byte().ok()?) {
         value @ ..0x80 => Some(value),
-        first => take_long_varint(first & 0x7f, bytes).ok(),
+        first => take_long_varint::<64>(first & 0x7f, bytes).ok(),
     }
 }
 
@@ -70,19 +70,28 @@ pub fn take_signed(bytes: &mut &[u8]) -> Option<i64> {
 /// Reads a signed varint of at most 64 bits.
 #[inline(always)]
 pub(super) fn take_varint(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
+    take_varint_of::<64>(bytes)
+}
+
+/// Reads a signed varint that has no more bytes than `BITS` bits need.
+#[inline(always)]
+pub(super) fn take_varint_of<const BITS: u32>(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
     // Most numbers of a record have one byte.
     let mut value = u64::from(bytes.byte()?);
     if value >= 0x80 {
-        value = take_long_varint(value & 0x7f, bytes)?;
+        value = take_long_varint::<BITS>(value & 0x7f, bytes)?;
     }
     Ok((value >> 1) as i64 ^ -((value & 1) as i64))
 }
 
 /// Reads the rest of a varint whose first byte has these bits.
 #[inline(always)]
-fn take_long_varint(mut value: u64, bytes: &mut impl Source) -> Result<u64, ErrorKind> {
+fn take_long_varint<const BITS: u32>(
+    mut value: u64,
+    bytes: &mut impl Source,
+) -> Result<u64, ErrorKind> {
     let mut shift = 7;
-    while shift < 64 {
+    while shift < BITS {
         let byte = bytes.byte()?;
         value |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {

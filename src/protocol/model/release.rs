@@ -46,6 +46,8 @@ impl FeatureLevel {
     pub const BUCKETS: FeatureLevel = FeatureLevel(4);
     /// The first level at which each partition has a base for its leader epochs.
     pub const EPOCH_BASES: FeatureLevel = FeatureLevel(5);
+    /// The first level that stores all sizes which Kafka accepts in settings.
+    pub const ALL_SIZES: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

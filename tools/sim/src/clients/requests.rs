@@ -45,6 +45,8 @@ impl Produce {
         let request = produce_request(world.topics.name(&batches[0].sent.partition), batches)
             .with_acks(lie::acks(world.lie, acks))
             .with_timeout_ms(timeout_ms);
+        // As in Kafka, a short timeout doesn't fail `acks=1`.
+        let timeout_ms = if request.acks == 1 { timeout_ms.max(5000) } else { timeout_ms };
         let batches = batches.iter().map(|batch| batch.sent.clone()).collect();
         let what = What::Produce { acks, batches };
         world.ask(connection, version, what, Some(timeout_ms as u64 * MS), &request);

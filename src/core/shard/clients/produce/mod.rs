@@ -96,7 +96,7 @@ pub struct MultiProduce {
 #[derive(Clone, Copy)]
 struct Wanted {
     acks: i16,
-    timeout_ms: i32,
+    wait_ms: u32,
 }
 
 /// A valid batch, and where it belongs.
@@ -220,7 +220,7 @@ impl<'a, P: Page> Produce<'a, P> {
                 &read.slice(frame_at),
             );
         };
-        let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
+        let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
         let checked = self.check::<TRANSACTIONAL, BY_ID, false>(
@@ -297,7 +297,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let count = request.check()?;
         let pending = ProduceOutcome::TimedOut;
         let silent = request.acks == 0;
-        let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
+        let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
         let slot = self.state.requests.insert(MultiProduce {
             request_id,
             header,
@@ -405,6 +405,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let records = &frame[records];
         let batch = record_batch::check(records, config.max_message_bytes, zstd_allowed)
             .map_err(ProduceOutcome::BadBatch)?;
+        record_batch::check_as_sent(&batch, records).map_err(ProduceOutcome::BadBatch)?;
         let max_timestamp = look_inside(config, clock, &batch, records, bytes_left)
             .map_err(ProduceOutcome::BadBatch)?;
         let (key, append_time) = (placement.key, config.append_time);
@@ -453,7 +454,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let deadline = match checked.ack_level {
             // No response could tell the producer of a timeout.
             AckLevel::OneWay => Time::NEVER,
-            _ => now.after_ms(u32::try_from(wanted.timeout_ms).unwrap_or(0)),
+            _ => now.after_ms(wanted.wait_ms),
         };
         let queue = &mut self.groups.at_mut(checked.group).log.queue;
         let place = match checked.max_timestamp {

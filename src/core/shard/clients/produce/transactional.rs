@@ -60,8 +60,8 @@ impl<P: Page> Produce<'_, P> {
         if !self.catalog.offers_transactions() {
             return Err(Refused(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS));
         }
-        let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
-        let id = id.filter(|_| batch.is_transactional()).ok_or(MISMATCH)?;
+        let id = request.transactional_id_text();
+        let id = id.as_deref().filter(|_| batch.is_transactional()).ok_or(MISMATCH)?;
         if request.acks == 0 {
             let why = "a producer must know of all its records before it commits: use acks=all";
             return Err(Refused(ErrorCode::INVALID_REQUIRED_ACKS, why));

@@ -51,8 +51,9 @@ impl<P: Page> Transacting<'_, P> {
         let Attempt { ticket, frame, .. } = attempt;
         let Ok(request) = ProduceRequest::decode(&ticket.header, frame) else { return true };
         let rights = self.rights.of(ticket.into());
-        let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
-        let Some(id) = id.filter(|id| rights.has(ResourceKind::TransactionalId, id)) else {
+        let id = request.transactional_id_text();
+        let Some(id) = id.as_deref().filter(|id| rights.has(ResourceKind::TransactionalId, id))
+        else {
             return true;
         };
         let (mut producer, mut parts, mut last_topic) = (None, Parts::new(), 0);
