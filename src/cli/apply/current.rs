@@ -42,7 +42,7 @@ pub fn topics(
 }
 
 /// How many replicas a topic like this one would get with a factor. A cluster takes a factor up to
-/// its number of brokers, but keeps only one replica on each node.
+/// its number of brokers, but keeps only one replica on each node. For two, it may give three.
 pub fn replicas_for(cluster: &mut Cluster, like: &str, factor: NonZeroU8) -> Option<i16> {
     let topic = NewTopic {
         name: &format!("{like:.200}-never-created"),

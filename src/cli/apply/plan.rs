@@ -195,12 +195,14 @@ impl<'a> Plan<'a> {
     ) -> Result<()> {
         // A topic gets more replicas by itself when the cluster grows.
         if let (Some(has), Some(wanted)) = (old.replication_factor, new.replication_factor) {
+            let is_as_created = has == wanted
+                || current::replicas_for(cluster, name, wanted) == Some(has.get().into());
             ensure!(
-                has >= wanted
-                    || current::replicas_for(cluster, name, wanted) == Some(has.get().into()),
+                has > wanted || is_as_created,
                 "topic {name} has replication-factor {has}, which can't change"
             );
-            if has != wanted {
+            // A third replica for two that were asked for is what the file means.
+            if has < wanted || !is_as_created {
                 self.warn(&format!("topic {name} keeps its replication-factor {has}"));
             }
         }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use super::broker_config::{self, FETCH_SESSION_SLOTS, RETENTION_HOLD};
+use super::broker_config::{self, EXACT_FACTOR, FETCH_SESSION_SLOTS, RETENTION_HOLD};
 use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
@@ -104,6 +104,7 @@ impl Asked {
             let needed = match name.as_str() {
                 FETCH_SESSION_SLOTS => ALL_KEPT_FROM,
                 JOURNALS_PER_NODE => FeatureLevel::SHARED_DISKS,
+                EXACT_FACTOR => FeatureLevel::THIRD_REPLICA,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
                 _ if without_effect::of_brokers(name).is_some() => FeatureLevel::FIRST,
                 _ if find(&[BUCKET_SETTINGS, TIERING_DEFAULTS], name).is_ok() => {

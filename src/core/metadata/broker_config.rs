@@ -42,6 +42,7 @@ const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 pub(super) const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 /// The setting that keeps retention from deleting anything.
 pub(crate) const RETENTION_HOLD: &str = "hutong.retention.hold";
+pub(super) const EXACT_FACTOR: &str = "hutong.replication.factor.exact";
 const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
@@ -66,14 +67,15 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
             FETCH_SETTINGS,
             OF_BROKERS,
         ],
-        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(1).1,
+        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(2).1,
         _ => OF_ALL_TABLES,
     }
 }
 
-/// Only level 5 has the first of these.
+/// Only level 5 has the first two of these.
 const OF_ALL_TABLES: Tables<'static> = &[
     ALL_DEFAULT_SIZES,
+    REPLICA_SETTINGS,
     FOR_ALL_TOPICS,
     BROKER_SETTINGS,
     TRANSACTION_SETTINGS,
@@ -106,6 +108,13 @@ const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
 const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
     "How many journals of a node take new partitions; 0 means all. A new cluster on a slow disk \
      sets it by itself.",
+)];
+
+/// Below level 5, these are refused.
+const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
+    "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
+     stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
+     that was formed below level 5.",
 )];
 
 /// The broker settings that every release knows, in the order in which they are described.
@@ -230,6 +239,8 @@ pub struct BrokerConfig {
     /// `auto.create.topics.enable`, if it was changed. It overrides the value with which the broker
     /// was started.
     pub auto_create_topics: Option<bool>,
+    /// `hutong.replication.factor.exact`, if it was changed.
+    pub has_exact_factors: Option<bool>,
     /// `hutong.retention.hold`
     pub holds_retention: bool,
     pub bucket: BucketConfig,
@@ -265,6 +276,7 @@ impl BrokerConfig {
                     config.num_partitions = i32::try_from(count).ok();
                 }
                 (AUTO_CREATE, Value::Boolean(enabled)) => config.auto_create_topics = Some(enabled),
+                (EXACT_FACTOR, Value::Boolean(exact)) => config.has_exact_factors = Some(exact),
                 (RETENTION_HOLD, Value::Boolean(holds)) => config.holds_retention = holds,
                 (TIMEOUT_MAX, Value::Number(ms)) => config.transactions.timeout_ms_max = ms,
                 (ID_EXPIRATION, Value::Number(ms)) => config.transactions.id_expiration_ms = ms,
@@ -396,6 +408,7 @@ impl BrokerFacts {
             LOG_DIRS => Some(self.data_directory.clone()),
             NUM_PARTITIONS => Some(self.num_partitions.to_string()),
             GROUP_DELAY => Some(self.initial_rebalance_delay_ms.to_string()),
+            EXACT_FACTOR => Some(self.has_exact_factors.to_string()),
             AUTO_CREATE => Some(self.auto_create_topics.to_string()),
             _ => None,
         }

@@ -19,6 +19,8 @@ pub struct BrokerFacts {
     pub auto_create_topics: bool,
     /// How long an empty consumer group waits for more members.
     pub initial_rebalance_delay_ms: u32,
+    /// Whether topics get the number of replicas that they ask for, unless a command has said.
+    pub has_exact_factors: bool,
     /// The rack of its node. It is empty if there is none.
     pub rack: String,
     /// How long an idle connection stays open, unless that is for ever.

@@ -48,6 +48,8 @@ impl FeatureLevel {
     pub const EPOCH_BASES: FeatureLevel = FeatureLevel(5);
     /// The first level that stores all sizes which Kafka accepts in settings.
     pub const ALL_SIZES: FeatureLevel = FeatureLevel(5);
+    /// The first level at which a topic that asks for two replicas may get three.
+    pub const THIRD_REPLICA: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

@@ -50,7 +50,7 @@ impl<P: Page> Admin<'_, P> {
             match command {
                 Ok(command) => {
                     if !request.validate_only {
-                        self.log_fewer_copies(topic, &command);
+                        self.log_other_copies(topic, &command);
                         self.log_assignment(&topic.name, &topic.assignments, &command);
                     }
                     let copies = self.control.catalog.copies_default();
@@ -99,7 +99,7 @@ impl<P: Page> Admin<'_, P> {
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;
         if !topic.assignments.is_empty() {
-            // The catalog decides where partitions are, so only the number of partitions is used.
+            // The catalog decides where partitions are, so only the numbers are used.
             if topic.num_partitions != -1 || topic.replication_factor != -1 {
                 let why = "with an assignment, partitions and replication factor must be -1";
                 return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
@@ -119,10 +119,9 @@ impl<P: Page> Admin<'_, P> {
             name: topic.name.to_string(),
             id: TopicId(self.random.uuid()),
             partitions,
-            replication_factor: if topic.assignments.is_empty() {
-                self.copies_for(topic.replication_factor)
-            } else {
-                -1
+            replication_factor: match topic.assignments.is_empty() {
+                true => self.copies_for(topic.replication_factor),
+                false => self.copies_listed(topic),
             },
             config,
             down: Some(self.cluster.down()),
@@ -132,37 +131,56 @@ impl<P: Page> Admin<'_, P> {
     /// The number of copies for a replication factor. Clients count the brokers to find out how
     /// many copies are possible. But all brokers of a node use the same disk, so they can only have
     /// one copy together.
+    ///
+    /// Clients ask for two copies so that a topic outlasts a node. A majority takes three for that.
     fn copies_for(&self, factor: i16) -> i16 {
         let nodes = self.control.catalog.layout().count_members();
         let asked = usize::try_from(factor).unwrap_or(0);
+        let set = self.control.catalog.broker_config().has_exact_factors;
+        if asked == 2 && nodes > 2 && !set.unwrap_or(self.was_formed_with_exact_factors()) {
+            return 3;
+        }
         match asked > nodes && asked <= self.cluster.count_brokers() {
             true => nodes as i16,
             false => factor,
         }
     }
 
-    /// Logs that a new topic gets fewer copies than the client asked for.
-    fn log_fewer_copies(&mut self, topic: &CreatableTopic, command: &Command) {
+    /// An upgrade must not change how much room the topics of an application take.
+    pub(super) fn was_formed_with_exact_factors(&self) -> bool {
+        self.config.formed_level < FeatureLevel::THIRD_REPLICA
+    }
+
+    /// The number of copies for an assignment: that of its longest list, as far as there are nodes.
+    fn copies_listed(&self, topic: &CreatableTopic) -> i16 {
+        let lengths = topic.assignments.iter().map(|assignment| assignment.broker_ids.len());
+        let nodes = self.control.catalog.layout().count_members();
+        lengths.max().filter(|longest| *longest > 0).map_or(-1, |longest| longest.min(nodes) as i16)
+    }
+
+    /// Logs that a new topic gets another number of copies than the client asked for.
+    fn log_other_copies(&mut self, topic: &CreatableTopic, command: &Command) {
         let Command::CreateTopic { replication_factor: copies, .. } = command else { return };
-        if *copies > 0
-            && topic.replication_factor > *copies
-            && self.control.catalog.check(command).is_ok()
-        {
-            let line = format!(
-                "topic {}: of {} copies asked for there will be {copies}, one on each node: \
-                 brokers of the same node share its disk",
-                &**topic.name, topic.replication_factor
-            );
-            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        let (name, asked) = (&**topic.name, topic.replication_factor);
+        if asked < 1 || asked == *copies || self.control.catalog.check(command).is_err() {
+            return;
         }
+        let (level, why) = match asked > *copies {
+            true => (LogLevel::Warn, "one on each node: brokers of the same node share its disk"),
+            false => (LogLevel::Info, "so that a majority is left when a node stops"),
+        };
+        let line =
+            format!("topic {name}: of {asked} copies asked for there will be {copies}, {why}");
+        self.outputs.push_back(Output::Log { level, line });
     }
 
     /// Logs that the brokers which a client has named for new partitions aren't used.
     fn log_assignment<T>(&mut self, topic: &str, assignments: &[T], command: &Command) {
         if !assignments.is_empty() && self.control.catalog.check(command).is_ok() {
             let line = format!(
-                "topic {topic}: the replica assignment has no effect, since partitions share the \
-                 replicas of their groups: 'hutong topic describe' shows where they are"
+                "topic {topic}: the replica assignment has no effect on which brokers are used, \
+                 since partitions share the replicas of their groups: 'hutong topic describe' \
+                 shows where they are"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }
