@@ -6,6 +6,7 @@
 mod access;
 mod admin;
 mod api_versions;
+mod as_kafka;
 mod bucket;
 mod cluster;
 mod consumer_groups;

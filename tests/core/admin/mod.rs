@@ -167,7 +167,8 @@ fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_o
             let before = describe(broker, of);
             assert_eq!(
                 before.configs.iter().any(|it| it.name == *name),
-                matches!(of, Topic(_)),
+                matches!(of, Topic(_))
+                    || ["min.insync.replicas", "compression.type"].contains(&name),
                 "{name}"
             );
             assert_eq!(change(broker, of, SET, name, wrong), ErrorCode::INVALID_CONFIG, "{name}");

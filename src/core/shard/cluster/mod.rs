@@ -592,6 +592,17 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_was_down_since_the_start_keeps_the_brokers_that_the_layout_knows() {
+        let (mut cluster, mut layout) = (alone(), layout_up_to(1));
+        layout.nodes.get_mut(&NodeId(1)).expect("it was added").shards = 4;
+        cluster.follow(&layout);
+        assert_eq!(
+            (cluster.replica_of(RaftGroupId(7), NodeId(1)), cluster.count_brokers()),
+            (1003, 6)
+        );
+    }
+
+    #[test]
     fn who_is_cut_off_still_tells_clients_of_the_others() {
         let mut cluster = alone();
         cluster.follow(&layout_up_to(2));

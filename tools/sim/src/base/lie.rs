@@ -165,6 +165,8 @@ pub enum Lie {
     TrustsWrongClock,
     /// The deletion of a topic is confirmed, and its leaders never learn of it.
     MissesDeletion,
+    /// The leader epochs of a topic that takes the name of a deleted one are just the terms.
+    ForgetsEpochBase,
     /// No election is won while a link is down.
     NeedsAllVotes,
     /// The repair of an entry is reported, and not written.

@@ -9,13 +9,15 @@
 //! node frees space without help, and `repairs` that damage is mended. `transactions` has all
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
 //! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
-//! `service` checks what clients get while a fault lasts.
+//! `service` checks what clients get while a fault lasts, and `epochs` the leader epochs of a name
+//! that is used again.
 
 pub mod access;
 pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
 pub mod durability;
+pub mod epochs;
 pub mod erasure;
 pub mod full_disks;
 pub mod groups;
@@ -54,6 +56,7 @@ pub struct Checks {
     pub access: access::Access,
     pub compaction: compaction::Compaction,
     pub durability: durability::Durability,
+    pub epochs: epochs::Epochs,
     pub offsets: offsets::Offsets,
     pub idempotence: idempotence::Idempotence,
     pub order: order::Order,

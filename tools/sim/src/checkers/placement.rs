@@ -1,11 +1,11 @@
 //! Knows which group holds a partition. For that, it builds the catalog again from the commands in
 //! group 0's journal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
-use hutong_core::metadata::{Catalog, Command, Layout};
+use hutong_core::metadata::{Applied, Catalog, Command, Layout};
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
@@ -26,6 +26,8 @@ pub struct Placement {
     /// The keys under which journals and dense files have the partitions, and the reverse.
     pub keys: BTreeMap<PartitionId, PartitionKey>,
     pub ids: BTreeMap<PartitionKey, PartitionId>,
+    /// The topics that were deleted at a level at which later ones must have higher epochs.
+    pub deleted_with_floor: BTreeSet<[u8; 16]>,
 }
 
 impl Placement {
@@ -44,6 +46,12 @@ impl Placement {
     /// The version of the catalog.
     pub fn version(&self) -> u64 {
         self.catalog.as_ref().map_or(0, |catalog| catalog.version)
+    }
+
+    /// The base of a partition's leader epochs, or 0 if it doesn't exist.
+    pub fn epoch_base(&self, partition: &PartitionId) -> i32 {
+        let placed = self.catalog.as_ref().zip(self.keys.get(partition));
+        placed.and_then(|(catalog, key)| catalog.placement(*key)).map_or(0, |at| at.epoch_base)
     }
 
     /// The group that keeps a consumer group.
@@ -84,7 +92,13 @@ impl Placement {
         let mut changed = false;
         for (_, data) in entry.runs().filter(|(run, _)| run.kind == RunKind::Command) {
             if let Ok(command) = Command::decode(entry.data(data)) {
-                changed |= catalog.apply(&command).is_ok();
+                let applied = catalog.apply(&command);
+                changed |= applied.is_ok();
+                if let Ok(Applied::TopicDeleted { id, .. }) = applied
+                    && catalog.level() >= FeatureLevel::EPOCH_BASES
+                {
+                    self.deleted_with_floor.insert(id.0);
+                }
                 if self.layouts.last().is_none_or(|last| last.epoch != catalog.layout().epoch) {
                     self.layouts.push(catalog.layout().clone());
                 }

@@ -142,7 +142,7 @@ impl Tenant {
                     _ => self.current = None,
                 }
             }
-            Request::Metadata => self.described(world, &response(12, frame)?),
+            Request::Metadata => self.described(world, &response(12, frame)?)?,
             Request::Produce(taken) => {
                 let produced: ProduceResponse = response(9, frame)?;
                 let parts = produced.responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -154,17 +154,25 @@ impl Tenant {
         Ok(())
     }
 
-    fn described(&mut self, world: &mut World, response: &MetadataResponse) {
+    fn described(&mut self, world: &mut World, response: &MetadataResponse) -> Result<(), String> {
         let mut all = response.topics.iter();
         let found = all.find(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == NAME));
-        let Some(found) = found else { return };
+        let Some(found) = found else { return Ok(()) };
         let id = *found.topic_id.as_bytes();
         if topic(world, id).deleted_at.is_none() {
             self.current.get_or_insert(id);
         }
         for part in found.partitions.iter().filter(|part| part.leader_id.0 >= 0) {
             self.leaders[part.partition_index as usize] = Place::of_broker(part.leader_id.0);
+            let (partition, checks) = ((id, part.partition_index), &mut world.checks);
+            let placement = &checks.consensus.placement;
+            let lost = match world.lie {
+                Lie::ForgetsEpochBase => placement.epoch_base(&partition),
+                _ => 0,
+            };
+            checks.epochs.told(partition, part.leader_epoch - lost, placement)?;
         }
+        Ok(())
     }
 }
 

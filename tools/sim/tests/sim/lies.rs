@@ -451,6 +451,11 @@ mod while_faults_last {
     }
 
     #[test]
+    fn forgetting_the_base_of_leader_epochs() {
+        breaks(lasting(1, "links"), Lie::ForgetsEpochBase, 1, "that of a deleted one had");
+    }
+
+    #[test]
     fn electing_nobody_while_a_link_is_down() {
         breaks(lasting(3, "links"), Lie::NeedsAllVotes, 1, "takes no record");
     }

@@ -1,0 +1,51 @@
+//! Checks that a leader epoch never falls under one topic name, from the level on that promises it.
+
+use std::collections::BTreeMap;
+
+use crate::base::PartitionId;
+use crate::checkers::placement::Placement;
+
+/// The lowest and the highest epoch that any node has told, for the partitions of all topics that
+/// have had one name.
+#[derive(Debug, Default)]
+pub struct Epochs(BTreeMap<PartitionId, Told>);
+
+#[derive(Clone, Copy, Debug)]
+struct Told {
+    lowest: i32,
+    highest: i32,
+}
+
+impl Epochs {
+    /// A node has told the epoch of a partition. A node that is behind may still tell that of a
+    /// deleted topic, so the topics are compared in the order of their keys.
+    ///
+    /// # Errors
+    /// If a later topic has had an epoch that isn't above all those of an earlier one.
+    pub fn told(
+        &mut self,
+        partition: PartitionId,
+        epoch: i32,
+        placement: &Placement,
+    ) -> Result<(), String> {
+        let told = self.0.entry(partition).or_insert(Told { lowest: epoch, highest: epoch });
+        *told = Told { lowest: told.lowest.min(epoch), highest: told.highest.max(epoch) };
+        let same_number = self.0.iter().filter(|(other, _)| other.1 == partition.1);
+        let by_key =
+            same_number.filter_map(|(id, told)| Some((placement.keys.get(id)?, (id, told))));
+        let mut floor = -1;
+        for (id, told) in BTreeMap::from_iter(by_key).into_values() {
+            if told.lowest <= floor {
+                return Err(format!(
+                    "epochs: partition {} of a new topic has leader epoch {}, and that of a \
+                     deleted one had {floor}",
+                    id.1, told.lowest
+                ));
+            }
+            if placement.deleted_with_floor.contains(&id.0) {
+                floor = told.highest;
+            }
+        }
+        Ok(())
+    }
+}
