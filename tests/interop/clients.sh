@@ -145,6 +145,10 @@ prepare_spring() {
     prepare_program spring
 }
 
+prepare_micronaut() {
+    prepare_program micronaut
+}
+
 prepare_flink() {
     prepare_program flink
 }
