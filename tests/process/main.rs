@@ -54,6 +54,7 @@ mod reached;
 mod released;
 mod reminders;
 mod repair;
+mod replicas;
 mod restart_time;
 mod retention;
 mod security_commands;

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::broker_config::BrokerConfig;
-use super::catalog::{Catalog, PartitionPlacement, Topic};
+use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
-use super::placement::place;
+use super::placement::{PartitionPlacement, place};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
 use super::{Applied, CatalogError, name};

@@ -16,7 +16,7 @@ use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
 use super::name::collision_form;
-use super::placement::coordinator_of;
+use super::placement::{PartitionPlacement, coordinator_of};
 use super::share_groups::ShareGroups;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, TopicId};
@@ -41,17 +41,6 @@ pub struct Topic {
     pub config: TopicConfig,
     /// The number of replicas of each partition.
     pub replication_factor: i16,
-}
-
-/// The place of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionPlacement {
-    /// The key by which journals identify the partition.
-    pub key: PartitionKey,
-    /// The group whose journal contains the partition.
-    pub group: RaftGroupId,
-    /// How far its leader epochs are above the terms of that group.
-    pub epoch_base: i32,
 }
 
 /// All topics and settings of the cluster after a certain command.

@@ -6,7 +6,7 @@
 //! raises a *floor* above the epochs of its partitions, and new partitions begin at that floor. One
 //! floor serves all names, so no deleted name has to be remembered.
 
-use super::catalog::PartitionPlacement;
+use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::RaftGroupId;

@@ -8,7 +8,18 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+
+/// The place of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionPlacement {
+    /// The key by which journals identify the partition.
+    pub key: PartitionKey,
+    /// The group whose journal contains the partition.
+    pub group: RaftGroupId,
+    /// How far its leader epochs are above the terms of that group.
+    pub epoch_base: i32,
+}
 
 /// The nodes that hold a group when a cluster is formed. The first one should lead it. `nodes` must
 /// be in ascending order.

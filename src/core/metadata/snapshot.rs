@@ -48,13 +48,14 @@ use std::rc::Rc;
 
 use super::access::Access;
 use super::broker_config::BrokerConfig;
-use super::catalog::{Catalog, PartitionPlacement, Topic};
+use super::catalog::{Catalog, Topic};
 use super::codec::{put_settings, read_settings};
 use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
 use super::name;
+use super::placement::PartitionPlacement;
 use super::setting::ConfigError;
 use super::share_groups::ShareGroups;
 use super::topic_config::{ForAllTopics, TopicConfig};

@@ -90,8 +90,8 @@ pub fn walk(api_key: i16, version: i16, body: &[u8]) -> Result<usize, DecodeErro
     Ok(walk.reader.at())
 }
 
-/// A valid body with U+FFFD for the bytes of its strings that aren't UTF-8, which is how Kafka reads
-/// them. `None` if there are no such bytes.
+/// A valid body with U+FFFD for the bytes of its strings that aren't UTF-8, which is how Kafka
+/// reads them. `None` if there are no such bytes.
 #[cold]
 pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Option<Vec<u8>> {
     let mut walk = Walk { invalid: Some(Vec::new()), ..Walk::new(api_key, version, body) };

@@ -39,7 +39,8 @@ fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
     let place = dir.path.join("place");
     run(
         &nodes,
-        "seq 3 | hutong produce t; hutong topic create few --replication-factor 2 --partitions 6",
+        "hutong cluster config set hutong.replication.factor.exact=true
+        seq 3 | hutong produce t; hutong topic create few --replication-factor 2 --partitions 6",
     );
     wait_until("all groups are led", LONG_PATIENCE, || {
         ask(&nodes.bootstrap(), "cluster status").is_ok()
