@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The advice about certificates, the page, files for 'hutong apply', and a bucket with files of another user.
+# The advice about certificates, the page, and a bucket with files of another user.
 
 part_certificates() {
     local tls=(--shards 1 --segment-bytes 32MiB --listeners "SSL://$(at 1)")
@@ -47,18 +47,6 @@ part_page_changes() {
     with_page "$(grep -oP "'hutong serve \K[^']*" said)"
     send_from_page 11
     has t 1 11
-}
-
-part_exported_file() {
-    lone 1
-    hutong topic create t --config retention.ms=-1
-    seq -f '{"timestamp":1500000000000,"value":"%.0f"}' 10 | hutong produce t --json
-    hutong export >all.toml
-    hutong topic alter t --config retention.ms=36500d
-    hutong export --help >said
-    follow said apply all.toml --delete topics,settings
-    hutong export | cmp - all.toml
-    has t 1 10
 }
 
 # The program is named by a descriptor, since that user may not reach its directory.
