@@ -25,7 +25,10 @@ const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const LZ4_INDEPENDENT_BLOCKS: u8 = 0x20;
 const LZ4_BLOCK_CHECKSUMS: u8 = 0x10;
 const LZ4_CONTENT_SIZE: u8 = 0x08;
+const LZ4_CONTENT_CHECKSUM: u8 = 0x04;
 const LZ4_DICTIONARY: u8 = 0x01;
+/// The beginning of a frame in the legacy format.
+const LZ4_LEGACY: [u8; 4] = [0x02, 0x21, 0x4c, 0x18];
 
 /// The bytes that Java's snappy writes before its blocks: magic, version, and compatible version.
 const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
@@ -73,7 +76,7 @@ pub fn reader<'a>(
 }
 
 /// Whether Java's client can read the framing of these bytes of LZ4. The decoder here also takes
-/// linked blocks, the legacy format and a frame without its end mark, which may be stored already.
+/// linked blocks, the legacy format, several frames and a missing end mark. They may be stored.
 #[inline(never)]
 pub(super) fn is_portable_lz4(bytes: &[u8]) -> bool {
     let Some([flags, _block_size, rest @ ..]) = bytes.strip_prefix(&LZ4_MAGIC) else {
@@ -85,12 +88,22 @@ pub(super) fn is_portable_lz4(bytes: &[u8]) -> bool {
     let bytes_if = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
     // The header ends with a checksum of one byte.
     let mut rest = rest.get(bytes_if(LZ4_CONTENT_SIZE, 8) + 1..);
+    // Java stops at the first empty block, so no records may follow one.
+    let mut was_empty = false;
     while let Some((size, behind)) = rest.and_then(<[u8]>::split_first_chunk::<4>) {
-        // The highest bit marks a block that isn't compressed.
-        match u32::from_le_bytes(*size) & (u32::MAX >> 1) {
-            0 => return true,
-            size => rest = behind.get(size as usize + bytes_if(LZ4_BLOCK_CHECKSUMS, 4)..),
+        let size = u32::from_le_bytes(*size);
+        if size == 0 {
+            let next = behind.get(bytes_if(LZ4_CONTENT_CHECKSUM, 4)..);
+            let is_frame =
+                |next: &[u8]| next.starts_with(&LZ4_MAGIC) || next.starts_with(&LZ4_LEGACY);
+            return next.is_some_and(|next| !is_frame(next));
         }
+        // The highest bit marks a block that isn't compressed.
+        let block_bytes = (size & (u32::MAX >> 1)) as usize;
+        if std::mem::replace(&mut was_empty, block_bytes == 0) {
+            return false;
+        }
+        rest = behind.get(block_bytes + bytes_if(LZ4_BLOCK_CHECKSUMS, 4)..);
     }
     false
 }

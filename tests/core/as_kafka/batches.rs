@@ -58,7 +58,11 @@ fn batches_are_taken_and_refused_as_by_kafka() {
     const END: &[u8] = &[0; 4];
     let mut with_offset = batch(0, 1, &[FIRST]);
     with_offset[7] = 5;
+    let frame = |blocks: &[u8]| [b"\x04\x22\x4d\x18\x60\x40\x82", blocks, END].concat();
+    let [first, second] = [FIRST, SECOND].map(|record| [b"\x08\0\0\x80", record].concat());
+    let empty = b"\0\0\0\x80".to_vec();
     let taken = [
+        ("an empty last block", batch(LZ4, 1, &[&frame(&[&first[..], &empty].concat())])),
         ("independent blocks", lz4(b"\x60\x40\x82", END)),
         ("a content size", lz4(b"\x68\x40\x08\0\0\0\0\0\0\0\x70", END)),
         ("checksums of blocks", lz4(b"\x70\x40\xad", b"\x09\x88\xe9\xa9\0\0\0\0")),
@@ -71,6 +75,8 @@ fn batches_are_taken_and_refused_as_by_kafka() {
     let linked = lz4(b"\x40\x40\xc0", END);
     let refused = [
         ("linked blocks", linked.clone()),
+        ("two frames", batch(LZ4, 2, &[&frame(&first), &frame(&second)])),
+        ("an empty first block", batch(LZ4, 1, &[&frame(&[&empty[..], &first].concat())])),
         ("no end mark", lz4(b"\x60\x40\x82", b"")),
         ("half an end mark", lz4(b"\x60\x40\x82", b"\0\0")),
         ("legacy LZ4", batch(LZ4, 1, &[b"\x02\x21\x4c\x18\x09\0\0\0\x80", FIRST])),

@@ -67,7 +67,7 @@ fn command() -> impl Strategy<Value = Command> {
             Command::AlterGroupConfig { id, changes, replace_all }
         }),
         1 => (0..4i16).prop_map(Command::SetTransactionVersion),
-        1 => (2..=3u16, 0..2u64).prop_map(|(to, epoch)| {
+        1 => (2..=5u16, 0..2u64).prop_map(|(to, epoch)| {
             Command::RaiseLevel { to: FeatureLevel(to), epoch }
         }),
         1 => (0..2000u32).prop_map(|count| Command::AllocateProducerIds { count }),

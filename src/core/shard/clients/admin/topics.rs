@@ -165,12 +165,19 @@ impl<P: Page> Admin<'_, P> {
         if asked < 1 || asked == *copies || self.control.catalog.check(command).is_err() {
             return;
         }
-        let (level, why) = match asked > *copies {
-            true => (LogLevel::Warn, "one on each node: brokers of the same node share its disk"),
-            false => (LogLevel::Info, "so that a majority is left when a node stops"),
+        let (level, line) = if asked > *copies {
+            let line = format!(
+                "topic {name}: of {asked} copies asked for there will be {copies}, one on each \
+                 node: brokers of the same node share its disk"
+            );
+            (LogLevel::Warn, line)
+        } else {
+            let line = format!(
+                "topic {name}: of {asked} copies asked for there will be {copies}, so that a \
+                 majority is left when a node stops"
+            );
+            (LogLevel::Info, line)
         };
-        let line =
-            format!("topic {name}: of {asked} copies asked for there will be {copies}, {why}");
         self.outputs.push_back(Output::Log { level, line });
     }
 
