@@ -53,7 +53,8 @@ $(call script,compacted,tests/interop/compacted)
 $(call script,compacted-mirrored,tests/interop/compacted --mirrored)
 $(call each,mirror,tests/interop/mirror --nodes 3,kafka-4.4 kafka-3.9)
 $(call each,mirror,tests/interop/mirror,flink)
-$(call each,ecosystem,tests/interop/ecosystem --nodes 3,connect streams mirror-maker flink spring debezium)
+$(call each,ecosystem,tests/interop/ecosystem --nodes 3,connect streams mirror-maker flink spring micronaut \
+    debezium)
 $(call each,transactions,tests/interop/transactions --nodes 3,java java-3 confluent-kafka confluent-kafka-1.8 franz-go \
     kafkajs aiokafka platformatic kafka-transactions streams connect)
 $(call script,queues-1,tests/interop/queues)
