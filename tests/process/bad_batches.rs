@@ -241,7 +241,11 @@ fn a_topic_that_believes_its_producers_harms_only_their_readers() {
     // in most of these must be refused.
     assert!(refused >= 3 * 5, "{refused} were refused");
     for codec in 1..=4 {
-        let batch = altered_with_crc(21, &[0, codec]);
+        // The frame of LZ4 is checked in any case, so that batch lies about its records instead.
+        let batch = match codec {
+            3 => claiming(&compressed(&three_records(), codec, lz4), 5),
+            _ => altered_with_crc(21, &[0, codec]),
+        };
         assert_eq!(client.produce("liars", 0, batch).0, 0, "codec {codec}");
         for timestamp in [0, 1, 2, i64::MAX, -3] {
             let _ = client.offset("liars", 0, timestamp);
