@@ -233,7 +233,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: hutong-secrets-d4f1d125
+  name: hutong-secrets-1e1b3908
   namespace: "hutong"
   labels:
     app.kubernetes.io/name: hutong
