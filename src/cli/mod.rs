@@ -115,7 +115,7 @@ struct Cli {
 enum Command {
     Serve(Box<ServeArgs>),
     Produce(produce::ProduceArgs),
-    Consume(consume::ConsumeArgs),
+    Consume(Box<consume::ConsumeArgs>),
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
