@@ -76,6 +76,11 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
+    /// Lets the next heartbeat come soon, because the assignment is out of date.
+    pub fn hurry(&mut self) {
+        self.next_beat = self.next_beat.min(Instant::now() + RETRY_PAUSE);
+    }
+
     /// Whether the last heartbeat has failed.
     pub fn is_failing(&self) -> bool {
         self.coordinator.is_none()

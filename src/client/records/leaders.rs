@@ -8,6 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::cluster::Cluster;
 use crate::connection::{check, code_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::TopicId;
 
 /// How long it may take until new partitions are noticed.
 pub const REFRESH: Duration = Duration::from_secs(5);
@@ -15,8 +16,15 @@ pub const REFRESH: Duration = Duration::from_secs(5);
 /// What the cluster has said about a topic. It has at least one partition.
 #[derive(Debug)]
 pub struct Leaders {
+    /// It tells the topic from others that have had its name. Old brokers give none.
+    pub id: Option<TopicId>,
     brokers: Vec<i32>,
     asked: Instant,
+}
+
+/// The id in a topic's metadata, if there is one.
+pub(crate) fn id_of(found: &MetadataResponseTopic) -> Option<TopicId> {
+    (!found.topic_id.is_nil()).then(|| TopicId(*found.topic_id.as_bytes()))
 }
 
 impl Leaders {
@@ -35,7 +43,7 @@ impl Leaders {
         ensure!(!found.partitions.is_empty(), "the topic has no partitions yet");
         found.partitions.sort_by_key(|partition| partition.partition_index);
         let brokers = found.partitions.iter().map(|partition| *partition.leader_id).collect();
-        Ok(Leaders { brokers, asked: Instant::now() })
+        Ok(Leaders { id: id_of(&found), brokers, asked: Instant::now() })
     }
 
     /// Like [`ask`](Leaders::ask), but a missing topic is `None`.

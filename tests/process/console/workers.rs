@@ -167,6 +167,22 @@ fn a_worker_gets_the_first_jobs_of_a_topic_that_was_made_anew() {
     worker.wait_for_words("the topic was made anew");
 }
 
+#[test]
+fn a_job_ends_with_its_topic_and_needs_no_heartbeat_for_that() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    run(at, "group alter g --config share.record.lock.duration.ms=300000");
+    produce(at, "t", "old\n");
+    let worker = worker(at, "", LONG_JOB);
+    wait_for_running(&worker, &[1]);
+    // No assignment can tell of this: the name has no new topic yet.
+    run(at, "topic delete t");
+    wait_for_running(&worker, &[]);
+    produce(at, "t", "new\n");
+    wait_for_running(&worker, &[1]);
+    worker.wait_for_words("the topic was made anew");
+}
+
 /// Carries the connections of a listener to a broker. Returns their ends at the listener.
 fn forward(listener: TcpListener, broker: String) -> Arc<Mutex<Vec<TcpStream>>> {
     let sockets = Arc::<Mutex<Vec<TcpStream>>>::default();

@@ -63,6 +63,8 @@ pub struct Broker {
 pub struct State {
     /// `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
+    /// The last topic that the cluster has said to be deleted.
+    pub deleted_topic: Option<TopicId>,
     /// Whether the queues that haven't begun should begin at their first records.
     pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
@@ -109,12 +111,24 @@ impl State {
     pub fn set_topic(&mut self, id: TopicId) -> bool {
         let is_anew = self.topic.replace(id).is_some_and(|old| old != id);
         if is_anew {
-            std::mem::take(&mut self.jobs).values().for_each(|job| job.lease.lose());
-            self.breaker.forget_records();
+            self.end_jobs();
             // All its records are younger than the worker, whatever `--from` says.
             self.from_start = true;
         }
         is_anew
+    }
+
+    /// Ends all jobs if they are of this topic, whose locks are gone with it.
+    pub fn note_deletion(&mut self, id: TopicId) {
+        self.deleted_topic = Some(id);
+        if self.topic == Some(id) {
+            self.end_jobs();
+        }
+    }
+
+    fn end_jobs(&mut self) {
+        std::mem::take(&mut self.jobs).values().for_each(|job| job.lease.lose());
+        self.breaker.forget_records();
     }
 
     /// Ends the worker if jobs have waited too long for the endpoint, which has just failed again.
@@ -159,6 +173,7 @@ impl Board {
     pub fn new(args: &ConsumeArgs) -> Board {
         let state = State {
             topic: None,
+            deleted_topic: None,
             from_start: false,
             brokers: BTreeMap::new(),
             jobs: BTreeMap::new(),

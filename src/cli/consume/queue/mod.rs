@@ -216,13 +216,17 @@ impl Worker<'_> {
         }
     }
 
-    fn follow_topic(&self) {
+    fn follow_topic(&mut self) {
         let (id, partitions) = &self.member.assigned;
         if !partitions.is_empty() && self.board.change(|state| state.set_topic(*id)) {
             complain(
                 "the topic was made anew; the group begins where its share.auto.offset.reset says, \
                  and without one at the first record (Kafka: at the end)",
             );
+        }
+        let state = self.board.lock();
+        if state.topic.is_some() && state.topic == state.deleted_topic {
+            self.member.hurry();
         }
     }
 

@@ -1,5 +1,5 @@
 //! The thread that finds the leaders. A worker reads all partitions, whatever it is assigned, so
-//! that no job waits beside a free place.
+//! that no job waits beside a free place. The thread also finds out that the topic is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,11 @@ use anyhow::Result;
 
 use super::board::{Board, State};
 use hutong_client::cluster::Cluster;
+use hutong_client::connection::code_of;
 use hutong_client::records::leaders::{Leaders, REFRESH};
 use hutong_client::records::retry::TICK;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::TopicId;
 
 /// How often the leaders are asked for while one fails or is silent.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,7 +29,7 @@ pub fn follow(board: &Board, mut cluster: Cluster, topic: &str, start: impl Fn(i
     while !board.lock().is_over {
         if asked.is_none_or(|at| at.elapsed() >= interval(&board.lock())) {
             let timeout = if board.lock().jobs.is_empty() { Duration::MAX } else { SILENCE };
-            let leaders = cluster.hurried(timeout, |cluster| Leaders::ask(cluster, topic, false));
+            let leaders = cluster.hurried(timeout, |cluster| look_up(board, cluster, topic));
             let brokers = board.change(|state| {
                 let found = leaders.and_then(|it| route(state, &cluster, &it, &mut known));
                 state.lacks_leader = found.map_err(|error| state.note(error)).is_err();
@@ -36,6 +39,30 @@ pub fn follow(board: &Board, mut cluster: Cluster, topic: &str, start: impl Fn(i
             asked = Some(Instant::now());
         }
         thread::sleep(TICK);
+    }
+}
+
+/// Asks for the leaders, and ends the jobs of a topic that is deleted. A broker that starts or lags
+/// may lack a topic that exists. So a leader must fail, and a broker that is up to date must agree.
+fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Leaders> {
+    let state = board.lock();
+    let own = state.topic.filter(|_| state.leaders().any(|broker| broker.is_failing));
+    drop(state);
+    let leaders = Leaders::ask(cluster, topic, false);
+    let Some(own) = own.filter(|own| lacks(&leaders, *own)) else { return leaders };
+    cluster.turn_to_up_to_date()?;
+    let leaders = Leaders::ask(cluster, topic, false);
+    if lacks(&leaders, own) {
+        board.change(|state| state.note_deletion(own));
+    }
+    leaders
+}
+
+/// Whether an answer says that the name belongs to another topic, or to none.
+fn lacks(answer: &Result<Leaders>, own: TopicId) -> bool {
+    match answer {
+        Ok(leaders) => leaders.id.is_some_and(|id| id != own),
+        Err(error) => code_of(error) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     }
 }
 
