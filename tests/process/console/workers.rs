@@ -72,6 +72,25 @@ fn a_command_ends_when_its_worker_is_killed_or_suspended_or_its_broker_hangs() {
 }
 
 #[test]
+fn a_worker_whose_guard_is_killed_ends_its_commands_and_fails() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    produce(at, "t", "long\n");
+    for (job, left) in [(LONG_JOB, 1), ("echo done", 0)] {
+        let mut worker = worker(at, "", job);
+        worker.wait_for_lines(1);
+        wait_until("it is busy or idle", PATIENCE, || partitions(at, "g")[0]["lag"] == left);
+        // The main thread starts the guard, and no command.
+        let id = worker.child.0.id();
+        let guard = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+        script(at, &format!("kill -KILL {guard}")).ok();
+        worker.ends_with(1);
+        worker.wait_for_words("hutong-guard was killed");
+        wait_for_running(&worker, &[]);
+    }
+}
+
+#[test]
 fn a_job_goes_on_through_a_rolling_restart_and_its_success_counts() {
     let mut nodes = Nodes::start(3, &[]);
     let at = &nodes.bootstrap();

@@ -36,6 +36,7 @@ impl Exec<'_> {
     ///
     /// # Errors
     /// The command can't be run at all. Going on would turn every record into a dead letter.
+    /// Or the guard is gone, without which a command could outlive its lock.
     pub fn run(&self, task: &Task, lease: &Lease) -> Result<Outcome> {
         let mut command = Command::new("sh");
         command.args(["-c", self.line]).stdin(Stdio::piped());
@@ -62,7 +63,7 @@ impl Exec<'_> {
         let mut family = Family::new(session, mark);
         let limit = |time| self.guard.limit(session, mark, time);
         let outcome = limit(Some(lease.left())).and_then(|()| {
-            let extend = || drop(limit(Some(lease.left())));
+            let extend = || limit(Some(lease.left()));
             self.wait(child, &mut family, task.input.clone(), lease, extend)
         });
         let ending = outcome.as_ref().map(|outcome| outcome.ending);
@@ -70,19 +71,19 @@ impl Exec<'_> {
             // No part of this delivery may run beside the next one.
             family.kill();
         }
-        // If the guard is gone, the next job finds that out.
+        // If the guard is gone, the main thread finds that out.
         let _ = limit(None);
         outcome
     }
 
-    /// `extend` tells the guard how long the command may still run.
+    /// `extend` tells the guard how long the command may still run. It fails if the guard is gone.
     fn wait(
         &self,
         mut child: Child,
         family: &mut Family,
         input: Vec<u8>,
         lease: &Lease,
-        extend: impl Fn(),
+        extend: impl Fn() -> Result<()>,
     ) -> Result<Outcome> {
         let mut stdin = child.stdin.take().expect("it is a pipe");
         // A command need not read its input, so writing may fail, or wait for ever.
@@ -95,22 +96,22 @@ impl Exec<'_> {
             .context("can't start a thread")?;
         let (began, mut is_late) = (Instant::now(), false);
         let may_live = || {
-            extend();
-            !lease.is_lost() && began.elapsed() < self.timeout.saturating_add(GRACE)
+            extend()?;
+            anyhow::Ok(!lease.is_lost() && began.elapsed() < self.timeout.saturating_add(GRACE))
         };
         let status = loop {
             match status.recv_timeout(TICK) {
                 Err(RecvTimeoutError::Timeout) => {}
                 status => break status?.context("can't wait for the command")?,
             }
-            if !may_live() {
+            if !may_live()? {
                 family.kill();
             } else if began.elapsed() >= self.timeout && !std::mem::replace(&mut is_late, true) {
                 family.signal(Some(Signal::SIGTERM));
             }
         };
         // The shell ends at once, while the programs below it may still clean up.
-        while is_late && family.signal(None) && may_live() {
+        while is_late && family.signal(None) && may_live()? {
             thread::sleep(TICK);
         }
         let ending = match status.code() {

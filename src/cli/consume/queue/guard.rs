@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::SigSet;
 use nix::unistd::{Pid, read};
@@ -36,8 +36,15 @@ impl Guard {
 
     /// Has a command killed after this time, or at the worker's end. `None` takes that back.
     pub fn limit(&self, session: Pid, mark: u64, time: Option<Duration>) -> Result<()> {
-        let sent = self.send(session, mark, time);
-        sent.with_context(|| format!("the process {NAME} was killed: start the worker again"))
+        self.send(session, mark, time).with_context(killed)
+    }
+
+    /// Fails if the guard is gone.
+    pub fn check(&self) -> Result<()> {
+        // A pipe without a reader reports an error without being asked for it.
+        let mut pipe = [PollFd::new(self.0.as_fd(), PollFlags::empty())];
+        ensure!(poll(&mut pipe, PollTimeout::ZERO) != Ok(1), killed());
+        Ok(())
     }
 
     /// The same with nothing but a write, so that a new process can do it before its `exec`.
@@ -46,6 +53,10 @@ impl Guard {
         let message = [session.as_raw() as u64, mark, ms].map(u64::to_ne_bytes);
         (&*self.0).write_all(message.as_flattened())
     }
+}
+
+fn killed() -> String {
+    format!("the process {NAME} was killed: start the worker again")
 }
 
 /// The guard's whole life.

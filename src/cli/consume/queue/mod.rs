@@ -114,7 +114,7 @@ pub fn run(
             spawn(scope, board, || post.keep_trying_port());
             spawn(scope, board, || post.keep_watching());
         }
-        worker.work().unwrap_or_else(|error| board.lock().fail(error));
+        worker.work(runner).unwrap_or_else(|error| board.lock().fail(error));
         worker.drain();
         board.close();
     });
@@ -186,10 +186,11 @@ fn would_skip(args: &ConsumeArgs, cluster: &mut Cluster, leaders: &Leaders) -> R
 }
 
 impl Worker<'_> {
-    fn work(&mut self) -> Result<()> {
+    fn work(&mut self, runner: &Runner<'_>) -> Result<()> {
         let mut records_left = self.board.lock().records_left;
         loop {
             self.patience.check_stop()?;
+            runner.check_guard()?;
             if !self.args.runs_jobs() {
                 check_reader()?;
             }

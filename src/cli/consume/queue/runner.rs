@@ -73,6 +73,11 @@ impl<'a> Runner<'a> {
         }
     }
 
+    /// Fails if commands have lost their guard.
+    pub fn check_guard(&self) -> Result<()> {
+        self.exec.iter().try_for_each(|exec| exec.guard.check())
+    }
+
     fn run_job(&self, Work { id, records, lease, .. }: &Work) -> Result<()> {
         let mut printer = self.printer.lock().expect("nothing panics");
         let (partition, left, mut found) = (records.partition, printer.records_left(), None);
@@ -151,7 +156,7 @@ impl<'a> Runner<'a> {
         };
         outcome.unwrap_or_else(|error| {
             self.board.lock().fail(error);
-            Outcome::new(Ending::Abandoned, "the command wasn't run")
+            Outcome::new(Ending::Abandoned, "the command wasn't run to its end")
         })
     }
 
