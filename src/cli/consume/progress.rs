@@ -16,6 +16,7 @@ use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::cluster::Key;
 use hutong_client::group::member::Offsets;
 use hutong_client::records::Fetched;
+use hutong_protocol::model::ids::TopicId;
 
 /// How long a write to a full pipe may delay a rebalance or the end, and how often it is looked at.
 const WRITE_GRACE: Duration = Duration::from_secs(2);
@@ -30,6 +31,8 @@ pub struct Place {
     pub stop: i64,
     /// The broker to fetch from. `None` until the main thread has found it (again).
     pub leader: Option<i32>,
+    /// The topic that the offsets belong to. It is set with the leader, unless the broker is old.
+    pub topic_id: Option<TopicId>,
     /// Whether the last fetch has failed.
     pub is_failing: bool,
 }
@@ -84,8 +87,9 @@ impl Progress {
         offsets
     }
 
-    /// Prints what was fetched, unless the partition was released or has moved on meanwhile.
-    pub fn print(&self, fetched: &Fetched) -> Result<()> {
+    /// Prints what was fetched from the topic with this id, unless the partition was released or
+    /// has moved on meanwhile.
+    pub fn print(&self, fetched: &Fetched, topic_id: Option<TopicId>) -> Result<()> {
         let mut printer = self.printer.lock().unwrap_or_else(PoisonError::into_inner);
         let must_stop =
             |printer: &Printer| printer.has_enough() || self.is_releasing.load(Ordering::SeqCst);
@@ -93,7 +97,8 @@ impl Progress {
             return Ok(());
         }
         let (partition, mut written) = (&fetched.key(), fetched.from);
-        let place = self.places().get(partition).copied();
+        let place =
+            self.places().get(partition).copied().filter(|place| place.topic_id == topic_id);
         let Some(Place { stop, .. }) = place.filter(|it| it.next == written && !it.is_done())
         else {
             return Ok(());
@@ -105,7 +110,7 @@ impl Progress {
             }
             printed = printer.print(&partition.0, partition.1, record);
             let goes_on = match printed {
-                Ok(true) => self.advance(partition, &mut written, record.offset + 1),
+                Ok(true) => self.advance(partition, topic_id, &mut written, record.offset + 1),
                 Ok(false) => true,
                 Err(_) => false,
             };
@@ -117,15 +122,22 @@ impl Progress {
         })?;
         printed?;
         printer.flush()?;
-        self.advance(partition, &mut written, next.min(stop));
+        self.advance(partition, topic_id, &mut written, next.min(stop));
         self.has_enough.store(printer.has_enough(), Ordering::SeqCst);
         Ok(())
     }
 
     /// Moves a partition from `written` to `next`. False if it is no longer at `written`.
-    fn advance(&self, partition: &Key, written: &mut i64, next: i64) -> bool {
+    fn advance(
+        &self,
+        partition: &Key,
+        topic_id: Option<TopicId>,
+        written: &mut i64,
+        next: i64,
+    ) -> bool {
         let mut places = self.places();
-        let Some(place) = places.get_mut(partition).filter(|place| place.next == *written) else {
+        let place = places.get_mut(partition).filter(|place| place.topic_id == topic_id);
+        let Some(place) = place.filter(|place| place.next == *written) else {
             return false;
         };
         (place.next, place.is_failing, *written) = (next, false, next);

@@ -13,8 +13,9 @@ use crate::cli::complain;
 use crate::cli::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::{Dialer, Key};
 use hutong_client::connection::{Connection, check};
+use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::retry::is_final;
-use hutong_client::records::{FetchOptions, Fetched, fetch_all};
+use hutong_client::records::{FetchOptions, Fetched, fetch_by_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How long a broker waits for records. It is less than the least `--timeout`.
@@ -75,7 +76,7 @@ impl Reader {
         // A broker fills its response from the first partition on, so they take turns at that.
         let (mut last_served, mut served_at, mut has_warned) = (None, Instant::now(), false);
         loop {
-            let mut wanted = self.wanted();
+            let (mut wanted, ids) = self.wanted();
             if wanted.is_empty() || self.progress.has_enough() {
                 self.tell(Event::Idle);
                 std::thread::park();
@@ -83,7 +84,7 @@ impl Reader {
                 continue;
             }
             wanted.sort_by_key(|(partition, _)| Some(partition) <= last_served.as_ref());
-            let answers = fetch_all(&mut connection, &wanted, self.options)?;
+            let answers = fetch_by_id(&mut connection, &wanted, &ids, self.options)?;
             let (good, bad): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.code.is_none());
             let first = good.iter().find(|fetched| fetched.end > fetched.from);
             last_served = first.map(|it| it.key()).or(last_served);
@@ -100,7 +101,9 @@ impl Reader {
                     ));
                 }
             }
-            if let Err(error) = good.into_iter().try_for_each(|it| self.progress.print(it)) {
+            let print =
+                |fetched: &Fetched| self.progress.print(fetched, ids.get(&fetched.topic).copied());
+            if let Err(error) = good.into_iter().try_for_each(print) {
                 self.tell(Event::Failed(error));
                 return Ok(());
             }
@@ -108,10 +111,11 @@ impl Reader {
         }
     }
 
-    fn wanted(&self) -> Vec<(Key, i64)> {
+    fn wanted(&self) -> (Vec<(Key, i64)>, TopicIds) {
         let places = self.progress.places();
         let own = places.iter().filter(|(_, it)| it.leader == Some(self.broker) && !it.is_done());
-        own.map(|(partition, place)| (partition.clone(), place.next)).collect()
+        let ids = own.clone().filter_map(|(key, place)| Some((key.0.clone(), place.topic_id?)));
+        (own.map(|(partition, place)| (partition.clone(), place.next)).collect(), ids.collect())
     }
 
     fn take_refusals(&self, refused: &[&Fetched]) -> Result<()> {

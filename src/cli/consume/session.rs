@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::Thread;
 
-use anyhow::{Error, Result};
+use anyhow::{Error, Result, ensure};
+use kafka_protocol::messages::TopicName;
 
 use super::ConsumeArgs;
 use super::printer::{Printer, check_reader};
@@ -31,6 +32,8 @@ struct Session<'a> {
     /// missing, and all their records are behind both.
     starts: Offsets,
     stops: Offsets,
+    /// The topics that were made anew, and that aren't begun again yet.
+    replaced: Vec<TopicName>,
     member: Option<Member<'a>>,
     progress: Arc<Progress>,
     readers: BTreeMap<i32, Thread>,
@@ -49,6 +52,7 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Resu
         progress: Arc::new(Progress::new(Printer::new(args)?)),
         starts: Offsets::new(),
         stops: Offsets::new(),
+        replaced: Vec::new(),
         readers: BTreeMap::new(),
         args,
         cluster,
@@ -139,6 +143,7 @@ impl Session<'_> {
         while !self.progress.has_enough() {
             self.patience.check_stop()?;
             check_reader()?;
+            self.begin_replaced()?;
             self.take_partitions()?;
             if self.is_done() {
                 break;
@@ -169,6 +174,7 @@ impl Session<'_> {
             None => self.chosen().into_iter().map(|partition| (partition, None)).collect(),
             Some(member) => {
                 member.topics = self.topics.subscription();
+                member.topic_ids = self.topics.ids();
                 let (offsets, release) = (|| self.progress.offsets(), || self.progress.release());
                 member.keep_up(&mut self.cluster, offsets, release)?
             }
@@ -180,8 +186,40 @@ impl Session<'_> {
                 next: committed.or(self.starts.get(&partition).copied()).unwrap_or(0),
                 stop: self.stops.get(&partition).copied().unwrap_or(late_stop),
                 leader: None,
+                topic_id: None,
                 is_failing: false,
             });
+        }
+        Ok(())
+    }
+
+    /// Asks for the topics again, and forgets all offsets in those that are gone or made anew.
+    fn refresh(&mut self) -> Result<()> {
+        let old = self.topics.ids();
+        self.topics.refresh(&mut self.cluster)?;
+        let is_replaced = |(name, id): &(TopicName, _)| old.get(name).is_some_and(|old| old != id);
+        self.replaced
+            .extend(self.topics.ids().into_iter().filter(is_replaced).map(|(name, _)| name));
+        // A topic that has matched a pattern may be gone.
+        let stays = |(topic, _): &Key| {
+            self.topics.found.contains_key(topic) && !self.replaced.contains(topic)
+        };
+        self.progress.places().retain(|partition, _| stays(partition));
+        self.starts.retain(|partition, _| stays(partition));
+        self.stops.retain(|partition, _| stays(partition));
+        Ok(())
+    }
+
+    /// Tells of the topics that were made anew. Their partitions are then taken up as new ones.
+    fn begin_replaced(&mut self) -> Result<()> {
+        for topic in self.replaced.drain(..) {
+            let topic = topic.as_str();
+            ensure!(
+                self.args.stop().is_none(),
+                "topic {topic} was made anew while it was read: run the command again"
+            );
+            complain(&format!("topic {topic} was made anew; going on at its beginning"));
+            self.member.iter_mut().for_each(Member::join_again);
         }
         Ok(())
     }
@@ -192,11 +230,10 @@ impl Session<'_> {
         if !self.topics.is_old() && !self.progress.places().values().any(is_unread) {
             return Ok(());
         }
-        self.topics.refresh(&mut self.cluster)?;
-        // A topic that has matched a pattern may be gone.
-        self.progress.places().retain(|(topic, _), _| self.topics.found.contains_key(topic));
+        self.refresh()?;
         let (progress, mut outcome) = (Arc::clone(&self.progress), Ok(()));
         for (partition, place) in progress.places().iter_mut().filter(|(_, it)| !it.is_done()) {
+            place.topic_id = self.topics.found[&partition.0].id;
             match self.wake_reader(partition) {
                 Ok(broker) => place.leader = Some(broker),
                 Err(error) => outcome = Err(error),
@@ -237,8 +274,11 @@ impl Session<'_> {
         }
     }
 
-    /// Goes on at the beginning where records were deleted, or where the topic was made anew.
+    /// Goes on at the beginning where records were deleted, or where a topic without an id was
+    /// made anew.
     fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
+        // Some brokers tell ids, but fetch by name.
+        self.patience.clone().retry(|| self.refresh())?;
         let offsets = self.progress.offsets();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;

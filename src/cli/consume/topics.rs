@@ -12,7 +12,7 @@ use crate::cli::patterns::whole_names;
 use crate::cli::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::records::leaders::{Leaders, REFRESH};
+use hutong_client::records::leaders::{Leaders, REFRESH, TopicIds};
 use hutong_client::records::retry::Patience;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -75,6 +75,11 @@ impl<'a> Topics<'a> {
         }
         (self.found, self.asked) = (found, Instant::now());
         Ok(())
+    }
+
+    /// The ids that they had at the last look.
+    pub fn ids(&self) -> TopicIds {
+        self.found.iter().filter_map(|(name, topic)| Some((name.clone(), topic.id?))).collect()
     }
 
     /// Whether it is time to ask again.

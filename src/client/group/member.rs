@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    SyncGroupRequest,
+    SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, Key, text};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
-use crate::records::leaders::REFRESH;
+use crate::records::leaders::{REFRESH, TopicIds, id_of};
 use crate::records::retry::{Patience, TICK};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -52,6 +52,9 @@ pub struct Member<'a> {
     /// The topics that it wants, and those with which it has joined.
     pub topics: Vec<String>,
     subscribed: Vec<String>,
+    /// The topics that the caller's offsets belong to. No other topic of their names gets them.
+    pub topic_ids: TopicIds,
+    must_join: bool,
     patience: Patience,
     coordinator: Option<i32>,
     id: StrBytes,
@@ -71,6 +74,8 @@ impl<'a> Member<'a> {
             group,
             topics: Vec::new(),
             subscribed: Vec::new(),
+            topic_ids: TopicIds::new(),
+            must_join: false,
             patience,
             coordinator: None,
             id: StrBytes::default(),
@@ -85,6 +90,11 @@ impl<'a> Member<'a> {
     /// Whether other members may still be handing partitions over to this one.
     pub fn is_new(&self) -> bool {
         self.joined.is_none_or(|joined| joined.elapsed() < HANDOVER)
+    }
+
+    /// Lets it join again, and so learn its partitions and their offsets anew.
+    pub fn join_again(&mut self) {
+        self.must_join = true;
     }
 
     /// Does what is due. In a rebalance it releases all partitions, and returns the new ones.
@@ -102,7 +112,7 @@ impl<'a> Member<'a> {
                 || self
                     .retry(|member| member.beat(cluster, &offsets()))
                     .with_context(|| format!("can't stay in group {group}"))?;
-            if stays && self.topics == self.subscribed {
+            if stays && !self.must_join && self.topics == self.subscribed {
                 return Ok(Assigned::new());
             }
             if let Err(error) = self.commit_last(cluster, &release()) {
@@ -173,7 +183,9 @@ impl<'a> Member<'a> {
 
     fn commit(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
         let moved = offsets.iter().filter(|(it, offset)| self.committed.get(it) != Some(offset));
-        let moved = Vec::from_iter(moved);
+        let mut moved = Vec::from_iter(moved);
+        let replaced = self.replaced(cluster, moved.iter().map(|((topic, _), _)| topic))?;
+        moved.retain(|((topic, _), _)| !replaced.contains(topic));
         let topics = moved.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
             let partitions = own.iter().map(|((_, partition), offset)| {
                 let asked =
@@ -184,6 +196,7 @@ impl<'a> Member<'a> {
             topic.with_partitions(partitions.collect())
         });
         if moved.is_empty() {
+            self.committed.clone_from(offsets);
             return Ok(());
         }
         let request = OffsetCommitRequest::default()
@@ -196,6 +209,32 @@ impl<'a> Member<'a> {
         }
         self.committed.clone_from(offsets);
         Ok(())
+    }
+
+    /// Those of these topics that were made anew. A commit has only the name, so the broker would
+    /// take an old offset for the new topic.
+    fn replaced<'t>(
+        &self,
+        cluster: &mut Cluster,
+        topics: impl Iterator<Item = &'t TopicName>,
+    ) -> Result<Vec<TopicName>> {
+        let known = BTreeSet::from_iter(topics.filter(|name| self.topic_ids.contains_key(*name)));
+        if known.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names = Vec::from_iter(known.iter().map(|name| name.to_string()));
+        let mut replaced = Vec::new();
+        for found in cluster.metadata(Some(&names))?.topics {
+            if let (Some(id), Some(name)) = (id_of(&found), found.name)
+                && self.topic_ids.get(&name).is_some_and(|own| *own != id)
+            {
+                let topic = name.as_str();
+                self.patience
+                    .warn(&format!("topic {topic} was made anew, so no old offset is committed"));
+                replaced.push(name);
+            }
+        }
+        Ok(replaced)
     }
 
     fn join(&mut self, cluster: &mut Cluster) -> Result<Assigned> {
@@ -217,7 +256,7 @@ impl<'a> Member<'a> {
         let own = self.stable_offsets(cluster, own.collect())?;
         self.committed =
             own.iter().filter_map(|(it, offset)| Some((it.clone(), (*offset)?))).collect();
-        self.joined = Some(Instant::now());
+        (self.joined, self.must_join) = (Some(Instant::now()), false);
         Ok(own)
     }
 

@@ -1,8 +1,10 @@
 //! The partitions of one topic and the brokers that lead them.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use crate::cluster::Cluster;
@@ -12,6 +14,9 @@ use hutong_protocol::model::ids::TopicId;
 
 /// How long it may take until new partitions are noticed.
 pub const REFRESH: Duration = Duration::from_secs(5);
+
+/// The ids of the topics that have one.
+pub type TopicIds = BTreeMap<TopicName, TopicId>;
 
 /// What the cluster has said about a topic. It has at least one partition.
 #[derive(Debug)]

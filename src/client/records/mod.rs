@@ -19,6 +19,7 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 
 use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
+use crate::records::leaders::TopicIds;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::UNDELAYED_TAG;
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches, has_old_format};
@@ -81,6 +82,18 @@ pub fn fetch_all(
     from: &[(Key, i64)],
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
+    fetch_by_id(leader, from, &TopicIds::new(), options)
+}
+
+/// Like [`fetch_all`], but a topic that was made anew is refused. That needs an id for each topic,
+/// and a broker that takes ids.
+pub fn fetch_by_id(
+    leader: &mut Connection,
+    from: &[(Key, i64)],
+    ids: &TopicIds,
+    options: FetchOptions,
+) -> anyhow::Result<Vec<Fetched>> {
+    let uuid = |name: &TopicName| ids.get(name).map(|id| uuid::Uuid::from_bytes(id.0));
     let topics = from.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
         let partitions = own.iter().map(|((_, partition), offset)| {
             FetchPartition::default()
@@ -88,7 +101,10 @@ pub fn fetch_all(
                 .with_fetch_offset(*offset)
                 .with_partition_max_bytes(options.bytes)
         });
-        FetchTopic::default().with_topic(own[0].0.0.clone()).with_partitions(partitions.collect())
+        FetchTopic::default()
+            .with_topic(own[0].0.0.clone())
+            .with_topic_id(uuid(&own[0].0.0).unwrap_or_default())
+            .with_partitions(partitions.collect())
     });
     let request = FetchRequest::default()
         .with_max_wait_ms(i32::try_from(options.wait.as_millis())?)
@@ -97,10 +113,17 @@ pub fn fetch_all(
         .with_isolation_level(i8::from(options.committed_only))
         .with_topics(topics.collect());
     let request = if options.is_delayed { request } else { undelayed(request) };
-    let answer = leader.send_up_to(&request, FETCH_BY_NAME)?;
+    let names = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic));
+    let names = BTreeMap::from_iter(names);
+    // The next version has ids in the place of names.
+    let has_ids = !ids.is_empty() && !names.contains_key(&uuid::Uuid::nil());
+    let answer = leader.send_up_to(&request, FETCH_BY_NAME + i16::from(has_ids))?;
     check(answer.error_code, None)?;
     let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
-    for told in answer.responses {
+    for mut told in answer.responses {
+        if let Some(name) = names.get(&told.topic_id).filter(|_| told.topic.is_empty()) {
+            told.topic = (*name).clone();
+        }
         all.extend(told.partitions.into_iter().filter_map(|data| {
             let offset = asked.get(&(told.topic.clone(), data.partition_index))?;
             Some(Fetched {

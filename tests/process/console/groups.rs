@@ -38,6 +38,53 @@ fn only_what_is_written_out_is_committed() {
 }
 
 #[test]
+fn a_paused_consumer_reads_a_topic_that_was_made_anew_from_its_beginning() {
+    let broker = Broker::start(1, &["--group-initial-rebalance-delay-ms", "0"]);
+    let at = &broker.address();
+    produce(at, "t -p 0", keyed(0..5));
+    let mut consumers = ["consume t".to_owned(), format!("consume t -g {GROUP}")]
+        .map(|line| Tool::start(at, &line));
+    let (mut expected, mut count) = (keyed(0..5), 5);
+    // The new topic has as many records as the old one, then more, and then fewer.
+    for numbers in [10..15, 20..40, 50..52] {
+        consumers[1].wait_for_lines(expected.lines().count());
+        wait_until("all is committed", PATIENCE, || sum(&described(at), "committed") == count);
+        count = numbers.len();
+        for consumer in &consumers {
+            consumer.wait_for_lines(expected.lines().count());
+            consumer.signal(Signal::SIGSTOP);
+        }
+        run(at, "topic delete t");
+        produce(at, "t -p 0", keyed(numbers.clone()));
+        expected += &keyed(numbers);
+        consumers.iter().for_each(|consumer| consumer.signal(Signal::SIGCONT));
+    }
+    for consumer in &mut consumers {
+        consumer.wait_for_lines(expected.lines().count());
+        assert_eq!(consumer.interrupt(), expected);
+        assert_eq!(consumer.said().matches("made anew; going on").count(), 3);
+    }
+    assert_eq!(sum(&described(at), "committed"), 2);
+}
+
+#[test]
+fn an_offset_of_a_deleted_topic_is_not_committed_for_the_new_one() {
+    let broker = Broker::start(1, &["--group-initial-rebalance-delay-ms", "0"]);
+    let (at, line) = (&broker.address(), format!("t -g {GROUP}"));
+    produce(at, "t -p 0", format!("{}\n", "x".repeat(9999)).repeat(30));
+    let mut slow = Tool::start_into(at, &format!("consume {line} -e"), Some(Stdio::piped()));
+    let mut pipe = slow.child.0.stdout.take().unwrap();
+    pipe.read_exact(&mut [0]).unwrap();
+    slow.signal(Signal::SIGSTOP);
+    run(at, "topic delete t");
+    produce(at, "t -p 0", keyed(0..50));
+    slow.signal(Signal::SIGCONT);
+    std::io::copy(&mut pipe, &mut std::io::sink()).unwrap();
+    assert!(slow.said().contains("topic t was made anew"), "{}", slow.said());
+    assert_eq!(consume(at, &line), keyed(0..50));
+}
+
+#[test]
 #[ignore = "it waits for many rebalances: tests/full runs it"]
 fn a_group_is_shared_with_librdkafka() {
     for protocol in [Protocol::Classic, Protocol::Consumer] {
