@@ -187,6 +187,20 @@ fn a_worker_gets_the_first_jobs_of_a_topic_that_was_made_anew() {
 }
 
 #[test]
+fn a_new_worker_gets_all_jobs_of_a_new_topic_while_a_killed_one_is_still_a_member() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    produce(at, "t", "old\n");
+    let killed = worker(at, "", "cat");
+    killed.wait_for_lines(1);
+    killed.signal(Signal::SIGKILL);
+    run(at, "topic delete t");
+    produce(at, "t", "first\nsecond\n");
+    ask(at, "consume t --queue g --from 1").expect_line(1, "the group has members");
+    assert_eq!(consume(at, "t --queue g"), "first\nsecond\n");
+}
+
+#[test]
 fn a_job_ends_with_its_topic_and_needs_no_heartbeat_for_that() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();

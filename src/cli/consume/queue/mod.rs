@@ -27,7 +27,7 @@ mod task;
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result, bail};
 
 use super::ConsumeArgs;
 use super::printer::check_reader;
@@ -36,13 +36,14 @@ use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, plural};
 use crate::cli::position::Position;
 use board::Board;
-use hutong_client::cluster::{Cluster, topic};
+use hutong_client::cluster::{Cluster, metadata_request, topic};
 use hutong_client::connection::{ClientError, code_of};
 use hutong_client::group::settings::settings;
 use hutong_client::queue::describe::{alter_starts, queues, sum};
 use hutong_client::queue::member::Member;
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::{Interrupted, Patience, TICK, is_final};
+use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use link::Link;
 use policy::Policy;
@@ -94,12 +95,9 @@ pub fn run(
     let from_start = args.from == Position::BEGINNING
         && patience.retry(|| is_unread(&mut cluster, group, name))?;
     board.lock().from_start = from_start;
-    ensure!(
-        is_placed || !patience.retry(|| would_skip(args, &mut cluster, &leaders))?,
-        "the group's members read other topics, so it can't begin this one at --from: stop them \
-         once, or run 'hutong group alter {group} --config share.auto.offset.reset=earliest', or \
-         leave the start to that setting with --from end"
-    );
+    if !is_placed && patience.retry(|| would_skip(args, &mut cluster, &leaders))? {
+        check_start(args, group, &mut cluster, &patience)?;
+    }
     let (member, second) = (Member::new(group, name)?, patience.retry(|| cluster.another())?);
     let (id, places) = (&member.id.clone(), args.runs_jobs().then_some(args.jobs));
     let (empty_rounds, dying_rounds, policy_read) = (0, 0, Instant::now());
@@ -167,7 +165,8 @@ fn begin(
     if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
         return Err(error);
     }
-    // Unless another consumer of this topic was faster, the members read other topics.
+    // Unless another consumer of this topic was faster, the members read other topics, or have
+    // read a deleted one.
     Ok(queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]))
 }
 
@@ -183,6 +182,44 @@ fn would_skip(args: &ConsumeArgs, cluster: &mut Cluster, leaders: &Leaders) -> R
     let partitions = Vec::from_iter(0..leaders.count());
     let mut find = |it: Position| it.find(cluster, &args.topics[0], &partitions, false);
     Ok(args.from != Position::END && find(args.from)? != find(Position::END)?)
+}
+
+/// Fails unless the first fetch will begin at `--from`, in a group that has no other topic. The
+/// group's members are then left over from a topic that is deleted.
+fn check_start(
+    args: &ConsumeArgs,
+    group: &str,
+    cluster: &mut Cluster,
+    patience: &Patience,
+) -> Result<()> {
+    let all = patience.retry(|| queues(cluster, group))?;
+    let why = if all.keys().any(|(name, _)| name.as_str() != args.topics[0]) {
+        "the group's members read other topics, so it can't begin this one at --from: stop them \
+         once"
+    } else if args.from == Position::BEGINNING && patience.retry(|| knows_from_start(cluster))? {
+        return Ok(());
+    } else {
+        "the group has members, so it can't begin this topic at --from: stop them once (a killed \
+         one counts until its session ends)"
+    };
+    bail!(
+        "{why}, or run 'hutong group alter {group} --config share.auto.offset.reset=earliest', or \
+         leave the start to that setting with --from end"
+    )
+}
+
+/// Whether all brokers know `FROM_START_TAG`. None tells that, but the same release has brought
+/// `UP_TO_DATE_TAG`, which gets an answer.
+fn knows_from_start(cluster: &mut Cluster) -> Result<bool> {
+    let request = metadata_request(Some(&[]), false)
+        .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
+    for broker in cluster.metadata(Some(&[]))?.brokers {
+        let answer = cluster.broker(*broker.node_id)?.send(&request)?;
+        if !answer.unknown_tagged_fields.contains_key(&UP_TO_DATE_TAG) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 impl Worker<'_> {
