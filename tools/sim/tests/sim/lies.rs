@@ -151,7 +151,7 @@ mod dense {
 
     #[test]
     fn erasing_too_little() {
-        breaks(nodes(1), Lie::ErasesTooLittle, 8, "has the removed value");
+        breaks(nodes(1), Lie::ErasesTooLittle, 9, "has the removed value");
     }
 
     #[test]
@@ -298,7 +298,7 @@ mod queues {
 #[test]
 fn a_backup_that_cuts_each_journal_once() {
     breaks(large_journals(1), Lie::CutsOnce, 3, "has the later Commit");
-    breaks(queues(1), Lie::CutsOnce, 9, "has the later Queue");
+    breaks(queues(1), Lie::CutsOnce, 8, "has the later Queue");
 }
 
 /// Bugs of a journal.
@@ -317,7 +317,7 @@ mod alone {
 
     #[test]
     fn a_written_entry_that_is_torn() {
-        breaks(large_journals(1), Lie::TearsWritten, 1, REPLACED);
+        breaks(large_journals(1), Lie::TearsWritten, 2, REPLACED);
     }
 
     #[test]
@@ -457,7 +457,7 @@ mod while_faults_last {
 
     #[test]
     fn electing_nobody_while_a_link_is_down() {
-        breaks(lasting(3, "links"), Lie::NeedsAllVotes, 1, "takes no record");
+        breaks(lasting(3, "links"), Lie::NeedsAllVotes, 2, "takes no record");
     }
 
     #[test]
@@ -472,7 +472,7 @@ mod while_faults_last {
 
     #[test]
     fn losing_more_than_the_damaged_entry() {
-        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 2, "the intact offset");
+        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 5, "the intact offset");
     }
 
     #[test]
