@@ -451,7 +451,8 @@ fn the_status_checks_the_backup_that_a_restore_takes_and_a_round_promises_only_w
         hutong bucket status "$store" 2>verdict && exit 1
         grep -q "files/${claims[1]##*-}/" verdict
 
-        rm $late
+        # The clock decides which parts a round reads, so all of them go.
+        rm -r $late bucket/*/files
         hutong cluster config set hutong.backup.{enable=true,interval.ms=500ms}
         await grep "there is no such object; the new backup doesn't use it" log
         grep 'is whole' log && exit 1

@@ -150,11 +150,11 @@ pub fn watermarks(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
 }
 
 /// Asks until the leader answers. Leaders move soon after a cluster's start, and this call of
-/// librdkafka doesn't follow them.
+/// librdkafka doesn't follow them. It waits for a leader that has died, so each attempt is short.
 pub fn watermarks_of(consumer: &BaseConsumer, topic: &str, partition: i32) -> (i64, i64) {
     let by = Instant::now() + PATIENCE;
     loop {
-        match consumer.fetch_watermarks(topic, partition, PATIENCE) {
+        match consumer.fetch_watermarks(topic, partition, Duration::from_secs(5)) {
             Ok(found) => return found,
             Err(error) => assert!(Instant::now() < by, "{topic}/{partition}: {error}"),
         }
