@@ -27,8 +27,9 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 /// A write is given up when the disk has taken less than a block this many times in a row.
 pub(super) const STALLS_MAX: usize = 12;
 
-/// How often a file that is written is checked for its name. Each check costs a system call.
-const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a file that is written is checked for its name. Each check costs a system call. But
+/// the writes since the last check stay unchecked if no further one comes.
+const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// An open file.
 pub struct DirectFile {
