@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use hutong_core::journal::format::{Run, RunKind};
-use hutong_core::journal::page::Page;
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
 use hutong_core::partition::index::{Index, Place, RunPlace};
@@ -32,13 +31,11 @@ use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::{Time, Wallclock};
 
 use support::frames;
-use support::page::BenchPage;
 use support::rig::{Load, Rig};
 
 mod support {
     pub mod acls;
     pub mod frames;
-    pub mod page;
     pub mod rig;
 }
 
@@ -109,7 +106,7 @@ fn crc(c: &mut Criterion) {
 
 /// A journal whose writes and segments are done at once.
 struct Writer {
-    journal: Journal<BenchPage>,
+    journal: Journal,
     index: u64,
     evicted: usize,
 }

@@ -14,7 +14,6 @@ use support::rig::{Load, Rig};
 mod support {
     pub mod acls;
     pub mod frames;
-    pub mod page;
     pub mod rig;
 }
 

@@ -34,6 +34,11 @@ pub mod runtime {
     };
     pub use hutong_tls as tls;
 
+    #[doc(hidden)]
+    pub mod journal_page {
+        pub use hutong_core::journal::page::Page as JournalPage;
+    }
+
     /// The metrics, with their server.
     pub mod metrics {
         pub use hutong_node::http;

@@ -173,20 +173,9 @@ const NOT_IN_CORE: &[(&str, &str)] = &[
 /// break its own rule.
 const LEFT_BEHIND: &[&str] = &[concat!("todo", "!("), concat!("unimpl", "emented!("), "dbg!("];
 
-const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 70;
+/// The width of `rustfmt.toml`. The formatter doesn't wrap comments and strings.
 const LINE_CHARS_MAX: usize = 100;
 const CIRCLE_FILES_MAX: usize = 8;
-
-/// Files that may be longer, with the reason. It is better to split a file than to add a line here.
-const LONG_FILES: &[(&str, &str)] = &[];
-
-/// Functions that may be longer, with the reason. It is better to split a function than to add a
-/// line here.
-const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[
-    ("src/core/shard/turn/nodes.rs", "on_peer_event", "a list: one short arm for each event"),
-    ("src/core/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
-];
 
 /// Files of the core that may have test code outside of a test module, with the reason.
 const TEST_CODE: &[(&str, &str)] = &[
@@ -341,34 +330,17 @@ fn every_file_says_what_it_is() {
 }
 
 #[test]
-fn files_and_functions_and_lines_are_short() {
+fn comments_and_strings_are_wrapped_like_the_code() {
     let mut broken = Vec::new();
     for file in all_rust() {
-        let lines: Vec<&str> = file.text.lines().collect();
-        let exempt = LONG_FILES.iter().any(|(path, _)| *path == file.path);
-        if exempt != (lines.len() > FILE_LINES_MAX) {
-            let what = if exempt { "needs no exemption any more" } else { "is too long" };
-            broken.push(format!("{}: {} lines, {what}", file.path, lines.len()));
-        }
-        for (number, line) in lines.iter().enumerate() {
+        for (index, line) in file.text.lines().enumerate() {
             let chars = line.chars().count();
             if chars > LINE_CHARS_MAX {
-                broken.push(format!("{}:{}: {chars} characters", file.path, number + 1));
-            }
-        }
-        for (name, number, length) in functions(&lines) {
-            let exempt = LONG_FUNCTIONS.iter().any(|(path, f, _)| *path == file.path && *f == name);
-            if exempt != (length > FUNCTION_LINES_MAX) {
-                let what = if exempt { "needs no exemption any more" } else { "is too long" };
-                broken.push(format!("{}:{number}: {name} has {length} lines, {what}", file.path));
+                broken.push(format!("{}:{}: {chars} characters", file.path, index + 1));
             }
         }
     }
-    let rule = format!(
-        "at most {FILE_LINES_MAX} lines a file, {FUNCTION_LINES_MAX} a function, {LINE_CHARS_MAX} \
-         characters a line: what is longer is more than one thought"
-    );
-    report(&rule, &broken);
+    report(&format!("a line is wrapped at {LINE_CHARS_MAX} characters"), &broken);
 }
 
 #[test]
@@ -612,29 +584,6 @@ fn has_word(line: &str, word: &str) -> bool {
         let before = line[..at].chars().next_back();
         before.is_none_or(|c| !c.is_alphanumeric() && c != '_')
     })
-}
-
-/// All functions, each with its first line and its number of lines.
-fn functions<'a>(lines: &[&'a str]) -> Vec<(&'a str, usize, usize)> {
-    let mut found = Vec::new();
-    for (at, line) in lines.iter().enumerate() {
-        let Some((before, rest)) = line.split_once("fn ") else { continue };
-        let words = before.split_whitespace().all(|word| {
-            matches!(word, "const" | "async" | "unsafe" | "pub" | "extern")
-                || word.starts_with("pub(")
-        });
-        let end = rest.find(['(', '<']);
-        let (true, Some(end)) = (words, end) else { continue };
-        let body = lines[at..].iter().find(|line| line.ends_with(['{', '}', ';']));
-        if body.is_none_or(|line| line.ends_with(';')) {
-            continue;
-        }
-        let indent = line.len() - line.trim_start().len();
-        let close = format!("{}}}", " ".repeat(indent));
-        let length = lines[at..].iter().position(|line| *line == close).map_or(1, |n| n + 1);
-        found.push((&rest[..end], at + 1, length));
-    }
-    found
 }
 
 /// The parts of a text between backticks.

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use super::page::BenchPage;
 use super::{acls, frames};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::boundary::access::AccessConfig;
@@ -61,10 +60,10 @@ impl Load {
 
 /// A shard under load.
 pub struct Rig {
-    shard: Shard<BenchPage>,
+    shard: Shard,
     time: u64,
     /// Completions, for the next turn.
-    done: VecDeque<Input<BenchPage>>,
+    done: VecDeque<Input>,
     load: Load,
     reads: Vec<Bytes>,
     next_read: usize,
@@ -140,7 +139,7 @@ impl Rig {
     /// # Panics
     /// If none come.
     #[allow(dead_code, reason = "not every bench reads responses")]
-    pub fn ask(&mut self, frames: Bytes) -> Vec<ResponseSlice<BenchPage>> {
+    pub fn ask(&mut self, frames: Bytes) -> Vec<ResponseSlice> {
         self.shard.handle(at(self.time), Input::Frames { connection: ConnectionId(1), frames });
         let mut heard = Vec::new();
         for _ in 0..20 {
@@ -166,7 +165,7 @@ impl Rig {
         self.turn_and_show(|_| ());
     }
 
-    fn turn_and_show(&mut self, mut show: impl FnMut(&Output<BenchPage>)) {
+    fn turn_and_show(&mut self, mut show: impl FnMut(&Output)) {
         self.time += TURN_NANOS;
         let now = at(self.time);
         while let Some(input) = self.done.pop_front() {
@@ -179,7 +178,7 @@ impl Rig {
         }
     }
 
-    fn carry_out(&mut self, output: Output<BenchPage>) {
+    fn carry_out(&mut self, output: Output) {
         if let Output::Respond { connection, parts } = output {
             let bytes = parts.iter().map(|part| part.len()).sum();
             self.response_bytes += bytes as u64;
@@ -195,7 +194,7 @@ impl Rig {
 /// # Panics
 /// If the output tells of a mistake.
 #[inline(always)]
-pub fn done_by_disk(output: Output<BenchPage>) -> Option<Input<BenchPage>> {
+pub fn done_by_disk(output: Output) -> Option<Input> {
     let result = Ok(());
     Some(match output {
         Output::WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
@@ -219,7 +218,7 @@ pub fn at(time: u64) -> Now {
 }
 
 /// The shard of one of so many new nodes. A node's host is its number.
-pub fn open(node: u32, nodes: u32, journal_cache_bytes: usize) -> Shard<BenchPage> {
+pub fn open(node: u32, nodes: u32, journal_cache_bytes: usize) -> Shard {
     let (config, files) =
         (config(node, nodes, journal_cache_bytes), GroupFiles::new(RaftGroupId(0)));
     Shard::open(config, vec![files], &mut NoFiles, at(TURN_NANOS)).expect("a new shard")

@@ -2,7 +2,6 @@
 //! checksum; and a valid journal with damage.
 
 use hutong_core::journal::format::{Entry, Run, RunKind, SegmentHeader, checksum};
-use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::source::SegmentSource;
@@ -163,7 +162,7 @@ fn arbitrary_entries(mut numbers: Numbers<'_>) {
 fn valid_journal(numbers: &mut Numbers<'_>) -> (Disk, Vec<Seen>) {
     let segments = Segments::new(SEGMENT_BYTES, SegmentId(0), SegmentId(SEGMENTS));
     let tail = JournalTail { append: START, last_crc: 0 };
-    let mut journal: Journal<MemoryPage> = Journal::new(GROUP, NODE, segments, tail, 1 << 20);
+    let mut journal: Journal = Journal::new(GROUP, NODE, segments, tail, 1 << 20);
     let mut disk = Disk::empty();
     let mut written = Vec::new();
     let mut in_flight: Vec<WriteId> = Vec::new();

@@ -8,9 +8,7 @@ use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
 use crate::measured_rounds;
-use crate::support::page::BenchPage;
 use crate::support::rig::{TURN_NANOS, at, done_by_disk, open};
-use hutong_core::journal::page::Page;
 use hutong_core::shard::Shard;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
@@ -25,8 +23,8 @@ const PATIENCE_TURNS: usize = 100_000;
 type End = (usize, ConnectionId);
 
 struct Node {
-    shard: Shard<BenchPage>,
-    inputs: Vec<Input<BenchPage>>,
+    shard: Shard,
+    inputs: Vec<Input>,
     connections: u64,
 }
 
@@ -38,7 +36,7 @@ pub struct Cluster {
     /// The bytes that clients haven't read yet.
     unread: BTreeMap<End, VecDeque<u8>>,
     /// The outputs of a turn. It is kept, so that its growth isn't counted.
-    outputs: Vec<Output<BenchPage>>,
+    outputs: Vec<Output>,
     time: u64,
     /// The node that all clients talk to.
     pub leader: usize,
@@ -169,7 +167,7 @@ impl Cluster {
         ConnectionId(node.connections)
     }
 
-    fn carry_out(&mut self, node: usize, output: Output<BenchPage>) {
+    fn carry_out(&mut self, node: usize, output: Output) {
         match output {
             Output::Dial { connection, host, .. } => {
                 let to = host.parse().expect("a node's host is its number");
@@ -193,12 +191,12 @@ impl Cluster {
     }
 }
 
-fn opened(connection: ConnectionId) -> Input<BenchPage> {
+fn opened(connection: ConnectionId) -> Input {
     Input::ConnectionOpened { connection, host: String::new(), listener: ListenerId(0) }
 }
 
 /// The bytes of a response.
-pub fn bytes_of(parts: &[ResponseSlice<BenchPage>]) -> Vec<u8> {
+pub fn bytes_of(parts: &[ResponseSlice]) -> Vec<u8> {
     let slices = parts.iter().map(|part| match part {
         ResponseSlice::Bytes(bytes) => &bytes[..],
         ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],

@@ -43,7 +43,6 @@ mod transactions;
 mod support {
     pub mod acls;
     pub mod frames;
-    pub mod page;
     pub mod rig;
 }
 

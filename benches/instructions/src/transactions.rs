@@ -8,7 +8,6 @@ use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 use crate::cluster::bytes_of;
 use crate::support::frames::{TOPIC, frame, header, put_string};
-use crate::support::page::BenchPage;
 use crate::support::rig::{Load, Rig};
 
 /// Ends each part of a flexible request.
@@ -19,7 +18,7 @@ pub struct Transactions {
     rig: Rig,
     reads: std::vec::IntoIter<Bytes>,
     /// The responses to the last read.
-    heard: Vec<ResponseSlice<BenchPage>>,
+    heard: Vec<ResponseSlice>,
     /// What they are when the last transaction of each producer has committed.
     expected: Vec<u8>,
 }

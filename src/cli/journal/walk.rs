@@ -110,7 +110,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use hutong_core::journal::page::{MemoryPage, Page};
     use hutong_core::journal::segments::Segments;
     use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
     use hutong_protocol::model::position::{LogIndex, Term};
@@ -141,8 +140,7 @@ mod tests {
         let segments = Segments::new(SEGMENT_BYTES, SegmentId(FIRST), SegmentId(FIRST));
         let append = Position(FIRST * SEGMENT_BYTES);
         let tail = JournalTail { append, last_crc: 77 };
-        let mut journal: Journal<MemoryPage> =
-            Journal::new(RaftGroupId(2), NODE, segments, tail, 1 << 20);
+        let mut journal: Journal = Journal::new(RaftGroupId(2), NODE, segments, tail, 1 << 20);
         let mut disk = Disk(BTreeMap::new());
         journal.prepare_segments();
         for index in 0..5 {
@@ -160,7 +158,7 @@ mod tests {
         (disk, GroupFiles { segments, ..GroupFiles::new(RaftGroupId(2)) })
     }
 
-    fn carry(journal: &mut Journal<MemoryPage>, disk: &mut Disk) {
+    fn carry(journal: &mut Journal, disk: &mut Disk) {
         while let Some(output) = journal.poll_output() {
             match output {
                 JournalOutput::CreateSegment { segment, header } => {

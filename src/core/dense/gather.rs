@@ -62,9 +62,9 @@ impl Memory for Vec<u8> {
 }
 
 /// Consumers get their batches from the same page, without another copy.
-impl<P: Page> Memory for P {
+impl Memory for Page {
     fn with_bytes(bytes: usize) -> Self {
-        P::build(align_up(bytes), |into| into[bytes..].fill(0))
+        Page::build(align_up(bytes), |into| into[bytes..].fill(0))
     }
 
     fn all(&mut self) -> &mut [u8] {

@@ -13,26 +13,26 @@ const NEWEST: usize = 4;
 
 /// An entry with its page.
 #[derive(Clone, Debug)]
-pub struct CachedEntry<P> {
+pub struct CachedEntry {
     pub position: Position,
     /// The first position after it.
     pub end: Position,
     pub index: LogIndex,
-    pub page: P,
+    pub page: Page,
 }
 
 /// Entries in the order of their positions. Gaps exist only at the ends of segments.
 #[derive(Debug)]
-pub struct Cache<P> {
-    entries: VecDeque<CachedEntry<P>>,
+pub struct Cache {
+    entries: VecDeque<CachedEntry>,
     bytes: usize,
     bytes_max: usize,
 }
 
-impl<P: Page> Cache<P> {
+impl Cache {
     /// An empty cache for about `bytes_max` bytes. It grows beyond that if entries can't be
     /// evicted.
-    pub fn new(bytes_max: usize) -> Cache<P> {
+    pub fn new(bytes_max: usize) -> Cache {
         Cache { entries: VecDeque::new(), bytes: 0, bytes_max }
     }
 
@@ -42,7 +42,7 @@ impl<P: Page> Cache<P> {
     }
 
     /// Adds the newest entry.
-    pub fn push(&mut self, entry: CachedEntry<P>) {
+    pub fn push(&mut self, entry: CachedEntry) {
         if let Some(last) = self.entries.back() {
             assert!(last.end <= entry.position, "entries are appended in position order");
         }
@@ -52,7 +52,7 @@ impl<P: Page> Cache<P> {
 
     /// Evicts the oldest entries while the cache is too large. Entries that end after `keep_from`
     /// stay.
-    pub fn evict(&mut self, keep_from: Position, mut evicted: impl FnMut(CachedEntry<P>)) {
+    pub fn evict(&mut self, keep_from: Position, mut evicted: impl FnMut(CachedEntry)) {
         while self.bytes > self.bytes_max {
             match self.entries.front() {
                 Some(entry) if entry.end <= keep_from => {}
@@ -73,22 +73,22 @@ impl<P: Page> Cache<P> {
     }
 
     /// The oldest entry.
-    pub fn first(&self) -> Option<&CachedEntry<P>> {
+    pub fn first(&self) -> Option<&CachedEntry> {
         self.entries.front()
     }
 
     /// The entry that begins exactly at this position.
-    pub fn get(&self, position: Position) -> Option<&CachedEntry<P>> {
+    pub fn get(&self, position: Position) -> Option<&CachedEntry> {
         self.entries.get(self.count_before(position)).filter(|entry| entry.position == position)
     }
 
     /// The entries that begin at `position` or behind it.
-    pub fn from(&self, position: Position) -> impl Iterator<Item = &CachedEntry<P>> {
+    pub fn from(&self, position: Position) -> impl Iterator<Item = &CachedEntry> {
         self.entries.range(self.count_before(position)..)
     }
 
     fn count_before(&self, position: Position) -> usize {
-        let is_before = |entry: &CachedEntry<P>| entry.position < position;
+        let is_before = |entry: &CachedEntry| entry.position < position;
         match self.entries.iter().rev().take(NEWEST).position(is_before) {
             Some(later) => self.entries.len() - later,
             None => self.entries.partition_point(is_before),

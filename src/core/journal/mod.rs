@@ -50,11 +50,11 @@ pub mod tail;
 mod writes;
 
 /// The journal of one group: its only writer, its cache, and the state of its files.
-pub struct Journal<P> {
+pub struct Journal {
     group: RaftGroupId,
     node: NodeId,
     segments: Segments,
-    cache: Cache<P>,
+    cache: Cache,
     entry_starts: EntryStarts,
     flush: Flush,
     /// Where the next entry begins, if it fits into that segment.
@@ -66,7 +66,7 @@ pub struct Journal<P> {
     /// How many bytes may wait behind `written`.
     unwritten_bytes_max: u64,
     last_crc: u32,
-    outputs: VecDeque<JournalOutput<P>>,
+    outputs: VecDeque<JournalOutput>,
     /// Set after a truncation. Writes from this one on wait until all earlier ones are done. Two
     /// writes to the same place must never be under way together, since either could come last.
     after_cut: Option<WriteId>,
@@ -90,12 +90,12 @@ pub struct JournalTail {
 
 /// What a journal asks its shard to do.
 #[derive(Debug)]
-pub enum JournalOutput<P> {
+pub enum JournalOutput {
     Write {
         write: WriteId,
         segment: SegmentId,
         at: u64,
-        page: P,
+        page: Page,
     },
     CreateSegment {
         segment: SegmentId,
@@ -140,7 +140,7 @@ pub struct Appended {
     pub crc: u32,
 }
 
-impl<P: Page> Journal<P> {
+impl Journal {
     /// A journal that continues at `tail`, in the given segments.
     pub fn new(
         group: RaftGroupId,
@@ -148,7 +148,7 @@ impl<P: Page> Journal<P> {
         segments: Segments,
         tail: JournalTail,
         cache_bytes_max: usize,
-    ) -> Journal<P> {
+    ) -> Journal {
         Journal {
             group,
             node,
@@ -170,7 +170,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// The same journal with another limit for the entries that wait in memory for their writes.
-    pub(crate) fn with_unwritten_max(self, bytes: usize) -> Journal<P> {
+    pub(crate) fn with_unwritten_max(self, bytes: usize) -> Journal {
         Journal { unwritten_bytes_max: bytes as u64, ..self }
     }
 
@@ -270,7 +270,7 @@ impl<P: Page> Journal<P> {
             body_bytes: 0,
         };
         let mut crc = 0;
-        let page = P::build(bytes, |into| crc = format::write_entry(into, &header, runs, fill));
+        let page = Page::build(bytes, |into| crc = format::write_entry(into, &header, runs, fill));
         self.push(position, stamp.index, crc, page)
     }
 
@@ -298,7 +298,7 @@ impl<P: Page> Journal<P> {
                 head.header.index, head.header.leader, head.header.previous_crc, self.last_crc
             ));
         }
-        let page = P::build(bytes.len(), |into| into.copy_from_slice(bytes));
+        let page = Page::build(bytes.len(), |into| into.copy_from_slice(bytes));
         Ok(self.push(position, head.header.index, head.crc, page))
     }
 
@@ -311,7 +311,7 @@ impl<P: Page> Journal<P> {
     /// all, and `last_crc` is the checksum of the last one. They don't enter the cache, since
     /// nobody waits for such old entries. The caller must have called `room_for_copy` in the same
     /// turn, and `due` must have returned `position` for the first entry.
-    pub fn copy(&mut self, position: Position, page: P, last_crc: u32) {
+    pub fn copy(&mut self, position: Position, page: Page, last_crc: u32) {
         let end = Position(position.0 + page.bytes().len() as u64);
         self.write(position, page, 1);
         self.entry_starts.note(position);
@@ -370,7 +370,7 @@ impl<P: Page> Journal<P> {
         self.writes_held = false;
     }
 
-    fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: P) -> Appended {
+    fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: Page) -> Appended {
         let end = Position(position.0 + page.bytes().len() as u64);
         self.cache.push(CachedEntry { position, end, index, page });
         self.entry_starts.note(position);
@@ -386,7 +386,7 @@ impl<P: Page> Journal<P> {
     /// # Panics
     /// If the entry doesn't lie before the flush position. Entries that are being written must be
     /// left alone.
-    pub fn repair(&mut self, position: Position, page: P) -> WriteId {
+    pub fn repair(&mut self, position: Position, page: Page) -> WriteId {
         let end = position.0 + page.bytes().len() as u64;
         assert!(self.start() <= position && end <= self.flush.flushed().0, "it was on disk");
         let write = WriteId { purpose: WriteFor::Repair, number: self.next_repair };
@@ -462,12 +462,12 @@ impl<P: Page> Journal<P> {
 
     /// Evicts the oldest entries until the cache is within its limit, and hands each to `evicted`.
     /// Entries that end after `keep_from` stay.
-    pub fn evict(&mut self, keep_from: Position, evicted: impl FnMut(CachedEntry<P>)) {
+    pub fn evict(&mut self, keep_from: Position, evicted: impl FnMut(CachedEntry)) {
         self.cache.evict(keep_from.min(self.flush.flushed()), evicted);
     }
 
     /// The next thing that the shard must do for this journal.
-    pub fn poll_output(&mut self) -> Option<JournalOutput<P>> {
+    pub fn poll_output(&mut self) -> Option<JournalOutput> {
         if let Some(first) = self.after_cut
             && let Some(JournalOutput::Write { write, .. }) = self.outputs.front()
             && write.purpose == WriteFor::Append
@@ -482,17 +482,17 @@ impl<P: Page> Journal<P> {
     }
 
     /// The cached entry that begins exactly at this position.
-    pub(crate) fn cached(&self, position: Position) -> Option<&CachedEntry<P>> {
+    pub(crate) fn cached(&self, position: Position) -> Option<&CachedEntry> {
         self.cache.get(position)
     }
 
     /// The first cached entry from this position on.
-    pub(crate) fn cached_from(&self, position: Position) -> Option<&CachedEntry<P>> {
+    pub(crate) fn cached_from(&self, position: Position) -> Option<&CachedEntry> {
         self.cache.from(position).next()
     }
 
     /// The oldest entry in the cache.
-    pub(crate) fn first_cached(&self) -> Option<&CachedEntry<P>> {
+    pub(crate) fn first_cached(&self) -> Option<&CachedEntry> {
         self.cache.first()
     }
 

@@ -1,56 +1,65 @@
 //! The aligned buffer that everything in a journal is written from and read into.
 
+use std::rc::Rc;
+
+use hutong_memory::disk_memory::DiskBuffer;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
-/// An aligned buffer that is shared by handle and never copied.
-///
-/// A node uses disk buffers, and the simulator plain memory. It is the only type parameter of
-/// the core.
-pub trait Page: Clone + 'static {
-    /// A page of `bytes` bytes, which must be a multiple of [`ENTRY_ALIGN_BYTES`]. `fill` writes
-    /// the content.
+/// An aligned buffer that is shared by handle. A clone copies no bytes.
+#[derive(Clone, Debug)]
+pub struct Page(Rc<DiskBuffer>);
+
+impl Page {
+    /// A page of `bytes` bytes, whose content `fill` writes. A page that goes to a disk must have a
+    /// multiple of [`ENTRY_ALIGN_BYTES`].
     ///
-    /// The slice may hold anything at first, so `fill` must write all of it.
-    fn build(bytes: usize, fill: impl FnOnce(&mut [u8])) -> Self;
+    /// The memory is recycled and may hold anything at first, so `fill` must write all of it.
+    pub fn build(bytes: usize, fill: impl FnOnce(&mut [u8])) -> Page {
+        let mut buffer = DiskBuffer::take(bytes);
+        fill(buffer.bytes_mut());
+        Page::from(buffer)
+    }
+
+    /// A page with a copy of these bytes.
+    pub fn copy_of(bytes: &[u8]) -> Page {
+        Page::build(bytes.len(), |into| into.copy_from_slice(bytes))
+    }
 
     /// The content of the page.
-    fn bytes(&self) -> &[u8];
+    #[inline]
+    pub fn bytes(&self) -> &[u8] {
+        self.0.bytes()
+    }
 
     /// The content of a page that is filled bit by bit.
     ///
     /// # Panics
-    /// If it has another handle.
-    fn bytes_mut(&mut self) -> &mut [u8];
+    /// If the page has another handle.
+    pub fn bytes_mut(&mut self) -> &mut [u8] {
+        Rc::get_mut(&mut self.0).expect("the page has no other handle").bytes_mut()
+    }
+
+    /// The page's memory, for a write to the disk.
+    pub fn into_buffer(self) -> Rc<DiskBuffer> {
+        self.0
+    }
 }
+
+impl From<DiskBuffer> for Page {
+    fn from(buffer: DiskBuffer) -> Page {
+        Page(Rc::new(buffer))
+    }
+}
+
+impl PartialEq for Page {
+    fn eq(&self, other: &Page) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
+
+impl Eq for Page {}
 
 /// Rounds `bytes` up to whole alignment units.
 pub fn align_up(bytes: usize) -> usize {
     bytes.next_multiple_of(ENTRY_ALIGN_BYTES)
-}
-
-/// A page in plain memory, for tests and the simulator. It isn't aligned, so it never goes to a
-/// disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemoryPage(std::rc::Rc<[u8]>);
-
-impl Page for MemoryPage {
-    fn build(bytes: usize, fill: impl FnOnce(&mut [u8])) -> Self {
-        let mut memory: std::rc::Rc<[u8]> = std::iter::repeat_n(0, bytes).collect();
-        fill(std::rc::Rc::get_mut(&mut memory).expect("nobody else has it"));
-        MemoryPage(memory)
-    }
-
-    fn bytes(&self) -> &[u8] {
-        &self.0
-    }
-
-    fn bytes_mut(&mut self) -> &mut [u8] {
-        std::rc::Rc::get_mut(&mut self.0).expect("nobody else has it")
-    }
-}
-
-impl From<Vec<u8>> for MemoryPage {
-    fn from(bytes: Vec<u8>) -> Self {
-        MemoryPage(bytes.into())
-    }
 }

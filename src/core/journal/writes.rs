@@ -17,17 +17,17 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::position::Position;
 
 /// Adjacent entries in the cache that are written together.
-struct Joint<P> {
+struct Joint {
     position: Position,
     /// The page of the first entry.
-    page: P,
+    page: Page,
     end: Position,
     entries: usize,
     /// Whether the next entry could be added, too.
     grows: bool,
 }
 
-impl<P: Page> Journal<P> {
+impl Journal {
     /// Requests writes for the entries that wait in the cache, as far as the limits allow.
     pub(super) fn write_waiting(&mut self) {
         while self.written < self.append
@@ -42,9 +42,9 @@ impl<P: Page> Journal<P> {
         }
     }
 
-    fn joint_page(&self, joint: &Joint<P>) -> P {
+    fn joint_page(&self, joint: &Joint) -> Page {
         let entries = self.cache.from(joint.position).take(joint.entries);
-        P::build((joint.end.0 - joint.position.0) as usize, |mut into| {
+        Page::build((joint.end.0 - joint.position.0) as usize, |mut into| {
             for entry in entries {
                 let (this, rest) = into.split_at_mut(entry.page.bytes().len());
                 this.copy_from_slice(entry.page.bytes());
@@ -54,7 +54,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// Requests one write of this many entries.
-    pub(super) fn write(&mut self, position: Position, page: P, entries: usize) {
+    pub(super) fn write(&mut self, position: Position, page: Page, entries: usize) {
         let end = Position(position.0 + page.bytes().len() as u64);
         let write = self.flush.begin(end, entries);
         let (segment, at) = self.segments.locate(position);
@@ -63,7 +63,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// The entries of the next write, if it may begin now.
-    fn next_write(&self) -> Option<Joint<P>> {
+    fn next_write(&self) -> Option<Joint> {
         let joint = self.next_joint()?;
         let out = self.flush.in_flight();
         let closes = self.segments.unused_before(self.written, joint.position).is_some();
@@ -74,7 +74,7 @@ impl<P: Page> Journal<P> {
         (fits && !had_better_grow).then_some(joint)
     }
 
-    fn next_joint(&self) -> Option<Joint<P>> {
+    fn next_joint(&self) -> Option<Joint> {
         let mut waiting = self.cache.from(self.written);
         let first = waiting.next()?;
         let (position, end) = (first.position, first.end);
@@ -101,7 +101,7 @@ impl<P: Page> Journal<P> {
     fn clear(&mut self, unused: Position) {
         let write = self.flush.begin(unused, 0);
         let (segment, at) = self.segments.locate(unused);
-        let page = P::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
+        let page = Page::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
         self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
     }
 }

@@ -22,7 +22,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::journal::page::Page;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::Catalog;
 use crate::shard::boundary::input::Input;
@@ -81,17 +80,17 @@ pub use boundary::endpoints::{Endpoint, Endpoints};
 pub use boundary::{input, message, output};
 
 /// The part of the broker that runs on one CPU.
-pub struct Shard<P: Page> {
+pub struct Shard {
     config: ShardConfig,
     cluster: Cluster,
-    groups: RaftGroups<P>,
+    groups: RaftGroups,
     control: CatalogControl,
-    connections: Connections<P>,
+    connections: Connections,
     sessions: Sessions,
     quotas: Quotas,
     access: AccessUpkeep,
     produce: ProduceState,
-    fetches: Fetches<P>,
+    fetches: Fetches,
     repairs: Repairs,
     /// The work on each group's dense files.
     settling: BTreeMap<RaftGroupId, settle::Plan>,
@@ -99,7 +98,7 @@ pub struct Shard<P: Page> {
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
     transactions: Transactions,
-    shares: Shares<P>,
+    shares: Shares,
     upkeep: Upkeep,
     gate: Gate,
     clocks: Clocks,
@@ -114,11 +113,11 @@ pub struct Shard<P: Page> {
     metrics: ShardMetrics,
     /// Events for the next turn, with the times at which they came. Connections keep their own
     /// events.
-    inputs: VecDeque<(Now, Input<P>)>,
-    outputs: VecDeque<Output<P>>,
+    inputs: VecDeque<(Now, Input)>,
+    outputs: VecDeque<Output>,
     workspace: Workspace,
     /// The connections to shards of other nodes.
-    peers: Peers<P>,
+    peers: Peers,
     /// When Raft's clock ticks next.
     next_tick: Time,
     leadership: Leadership,
@@ -141,7 +140,7 @@ enum State {
     Stopped,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Recovers this shard's groups from the disk. `files` must be in ascending order of groups.
     ///
     /// # Errors
@@ -151,7 +150,7 @@ impl<P: Page> Shard<P> {
         files: Vec<GroupFiles>,
         source: &mut dyn SegmentSource,
         now: Now,
-    ) -> Result<Shard<P>, String> {
+    ) -> Result<Shard, String> {
         config.journal_cache_bytes /= files.len().max(1);
         let mut groups = Vec::with_capacity(files.len());
         let mut catalog = Catalog::new(config.groups, &config.formed, config.formed_level);
@@ -215,7 +214,7 @@ impl<P: Page> Shard<P> {
 
     /// Queues one event for the next turn. Connections keep their own events, and all others wait
     /// in `inputs`.
-    pub fn handle(&mut self, now: Now, input: Input<P>) {
+    pub fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::ConnectionOpened { connection, .. } if connection.0 & DIALED_CONNECTION != 0 => {
                 self.peers.on_opened(connection, now.time);
@@ -252,7 +251,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The next action for the driver. `None` ends the turn.
-    pub fn poll_output(&mut self) -> Option<Output<P>> {
+    pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
@@ -267,7 +266,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The groups that run on this shard.
-    pub fn groups(&self) -> &RaftGroups<P> {
+    pub fn groups(&self) -> &RaftGroups {
         &self.groups
     }
 

@@ -9,7 +9,6 @@ use crate::config::Config;
 use crate::config::security::exposure::Exposure;
 use crate::config::security::{BootstrapUser, Security};
 use crate::data_dir::random;
-use crate::disk::journal_page::JournalPage;
 use crate::mail::Mailbox;
 use hutong_core::shard::Shard;
 use hutong_core::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
@@ -114,7 +113,7 @@ impl AccessHelpers {
 
     /// Keeps what the next start must know of a shard's catalog. It is called after each turn.
     #[inline]
-    pub fn follow(&mut self, shard: &Shard<JournalPage>) {
+    pub fn follow(&mut self, shard: &Shard) {
         if let Some(mark) = &mut self.acl_mark
             && let Some(wanted) = shard.has_acls_and_other_nodes()
         {

@@ -14,7 +14,6 @@ use super::source::{self, Directory, OpenFile, Source};
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
-use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
 use hutong_core::replica::members::Members;
@@ -35,7 +34,7 @@ const NODE: NodeId = NodeId(5);
 /// One journal in files, with entries of one block each.
 struct Running {
     top: TempDir,
-    journal: Journal<MemoryPage>,
+    journal: Journal,
     term: Term,
     /// The last entry.
     last: Chain,

@@ -1,8 +1,7 @@
 //! Makes, reads and removes segments and dense files.
 //!
 //! - `segment_files`: makes, recycles and replaces segments and other files in helper threads
-//! - `journal_files`, `journal_page`: the open files of a shard, and the pages that are written to
-//!   them
+//! - `journal_files`: the open files of a shard
 //! - `segment_source`: reads segments for recovery and the offline tools
 //! - `dense_worker`, `dense_files/`: the thread that does the jobs on dense files, and its access
 //!   to the disk
@@ -22,7 +21,6 @@ pub mod disk_room;
 pub mod failure;
 pub(crate) mod in_place;
 pub mod journal_files;
-pub mod journal_page;
 pub mod removed;
 pub mod segment_files;
 pub mod segment_source;

@@ -14,7 +14,6 @@ use rustc_hash::FxHashMap;
 use super::shard_io::ShardIo;
 use crate::disk::failure::failure;
 use crate::disk::journal_files::{Durability, FileKey, Use};
-use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileJob;
 use crate::os::direct_file::DirectFile;
 use crate::os::executor::spawn_local;
@@ -54,7 +53,7 @@ pub fn write_journal(
     write: WriteId,
     segment: SegmentId,
     at: u64,
-    page: JournalPage,
+    page: Page,
 ) {
     let (io, removals) = (io.clone(), io.files.removals());
     spawn_local(async move {
@@ -88,7 +87,7 @@ fn replaced(path: &Path) -> IoFailure {
 }
 
 /// Begins a vote write. `Input::VoteWritten` follows.
-pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: JournalPage) {
+pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: Page) {
     let io = io.clone();
     spawn_local(async move {
         let vote = VoteFile::of_copy(page.bytes());
@@ -106,13 +105,13 @@ async fn write_page(
     io: &ShardIo,
     key: FileKey,
     at: u64,
-    page: JournalPage,
+    page: Page,
 ) -> Result<Rc<DirectFile>, IoFailure> {
     let file = io.files.get(key, Use::Write).await?;
     let bytes = page.bytes().len();
     io.counters.journal_writes.up();
     io.counters.journal_written_bytes.add(bytes as u64);
-    match file.write_at(page.0, at).await {
+    match file.write_at(page.into_buffer(), at).await {
         Ok(written) if written == bytes => Ok(file),
         Ok(written) => Err(IoFailure::Failed(format!(
             "the disk took {written} of {bytes} bytes at byte {at} of {key:?}"

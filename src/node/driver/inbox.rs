@@ -9,7 +9,6 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-use crate::disk::journal_page::JournalPage;
 use hutong_core::shard::input::Input;
 
 /// How many bytes of frames may wait for a turn. Beyond that, connections wait before they read.
@@ -18,7 +17,7 @@ pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 1 << 20;
 /// The inputs of one shard, and the tasks that wait until these are handled.
 #[derive(Default)]
 pub struct Inbox {
-    inputs: RefCell<VecDeque<Input<JournalPage>>>,
+    inputs: RefCell<VecDeque<Input>>,
     frame_bytes: Cell<usize>,
     driver: RefCell<Option<Waker>>,
     /// Whether there is an input that needs a turn.
@@ -33,7 +32,7 @@ pub struct Inbox {
 
 impl Inbox {
     /// Adds an input and wakes the driver.
-    pub fn push(&self, input: Input<JournalPage>) {
+    pub fn push(&self, input: Input) {
         if let Input::Frames { frames, .. } = &input {
             self.frame_bytes.set(self.frame_bytes.get() + frames.len());
         }
@@ -42,7 +41,7 @@ impl Inbox {
     }
 
     /// Adds an input that can wait for the next turn, whenever that is.
-    pub(crate) fn push_quietly(&self, input: Input<JournalPage>) {
+    pub(crate) fn push_quietly(&self, input: Input) {
         self.inputs.borrow_mut().push_back(input);
     }
 
@@ -56,7 +55,7 @@ impl Inbox {
     }
 
     /// Begins a turn. Moves all inputs to `into`, which must be empty.
-    pub(crate) fn begin_turn(&self, into: &mut VecDeque<Input<JournalPage>>) {
+    pub(crate) fn begin_turn(&self, into: &mut VecDeque<Input>) {
         self.ready.set(false);
         self.begun.set(self.begun.get() + 1);
         self.frame_bytes.set(0);

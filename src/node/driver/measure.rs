@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use super::tests::EchoShard;
 use crate::disk::journal_files::Durability;
-use crate::disk::journal_page::JournalPage;
 use crate::os::executor::{let_io_in, start_executor};
 use crate::os::host::pin_thread;
 use hutong_core::journal::page::Page;
@@ -209,7 +208,7 @@ fn measure_pages() {
                 let began = Instant::now();
                 let mut live = std::collections::VecDeque::new();
                 for _ in 0..n {
-                    live.push_back(JournalPage::build(bytes, |b| {
+                    live.push_back(Page::build(bytes, |b| {
                         // Touch each page of memory, as a writer would.
                         b.iter_mut().step_by(4096).for_each(|b| *b = 1);
                     }));
@@ -222,7 +221,7 @@ fn measure_pages() {
             build(200);
             println!("a page of {bytes} takes {:?}", build(2000));
         }
-        assert_eq!(JournalPage::build(4096, |b| b.fill(1)).bytes().len(), 4096);
+        assert_eq!(Page::build(4096, |b| b.fill(1)).bytes().len(), 4096);
     })
     .unwrap()
     .join()

@@ -42,7 +42,6 @@ use crate::backup::source::answer;
 use crate::bucket::requests;
 use crate::disk::budget::{Claim, DiskUser};
 use crate::disk::journal_files::FileKey;
-use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileJob;
 use crate::net::connection::Connection;
 use crate::net::dial::dial;
@@ -50,7 +49,6 @@ use crate::os::executor::{let_io_in, spawn_blocking, spawn_local};
 use crate::os::logging::core_line;
 use alarm::Alarm;
 use flush_task::{write_journal, write_vote};
-use hutong_core::journal::page::Page;
 use hutong_core::shard::Shard;
 use hutong_core::shard::boundary::files::FileQuestion;
 use hutong_core::shard::boundary::request_ids::ReplyTo;
@@ -81,11 +79,11 @@ pub(crate) enum Milestone {
 /// implementation.
 pub trait Core {
     /// See [`Shard::handle`].
-    fn handle(&mut self, now: Now, input: Input<JournalPage>);
+    fn handle(&mut self, now: Now, input: Input);
     /// See [`Shard::advance`].
     fn advance(&mut self, now: Now);
     /// See [`Shard::poll_output`].
-    fn poll_output(&mut self) -> Option<Output<JournalPage>>;
+    fn poll_output(&mut self) -> Option<Output>;
     /// See [`Shard::next_deadline`].
     fn next_deadline(&self) -> Option<Time>;
     /// See [`Shard::released`].
@@ -93,19 +91,19 @@ pub trait Core {
         0
     }
     /// The shard, for answering questions about its state.
-    fn shard(&self) -> Option<&Shard<JournalPage>> {
+    fn shard(&self) -> Option<&Shard> {
         None
     }
 }
 
-impl Core for Shard<JournalPage> {
-    fn handle(&mut self, now: Now, input: Input<JournalPage>) {
+impl Core for Shard {
+    fn handle(&mut self, now: Now, input: Input) {
         Shard::handle(self, now, input);
     }
     fn advance(&mut self, now: Now) {
         Shard::advance(self, now);
     }
-    fn poll_output(&mut self) -> Option<Output<JournalPage>> {
+    fn poll_output(&mut self) -> Option<Output> {
         Shard::poll_output(self)
     }
     fn next_deadline(&self) -> Option<Time> {
@@ -114,7 +112,7 @@ impl Core for Shard<JournalPage> {
     fn released(&self) -> u64 {
         Shard::released(self)
     }
-    fn shard(&self) -> Option<&Shard<JournalPage>> {
+    fn shard(&self) -> Option<&Shard> {
         Some(self)
     }
 }
@@ -181,7 +179,7 @@ fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
 }
 
 /// Does one thing that the core has requested, or begins it.
-fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
+fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
     match output {
         Output::Respond { connection, parts } => with(io, connection, |it| it.respond(now, parts)),
         Output::CloseConnection { connection } => with(io, connection, |it| it.close(now)),

@@ -11,9 +11,9 @@ use super::shard_io::ShardIo;
 use crate::disk::budget::DiskUser;
 use crate::disk::failure::is_bad_sector;
 use crate::disk::journal_files::{FileKey, Use};
-use crate::disk::journal_page::JournalPage;
 use crate::net::frames::{Budget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
+use hutong_core::journal::page::Page;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId};
@@ -54,7 +54,7 @@ fn unread_bytes(io: &ShardIo) -> usize {
     let mut pages = FxHashMap::default();
     for connection in io.connections.borrow().values() {
         connection.unread_pages(|page| {
-            pages.insert(Rc::as_ptr(&page.0), page.0.bytes().len());
+            pages.insert(page.bytes().as_ptr(), page.bytes().len());
         });
     }
     pages.values().sum()
@@ -103,7 +103,7 @@ async fn read_page(
     key: FileKey,
     at: u64,
     bytes: usize,
-) -> Result<JournalPage, IoFailure> {
+) -> Result<Page, IoFailure> {
     // The file is opened first, since it may be removed during the wait.
     let file = io.files.get(key, Use::Read).await?;
     let _reservation = match io.read_gate.as_ref().filter(|_| user == DiskUser::Readers) {
@@ -111,7 +111,7 @@ async fn read_page(
         None => None,
     };
     match io.reads[user as usize].read(&file, at, bytes).await {
-        Ok(read) if read.bytes().len() == bytes => Ok(JournalPage(Rc::new(read))),
+        Ok(read) if read.bytes().len() == bytes => Ok(Page::from(read)),
         Ok(read) => Err(IoFailure::Failed(format!(
             "the disk gave {} of {bytes} bytes at byte {at} of {key:?}",
             read.bytes().len()

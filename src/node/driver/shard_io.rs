@@ -19,7 +19,6 @@ use crate::config::Timings;
 use crate::counters::Counters;
 use crate::disk::budget::{Control, DiskUser, ReadQueue};
 use crate::disk::journal_files::JournalFiles;
-use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileHelper;
 use crate::mail::{Mailbox, Post, Question, ShardReport};
 use crate::net::buffers::{self, ReadBuffer};
@@ -252,7 +251,7 @@ impl ShardIo {
     }
 
     /// Answers all waiting questions, unless the caller has given up.
-    pub fn answer(&self, shard: &Shard<JournalPage>) {
+    pub fn answer(&self, shard: &Shard) {
         for question in self.questions.take() {
             match question {
                 Question::Report(reply) if !reply.is_disconnected() => {

@@ -17,7 +17,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use crate::disk::journal_page::JournalPage;
 use hutong_core::journal::page::{Page, align_up};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
@@ -43,7 +42,7 @@ pub struct EchoCore {
     waiting: VecDeque<Echo>,
     in_flight: VecDeque<(WriteId, bool, Vec<Echo>)>,
     writes: u64,
-    outputs: VecDeque<Output<JournalPage>>,
+    outputs: VecDeque<Output>,
     readers: VecDeque<ConnectionId>,
     paused: Option<(ConnectionId, Time)>,
     dials: u64,
@@ -94,7 +93,7 @@ impl EchoCore {
             }
             b"!vote" => {
                 self.readers.push_back(connection);
-                let page = JournalPage::build(4096, |bytes| bytes.fill(7));
+                let page = Page::build(4096, |bytes| bytes.fill(7));
                 self.outputs.push_back(Output::WriteVote { group: GROUP, at: 4096, page });
             }
             b"!again" => {
@@ -154,7 +153,7 @@ impl EchoCore {
                 bytes += frames.len();
                 echoes.extend(self.waiting.pop_front());
             }
-            let page = JournalPage::build(align_up(bytes), |page| {
+            let page = Page::build(align_up(bytes), |page| {
                 let mut at = 0;
                 for (_, frames) in &echoes {
                     page[at..at + frames.len()].copy_from_slice(frames);
@@ -177,7 +176,7 @@ impl EchoCore {
 }
 
 impl Core for EchoCore {
-    fn handle(&mut self, now: Now, input: Input<JournalPage>) {
+    fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::Frames { connection, frames } => {
                 if frames.get(4) == Some(&b'!') {
@@ -257,7 +256,7 @@ impl Core for EchoCore {
         }
     }
 
-    fn poll_output(&mut self) -> Option<Output<JournalPage>> {
+    fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 

@@ -2,7 +2,6 @@
 //!
 //! - `executor/`: runs the tasks of a shard, on io_uring or else on epoll
 //! - `socket`, `direct_file`: sockets and files for tasks
-//! - `disk_memory`: the buffers for disk reads and writes, in huge pages if the system has them
 //! - `aligned`: aligned memory and files for ordinary threads
 //! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
 //! - `clock`: the only code that reads clocks
@@ -17,7 +16,6 @@ pub mod aligned;
 pub mod channel;
 pub mod clock;
 pub mod direct_file;
-pub mod disk_memory;
 pub mod executor;
 pub mod file_system;
 pub mod host;
@@ -29,3 +27,5 @@ pub(crate) mod retry;
 pub mod socket;
 pub mod static_libc;
 pub mod systemd;
+
+pub use hutong_memory::disk_memory;

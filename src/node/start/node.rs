@@ -25,7 +25,6 @@ use crate::config::{ByteSize, Config, CpuPlacement, Timings};
 use crate::data_dir::unused::Unused;
 use crate::data_dir::{DataDir, known_nodes, random, read_facts};
 use crate::disk::journal_files::{Durability, JournalFiles};
-use crate::disk::journal_page::JournalPage;
 use crate::disk::segment_files::FileHelper;
 use crate::disk::segment_source::DirSource;
 use crate::disk::sync_probe;
@@ -369,7 +368,7 @@ async fn run_shard(mut start: ShardStart) {
 
 /// Recovers a shard's groups. Damaged entries are fetched from other nodes, if there are any.
 /// Returns `None` if the node must stop before that is done.
-fn open_shard(start: &mut ShardStart) -> Result<Option<Shard<JournalPage>>, String> {
+fn open_shard(start: &mut ShardStart) -> Result<Option<Shard>, String> {
     let ShardStart { config, groups, data_dir, clock, sockets, running, security, .. } = start;
     loop {
         let mut source = DirSource::new(data_dir);

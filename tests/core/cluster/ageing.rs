@@ -1,12 +1,11 @@
 //! Tests that logs and journals don't grow with time alone, and upkeep that takes many steps.
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::log::{Log, checkpoint};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::requests::commit;
 use hutong_testkit::{Cluster, Outcome};
 
-fn log(cluster: &Cluster) -> &Log<MemoryPage> {
+fn log(cluster: &Cluster) -> &Log {
     &cluster.shard(0).unwrap().groups().get(RaftGroupId(0)).unwrap().log
 }
 

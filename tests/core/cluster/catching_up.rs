@@ -79,7 +79,7 @@ fn reads_for_a_follower_only_go_before_others_if_the_majority_needs_it() {
             cluster.run_ms(2000);
         }
         let waits =
-            |it: &Output<_>| matches!(it, Output::ReadJournal { user: DiskUser::Replicas, .. });
+            |it: &Output| matches!(it, Output::ReadJournal { user: DiskUser::Replicas, .. });
         cluster.hang(leader, waits);
         let before = cluster.read_bytes(leader);
         cluster.restart(away);

@@ -325,8 +325,7 @@ fn a_member_that_was_away_gets_the_records_of_kept_segments() {
 #[test]
 fn a_snapshot_waits_for_the_job_that_keeps_a_segment_of_the_old_journal() {
     let mut cluster = cluster(3);
-    let keeps =
-        |it: &Output<_>| matches!(it, Output::RunJob(job) if Job::lane(job) == Lane::Settle);
+    let keeps = |it: &Output| matches!(it, Output::RunJob(job) if Job::lane(job) == Lane::Settle);
     cluster.hang(2, keeps);
     let count = fill(&mut cluster, 3, |_, _| ());
     cluster.pause(2, true);

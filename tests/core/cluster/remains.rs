@@ -5,7 +5,6 @@ use crate::cluster::kept::{cluster_at, read};
 use crate::cluster::settled::{bring_back, offsets, put_into, restart_keeping};
 use hutong_core::dense::jobs::Task;
 use hutong_core::journal::format::{Entry, RunKind};
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 use hutong_protocol::model::release::FeatureLevel;
@@ -93,7 +92,7 @@ impl Load {
     }
 }
 
-fn erases(output: &Output<MemoryPage>) -> bool {
+fn erases(output: &Output) -> bool {
     matches!(output, Output::RunJob(job) if matches!(job.task, Task::Erase(_)))
 }
 
@@ -161,7 +160,7 @@ fn segments_without_padding_are_copied_and_never_erased() {
 
 #[test]
 fn remains_wait_for_the_journal_and_are_erased_once_across_restarts() {
-    let removes = |output: &Output<_>| matches!(output, Output::RemoveSegment { .. });
+    let removes = |output: &Output| matches!(output, Output::RemoveSegment { .. });
     for hangs in [erases, removes] {
         let mut load = Load::new(1, WEEK);
         load.cluster.hang(0, hangs);

@@ -46,7 +46,6 @@ use bytes::Bytes;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceResponse};
 use kafka_protocol::protocol::Request;
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Endpoints;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
@@ -90,9 +89,9 @@ struct Rig {
     clients: BTreeMap<u64, ConnectionId>,
     awaited: BTreeMap<ConnectionId, VecDeque<Awaited>>,
     /// Journal writes that aren't completed, by their numbers.
-    writes: BTreeMap<u64, Output<MemoryPage>>,
+    writes: BTreeMap<u64, Output>,
     /// Journal reads that are held back. `None` if reads complete at once.
-    held: Option<Vec<Output<MemoryPage>>>,
+    held: Option<Vec<Output>>,
     /// How many offset commits got each error code.
     commits: BTreeMap<&'static str, usize>,
     /// Each client's last response to a fetch that the test looks at itself.
@@ -367,7 +366,7 @@ impl Rig {
         self.tell(Input::Frames { connection, frames: frame(version, request).into() });
     }
 
-    fn tell(&mut self, input: Input<MemoryPage>) {
+    fn tell(&mut self, input: Input) {
         self.node.cluster.tell(0, input);
     }
 
@@ -412,7 +411,7 @@ impl Rig {
         self.lines.push(format!("{client}: {what}"));
     }
 
-    fn output(&mut self, output: Output<MemoryPage>) {
+    fn output(&mut self, output: Output) {
         match output {
             Output::Respond { connection, .. } => {
                 self.node.cluster.carry_out(0, output);

@@ -1,6 +1,5 @@
 //! Tests transactions whose records are settled and compacted.
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::log::settled::Waits;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::replication::RaftGroup;
@@ -74,7 +73,7 @@ fn wait(cluster: &mut Cluster, milliseconds: u64) {
     cluster.run_ms(50);
 }
 
-fn group(cluster: &Cluster, node: usize) -> &RaftGroup<MemoryPage> {
+fn group(cluster: &Cluster, node: usize) -> &RaftGroup {
     cluster.shard(node).unwrap().groups().get(RaftGroupId(0)).unwrap()
 }
 

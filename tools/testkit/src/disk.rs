@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use hutong_core::dense::{Report, Storage};
 use hutong_core::journal::format::SegmentHeader;
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::input::{DiskSpace, Input, IoFailure};
 use hutong_core::shard::output::Output;
@@ -263,7 +263,7 @@ impl Disk {
     /// Carries out what an output asks of the disk, and returns the input that reports the result.
     /// Journal writes and marks of the directory are left to the caller: for them, and for outputs
     /// without a result, this returns `None`.
-    pub fn perform(&mut self, output: Output<MemoryPage>) -> Option<Input<MemoryPage>> {
+    pub fn perform(&mut self, output: Output) -> Option<Input> {
         Some(match output {
             Output::ReadJournal { group, read, segment, at, bytes, .. }
                 if self.is_lost(segment, at, bytes) =>
@@ -279,7 +279,7 @@ impl Disk {
             }
             Output::ReadJournal { group, read, segment, at, bytes, .. } => {
                 self.read_bytes += bytes as u64;
-                let page = MemoryPage::build(bytes, |into| {
+                let page = Page::build(bytes, |into| {
                     self.read(group, segment, at, into).expect("it is there");
                 });
                 Input::JournalRead { group, read, result: Ok(page) }
@@ -322,7 +322,7 @@ impl Disk {
         })
     }
 
-    fn perform_dense(&mut self, output: Output<MemoryPage>) -> Option<Input<MemoryPage>> {
+    fn perform_dense(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::RunJob(mut job) => {
                 let (now, mut pieces) = (self.job_time.unwrap_or(Wallclock(0)), Vec::new());
@@ -338,7 +338,7 @@ impl Disk {
                 self.read_bytes += bytes as u64;
                 let mut page = vec![0; bytes];
                 let result = self.read_dense_while_running(group, file, at, &mut page);
-                let result = result.map(|()| page.into());
+                let result = result.map(|()| Page::copy_of(&page));
                 Some(Input::DenseRead { read, result })
             }
             Output::RemoveDense { file, .. } => {

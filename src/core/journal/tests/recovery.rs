@@ -2,7 +2,6 @@
 //! way.
 
 use super::super::format::{ENTRY_HEADER_BYTES, Entry, RUN_BYTES, SegmentHeader};
-use super::super::page::Page;
 use super::super::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use super::super::{Appended, Blocked, Journal, JournalTail};
 use super::rig::{Disk, GROUP, NODE, Rig, START};

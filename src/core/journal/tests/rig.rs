@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::journal::format::{Run, RunKind};
-use crate::journal::page::{MemoryPage, Page};
+use crate::journal::page::Page;
 use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use crate::journal::{Appended, EntryStamp, Journal, JournalOutput, JournalTail};
@@ -55,9 +55,9 @@ impl SegmentSource for Disk {
 
 /// A journal with its disk. Writes wait in `writes` until a test completes them.
 pub struct Rig {
-    pub journal: Journal<MemoryPage>,
+    pub journal: Journal,
     pub disk: Disk,
-    pub writes: Vec<(WriteId, SegmentId, u64, MemoryPage)>,
+    pub writes: Vec<(WriteId, SegmentId, u64, Page)>,
     pub index: u64,
     pub term: Term,
     pub entries: Vec<Appended>,
@@ -150,8 +150,8 @@ impl Rig {
     }
 
     /// What the disk has in one segment, from the start of a block on.
-    pub fn read(&mut self, from: Position, bytes: u64) -> MemoryPage {
+    pub fn read(&mut self, from: Position, bytes: u64) -> Page {
         let (segment, at) = self.journal.locate(from);
-        MemoryPage::build(bytes as usize, |into| self.disk.read(GROUP, segment, at, into).unwrap())
+        Page::build(bytes as usize, |into| self.disk.read(GROUP, segment, at, into).unwrap())
     }
 }

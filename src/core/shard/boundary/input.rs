@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::dense::Report;
+use crate::journal::page::Page;
 use crate::journal::source::GroupFiles;
 use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::boundary::message::ShardMessage;
@@ -16,9 +17,9 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::Verdict;
 use hutong_protocol::security::names::TlsPeer;
 
-/// One event. `P` is the page type of the runtime: see [`crate::journal::page::Page`].
+/// One event.
 #[derive(Debug)]
-pub enum Input<P> {
+pub enum Input {
     /// A client has connected from this address, to this listener. Or this node has connected to
     /// another one, as `Output::Dial` asked for.
     ConnectionOpened { connection: ConnectionId, host: String, listener: ListenerId },
@@ -48,9 +49,9 @@ pub enum Input<P> {
     /// `Output::WriteJournal` is done. The page is on disk, or the write has failed.
     JournalWritten { group: RaftGroupId, write: WriteId, result: Result<(), IoFailure> },
     /// `Output::ReadJournal` is done.
-    JournalRead { group: RaftGroupId, read: ReadId, result: Result<P, IoFailure> },
+    JournalRead { group: RaftGroupId, read: ReadId, result: Result<Page, IoFailure> },
     /// `Output::ReadDense` is done.
-    DenseRead { read: u64, result: Result<P, IoFailure> },
+    DenseRead { read: u64, result: Result<Page, IoFailure> },
     /// `Output::RunJob` is done.
     JobDone(Box<Report>),
     /// `Output::Bucket` is done, or there is news of the bucket.

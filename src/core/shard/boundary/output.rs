@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::dense::{Job, Lane};
+use crate::journal::page::Page;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::disk_user::DiskUser;
@@ -22,9 +23,9 @@ use hutong_protocol::security::check::LoginCheck;
 /// One action. The runtime may carry out the actions of a turn in any order, and at the same time.
 /// Only actions for the same connection or the same shard must stay in order.
 #[derive(Debug)]
-pub enum Output<P> {
+pub enum Output {
     /// Send these bytes to a client. They are already in the order of its requests.
-    Respond { connection: ConnectionId, parts: Vec<ResponseSlice<P>> },
+    Respond { connection: ConnectionId, parts: Vec<ResponseSlice> },
     /// Close the connection once everything before this has been sent.
     CloseConnection { connection: ConnectionId },
     /// Stop reading from this connection until `ResumeReading`.
@@ -48,7 +49,7 @@ pub enum Output<P> {
     /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
     /// addition, damaged entries are written again in their places (`WriteFor::Repair`), up to
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
-    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
+    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: Page },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
     /// bytes lie within the file. The read may wait seconds for its `user`'s share of the disk.
     ReadJournal {
@@ -74,7 +75,7 @@ pub enum Output<P> {
     HurryJob { group: RaftGroupId, lane: Lane },
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
-    WriteVote { group: RaftGroupId, at: u64, page: P },
+    WriteVote { group: RaftGroupId, at: u64, page: Page },
     /// Create the segment's file in its full size, with `header` at its start and zeros after that.
     /// It must be on disk and have its name. A group creates one segment at a time.
     CreateSegment { group: RaftGroupId, segment: SegmentId, header: Bytes },
@@ -120,11 +121,11 @@ pub enum Output<P> {
 
 /// A part of a response.
 #[derive(Clone, Debug)]
-pub enum ResponseSlice<P> {
+pub enum ResponseSlice {
     /// Bytes that were made for this response.
     Bytes(Bytes),
     /// The bytes from `start` to `end` of a journal page. They are sent without a copy.
-    Page { page: P, start: usize, end: usize },
+    Page { page: Page, start: usize, end: usize },
 }
 
 /// How important a log line is.
@@ -136,7 +137,7 @@ pub enum LogLevel {
     Debug,
 }
 
-impl<P> ResponseSlice<P> {
+impl ResponseSlice {
     /// How many bytes it has.
     pub fn len(&self) -> usize {
         match self {

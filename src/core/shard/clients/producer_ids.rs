@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 
-use crate::journal::page::Page;
 use crate::metadata::command::OWN_PRODUCER_IDS;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::Output;
@@ -78,12 +77,12 @@ impl ProducerIds {
     }
 
     /// Handles an InitProducerId request without a transactional id.
-    pub(crate) fn on_request<P: Page>(
+    pub(crate) fn on_request(
         &mut self,
         now: Time,
         ticket: Ticket,
         rights: Rights<'_>,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
         if let Err(code) = allowed {
@@ -96,13 +95,13 @@ impl ProducerIds {
     }
 
     /// Gives ids to the waiting producers, and requests more when they run out.
-    pub fn advance<P: Page>(
+    pub fn advance(
         &mut self,
         control: &mut CatalogControl,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        connections: &mut Connections<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        connections: &mut Connections,
+        outputs: &mut VecDeque<Output>,
     ) {
         let has_own = control.catalog.level() >= FeatureLevel::MOVES;
         if self.has_one() && self.next < OWN_PRODUCER_IDS.start && has_own {
@@ -133,10 +132,10 @@ impl ProducerIds {
     }
 
     /// Handles a new block of ids, or the error if there is none.
-    pub(crate) fn on_block<P: Page>(
+    pub(crate) fn on_block(
         &mut self,
         result: &Result<Applied, CatalogError>,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         self.asked = false;
         match result {
@@ -153,14 +152,14 @@ impl ProducerIds {
         }
     }
 
-    fn refuse_all<P: Page>(&mut self, code: ErrorCode, connections: &mut Connections<P>) {
+    fn refuse_all(&mut self, code: ErrorCode, connections: &mut Connections) {
         for (_, ticket) in self.waiting.drain(..) {
             connections.respond(ticket, &refusal(code));
         }
     }
 
     /// Tells the requests that have waited too long to try again.
-    pub fn expire<P: Page>(&mut self, now: Time, connections: &mut Connections<P>) {
+    pub fn expire(&mut self, now: Time, connections: &mut Connections) {
         while self.next_deadline().is_some_and(|until| until <= now)
             && let Some((_, ticket)) = self.waiting.pop_front()
         {

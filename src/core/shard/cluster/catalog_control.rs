@@ -12,7 +12,6 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
-use crate::journal::page::Page;
 use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
 use crate::partition::Partition;
 use crate::replicated::Caller;
@@ -166,13 +165,13 @@ impl CatalogControl {
     }
 
     /// Proposes a command, wherever the leader of group 0 is.
-    pub fn propose<P: Page>(
+    pub fn propose(
         &mut self,
         command: Command,
         waiter: CommandWaiter,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         let request = self.next_request;
         self.next_request += 1;
@@ -193,12 +192,12 @@ impl CatalogControl {
 
     /// Goes on with the commands in doubt. Raft's clock paces the attempts. `is_open` says whether
     /// an admin request still waits.
-    pub(crate) fn repeat_lost<P: Page>(
+    pub(crate) fn repeat_lost(
         &mut self,
         is_open: impl Fn(usize) -> bool,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         for request in self.repeats.in_doubt() {
             let verdict = match self.waiting.get(&request) {
@@ -224,13 +223,13 @@ impl CatalogControl {
         }
     }
 
-    fn submit<P: Page>(
+    fn submit(
         &mut self,
         request: u64,
         command: Command,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         match groups.get_mut(CATALOG_GROUP) {
             Some(group) => {
@@ -247,12 +246,12 @@ impl CatalogControl {
 
     /// On shard 0: appends a command if this node leads group 0. Otherwise, queues it for the
     /// leader.
-    fn queue<P: Page>(
+    fn queue(
         &mut self,
         command: Command,
         request_id: CommandId,
-        group: &mut RaftGroup<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        group: &mut RaftGroup,
+        outputs: &mut VecDeque<Output>,
     ) {
         if group.log.replica.is_leader() {
             group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
@@ -266,12 +265,7 @@ impl CatalogControl {
     }
 
     /// On shard 0: another node has sent a command. It is appended if this node leads group 0.
-    pub(crate) fn on_proposal<P: Page>(
-        &mut self,
-        command: &[u8],
-        reply: ReplyTo,
-        groups: &mut RaftGroups<P>,
-    ) {
+    pub(crate) fn on_proposal(&mut self, command: &[u8], reply: ReplyTo, groups: &mut RaftGroups) {
         let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.log.is_serving());
         match (group, Command::decode(command)) {
             // A level that this release doesn't know would stop the nodes for good.
@@ -302,7 +296,7 @@ impl CatalogControl {
     }
 
     /// This node now leads group 0, so it appends the commands that wait to be sent.
-    pub(crate) fn append_proposals<P: Page>(&mut self, group: &mut RaftGroup<P>) {
+    pub(crate) fn append_proposals(&mut self, group: &mut RaftGroup) {
         for Proposal { command, request_id, .. } in self.proposals.drain(..) {
             group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
         }
@@ -310,12 +304,12 @@ impl CatalogControl {
 
     /// Another node has answered a proposal: with the catalog version that it led to, or `None` if
     /// it wasn't accepted.
-    pub(crate) fn on_proposed<P: Page>(
+    pub(crate) fn on_proposed(
         &mut self,
         proposal: u64,
         version: Option<u64>,
         cluster: &Cluster,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         let Some(request_id) = self.proposed.remove(&proposal) else { return };
         let Some(version) = version else {
@@ -335,11 +329,11 @@ impl CatalogControl {
     }
 
     /// A command was never appended, or was removed from the log before it was committed.
-    pub fn lost<P: Page>(
+    pub fn lost(
         &mut self,
         request_id: Option<CommandId>,
         cluster: &Cluster,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         if let Some(request_id) = request_id {
             self.tell(request_id, Err(CatalogError::NoLeader), cluster.shard(), outputs);
@@ -353,13 +347,13 @@ impl CatalogControl {
     }
 
     /// On shard 0: a command in group 0's journal is committed.
-    pub fn committed<P: Page>(
+    pub fn committed(
         &mut self,
         command: Command,
         request_id: Option<CommandId>,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         let result = self.apply(&command, groups);
         let version = self.catalog.version;
@@ -380,11 +374,11 @@ impl CatalogControl {
     }
 
     /// On shard 0, once its groups serve clients: sends the catalog to the other shards.
-    pub fn publish<P: Page>(
+    pub fn publish(
         &mut self,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         self.has_catalog = true;
         self.deleted.extend(adopt(&self.catalog, groups));
@@ -395,12 +389,12 @@ impl CatalogControl {
 
     /// On shard 0: group 0 continues from a snapshot, and so does the catalog. The results of the
     /// commands that it skips are unknown.
-    pub fn replace<P: Page>(
+    pub fn replace(
         &mut self,
         catalog: Catalog,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         self.catalog = catalog;
         self.repeats.on_skipped();
@@ -419,14 +413,14 @@ impl CatalogControl {
     }
 
     /// A group continues from a snapshot. Adapts its partitions to the catalog.
-    pub(crate) fn adopt_partitions<P: Page>(&self, groups: &mut RaftGroups<P>) {
+    pub(crate) fn adopt_partitions(&self, groups: &mut RaftGroups) {
         if self.has_catalog {
             adopt(&self.catalog, groups);
         }
     }
 
     /// A group was created here. Adds its partitions according to the catalog.
-    pub(crate) fn fill_group<P: Page>(&self, group: RaftGroupId, groups: &mut RaftGroups<P>) {
+    pub(crate) fn fill_group(&self, group: RaftGroupId, groups: &mut RaftGroups) {
         let placed = self.catalog.topics().flat_map(|topic| &topic.partitions);
         for placement in placed.filter(|placement| placement.group == group) {
             add_partition(&self.catalog, placement.key, groups);
@@ -434,13 +428,13 @@ impl CatalogControl {
     }
 
     /// Handles a message from another shard if it is about the catalog.
-    pub(crate) fn on_message<P: Page>(
+    pub(crate) fn on_message(
         &mut self,
         from: ShardId,
         message: ShardMessage,
         cluster: &Cluster,
-        groups: &mut RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &mut RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         match message {
             ShardMessage::Catalog { snapshot } => {
@@ -477,7 +471,7 @@ impl CatalogControl {
     }
 
     /// Reports the results of commands that all shards have applied, in order.
-    fn report_applied<P>(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output<P>>) {
+    fn report_applied(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output>) {
         while self.spreading.front().is_some_and(|spreading| spreading.missing == 0) {
             let Some(spreading) = self.spreading.pop_front() else { return };
             match spreading.request_id {
@@ -493,12 +487,12 @@ impl CatalogControl {
     }
 
     /// Sends the result of a command to whoever asked for it.
-    fn tell<P>(
+    fn tell(
         &mut self,
         request_id: CommandId,
         result: Result<Applied, CatalogError>,
         own: ShardId,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         match request_id {
             CommandId::Shard { from, request } if from == own => self.finish(request, result),
@@ -539,10 +533,10 @@ impl CatalogControl {
         std::mem::take(&mut self.deleted)
     }
 
-    fn apply<P: Page>(
+    fn apply(
         &mut self,
         command: &Command,
-        groups: &mut RaftGroups<P>,
+        groups: &mut RaftGroups,
     ) -> Result<Applied, CatalogError> {
         let result = self.catalog.apply(command);
         if let Ok(applied) = &result {
@@ -553,7 +547,7 @@ impl CatalogControl {
     }
 
     /// Creates or removes partitions as a command did in the catalog.
-    fn follow<P: Page>(&mut self, applied: &Applied, groups: &mut RaftGroups<P>) {
+    fn follow(&mut self, applied: &Applied, groups: &mut RaftGroups) {
         match applied {
             Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
                 let share = keys.len() / self.catalog.groups() as usize;
@@ -580,7 +574,7 @@ fn may_find_leader(cluster: &Cluster) -> bool {
     cluster.has_others() && cluster.holders(CATALOG_GROUP).contains(&cluster.node())
 }
 
-fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups<P>) {
+fn add_partition(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups) {
     let Some(placement) = catalog.placement(key) else { return };
     if let Some(group) = groups.get_mut(placement.group) {
         group.log.partitions.insert(Partition::new(key));
@@ -593,7 +587,7 @@ fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut Raf
 /// Missing partitions are created empty, and deleted ones are removed. A partition that the catalog
 /// doesn't know yet stays, because its group's journal may be ahead of the catalog's. Returns the
 /// removed partitions.
-fn adopt<P: Page>(catalog: &Catalog, groups: &mut RaftGroups<P>) -> Vec<PartitionKey> {
+fn adopt(catalog: &Catalog, groups: &mut RaftGroups) -> Vec<PartitionKey> {
     let mut gone = Vec::new();
     for group in groups.iter_mut() {
         let keys = group.log.partitions.iter().map(|partition| partition.key);
@@ -614,7 +608,6 @@ fn adopt<P: Page>(catalog: &Catalog, groups: &mut RaftGroups<P>) -> Vec<Partitio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::page::MemoryPage;
     use crate::metadata::ConfigChange;
     use crate::shard::boundary::config::tests::config;
 
@@ -623,7 +616,7 @@ mod tests {
         let config = config();
         let mut control =
             CatalogControl::new(Catalog::new(1, &config.formed, FeatureLevel::NEWEST));
-        let mut groups = RaftGroups::<MemoryPage>::new(config.shard, config.shards, Vec::new());
+        let mut groups = RaftGroups::new(config.shard, config.shards, Vec::new());
         let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
         let command = Command::AlterBrokerConfig { changes, replace_all: false };
         let (cluster, outputs) = (Cluster::new(&config), &mut VecDeque::new());

@@ -40,7 +40,7 @@ impl Changes {
     }
 
     /// Sends the finished changes to the audit log.
-    pub(crate) fn give_out<P>(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
         outputs.extend(self.done.drain(..).map(|event| Output::Audit(Box::new(event))));
     }
 

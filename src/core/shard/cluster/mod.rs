@@ -488,7 +488,7 @@ impl Cluster {
     }
 
     /// Sends a message to each of them.
-    pub(crate) fn tell_shards<P>(&self, message: &ShardMessage, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn tell_shards(&self, message: &ShardMessage, outputs: &mut VecDeque<Output>) {
         let tell = |to| Output::SendShard { to, message: message.clone() };
         outputs.extend(self.other_shards().map(tell));
     }

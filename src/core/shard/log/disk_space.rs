@@ -23,7 +23,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::Blocked;
-use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::partition::Partition;
 use crate::shard::boundary::input::IoFailure;
@@ -83,7 +82,7 @@ impl DiskSpace {
     }
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// Removes a partition whose topic was deleted, if the group has it, and frees its space.
     pub(crate) fn delete_partition(&mut self, key: PartitionKey) {
         if self.partitions.slot(key).is_some() {

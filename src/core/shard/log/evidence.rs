@@ -78,7 +78,7 @@ impl Gate {
 
     /// Notes the ends of the partitions. Returns whether the shard must ask for a confirmation
     /// now, which it needn't while it waits for one.
-    pub fn note<'a, P: 'a>(&mut self, logs: impl Iterator<Item = &'a Log<P>>, now: Time) -> bool {
+    pub fn note<'a>(&mut self, logs: impl Iterator<Item = &'a Log>, now: Time) -> bool {
         if self.is_alone || self.asked.is_some() {
             return false;
         }
@@ -134,15 +134,15 @@ impl Evidence<'_> {
     }
 
     /// The offset from which on a partition's records are newer than this evidence, and must stay.
-    pub fn end<P>(&self, log: &Log<P>, partition: &Partition) -> Offset {
+    pub fn end(&self, log: &Log, partition: &Partition) -> Offset {
         self.noted(log, partition).map_or(Offset(0), |end| end.high_watermark)
     }
 
     /// What a partition must keep under limits of its age and its size. Bytes that are newer than
     /// this evidence push no older ones out.
-    pub(crate) fn retention<P>(
+    pub(crate) fn retention(
         &self,
-        log: &Log<P>,
+        log: &Log,
         partition: &Partition,
         ms: Option<i64>,
         bytes: Option<u64>,
@@ -159,7 +159,7 @@ impl Evidence<'_> {
         Some(self.agreed?.0.saturating_sub(ms?))
     }
 
-    fn noted<P>(&self, log: &Log<P>, partition: &Partition) -> Option<End> {
+    fn noted(&self, log: &Log, partition: &Partition) -> Option<End> {
         let Some(ends) = self.ends else { return Some(End::of(partition)) };
         let PartitionSlot(slot) = log.partitions.slot(partition.key)?;
         ends.get(&log.id)?.get(slot as usize)?.filter(|end| end.key == partition.key)

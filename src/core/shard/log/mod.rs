@@ -81,10 +81,10 @@ pub mod write_throttle;
 pub use write_throttle as brake;
 
 /// The log of a group.
-pub struct Log<P> {
+pub struct Log {
     pub id: RaftGroupId,
     pub memory: MemorySizes,
-    pub journal: Journal<P>,
+    pub journal: Journal,
     pub replica: Replica,
     pub partitions: Partitions,
     pub settled: Settled,
@@ -135,10 +135,10 @@ struct Votes {
 }
 
 /// What a log begins with.
-pub struct LogParts<P> {
+pub struct LogParts {
     pub memory: MemorySizes,
     pub id: RaftGroupId,
-    pub journal: Journal<P>,
+    pub journal: Journal,
     pub replica: Replica,
     pub partitions: Partitions,
     pub stores: Stores,
@@ -148,9 +148,9 @@ pub struct LogParts<P> {
     pub entries: VecDeque<AppendedEntry>,
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// A log that continues from what is on disk.
-    pub fn new(parts: LogParts<P>) -> Log<P> {
+    pub fn new(parts: LogParts) -> Log {
         let (append, mut space) = (parts.journal.append_position(), DiskSpace::default());
         space.go_on_from(parts.applied.index);
         Log {
@@ -251,13 +251,13 @@ impl<P: Page> Log<P> {
     }
 
     /// The next write of the vote file, if there is one and no other is under way: where, and what.
-    pub(crate) fn poll_vote(&mut self) -> Option<(u64, P)> {
+    pub(crate) fn poll_vote(&mut self) -> Option<(u64, Page)> {
         let (vote, count) = self.votes.waiting.take_if(|_| self.votes.out.is_none())?;
         self.votes.out = Some(count);
         self.votes.cut = self.votes.cut.map(|_| true);
         self.vote_file.flushed = self.journal.flush_position();
         let (at, slot) = self.vote_file.next(vote);
-        Some((at, P::build(slot.len(), |into| into.copy_from_slice(&slot))))
+        Some((at, Page::build(slot.len(), |into| into.copy_from_slice(&slot))))
     }
 
     /// Appends an entry of Raft's own. Returns false if there is no room.
@@ -531,7 +531,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Gives out the writes and segment changes that the journal asks for.
-    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
         let group = self.id;
         while let Some(output) = self.journal.poll_output() {
             let output = match output {

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use crate::dense::block::bytes_of;
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::packs::{End, PackList, Record, Store};
 use crate::partition::Partition;
@@ -160,7 +159,7 @@ impl Packed {
     }
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// The size of a partition, if some of its records are in the bucket.
     pub(crate) fn tiered_size(&self, partition: &Partition) -> Option<TieredSize> {
         let (key, packed, manifest) = (partition.key, &self.settled.packed, &self.settled.manifest);

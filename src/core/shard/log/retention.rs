@@ -11,7 +11,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
@@ -93,9 +92,9 @@ impl Upkeep {
     }
 
     /// Moves the log starts of a group's partitions, according to their topics' settings.
-    pub(crate) fn apply_retention<P: Page>(
+    pub(crate) fn apply_retention(
         &mut self,
-        log: &mut Log<P>,
+        log: &mut Log,
         slots: Range<usize>,
         catalog: &Catalog,
         evidence: Evidence<'_>,
@@ -111,9 +110,9 @@ impl Upkeep {
     }
 
     /// Forgets a group's silent producers. Each member does that for itself, as in Kafka.
-    pub(crate) fn expire_producers<P: Page>(
+    pub(crate) fn expire_producers(
         &mut self,
-        log: &mut Log<P>,
+        log: &mut Log,
         slots: Range<usize>,
         catalog: &Catalog,
         evidence: Evidence<'_>,
@@ -140,7 +139,7 @@ impl Upkeep {
     }
 
     /// Checks whether this node's clock can be right. Returns a log line if that has changed.
-    pub(crate) fn look_at_clock<P>(&mut self, clocks: &Clocks) -> Option<Output<P>> {
+    pub(crate) fn look_at_clock(&mut self, clocks: &Clocks) -> Option<Output> {
         let ahead = clocks.astray();
         if ahead.is_some() == self.astray {
             return None;
@@ -161,7 +160,7 @@ impl Upkeep {
     }
 
     /// Returns a log line when the shard has `waited` too long for evidence, and when that ends.
-    pub(crate) fn look_at_evidence<P>(&mut self, waited: Duration) -> Option<Output<P>> {
+    pub(crate) fn look_at_evidence(&mut self, waited: Duration) -> Option<Output> {
         let is_overdue = waited >= EVIDENCE_OVERDUE;
         let (level, line) = match (std::mem::replace(&mut self.is_overdue, is_overdue), is_overdue)
         {
@@ -177,7 +176,7 @@ impl Upkeep {
     }
 
     /// Returns a warning now and then while retention is held, since the disks fill up meanwhile.
-    pub(crate) fn remind_of_hold<P>(&mut self, catalog: &Catalog, now: Time) -> Option<Output<P>> {
+    pub(crate) fn remind_of_hold(&mut self, catalog: &Catalog, now: Time) -> Option<Output> {
         if !catalog.broker_config().holds_retention || now < self.next_reminder {
             return None;
         }
@@ -186,7 +185,7 @@ impl Upkeep {
     }
 
     /// On a node without a bucket: returns a warning when the first topic becomes a tiered one.
-    pub(crate) fn warn_of_tiering<P>(&mut self, catalog: &Catalog) -> Option<Output<P>> {
+    pub(crate) fn warn_of_tiering(&mut self, catalog: &Catalog) -> Option<Output> {
         let tiered = catalog.topics().find(|topic| topic.config.tiering.packs());
         let was_told = std::mem::replace(&mut self.lacks_bucket, tiered.is_some());
         let line = format!(
@@ -199,7 +198,7 @@ impl Upkeep {
 
     /// Returns a log line about deleted records. The first ones are logged at once. Later ones are
     /// added up until the next line.
-    pub fn report<P>(&mut self, now: Time) -> Option<Output<P>> {
+    pub fn report(&mut self, now: Time) -> Option<Output> {
         if now < self.next_report {
             return None;
         }
@@ -216,8 +215,8 @@ impl Upkeep {
 }
 
 /// The log starts that must move.
-fn moves<P: Page>(
-    log: &Log<P>,
+fn moves(
+    log: &Log,
     slots: Range<usize>,
     catalog: &Catalog,
     evidence: Evidence<'_>,
@@ -284,13 +283,13 @@ pub(crate) fn retained_from(
 }
 
 /// The oldest position that this node's partitions and jobs need.
-fn needed<P: Page>(log: &Log<P>) -> Position {
+fn needed(log: &Log) -> Position {
     let oldest = log.partitions.iter().filter_map(Partition::oldest_position);
     oldest.chain(log.settled.pin()).min().unwrap_or(Position(u64::MAX))
 }
 
 /// Where the journal could begin once a checkpoint up to `until` is on disk.
-pub(crate) fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
+pub(crate) fn start_after(log: &Log, until: Position) -> Position {
     let segment = log.journal.locate(needed(log).min(until)).0;
     let start = log.journal.entry_start(Position(segment.0 * log.journal.segment_bytes()));
     start.max(log.journal.start())
@@ -298,7 +297,7 @@ pub(crate) fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
 
 /// Frees the segments that no partition needs. Other members need everything from `pinned` on.
 /// Returns how many segments were freed.
-pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
+pub fn trim(log: &mut Log, pinned: Option<Position>) -> usize {
     let needed = log.partitions.reviewed_oldest.unwrap_or_else(|| needed(log));
     let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
     let freed = log.journal.trim(needed.min(log.checkpoint.position));

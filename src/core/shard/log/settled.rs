@@ -8,7 +8,6 @@ use crate::dense::manifest::Flaw;
 use crate::dense::outline::Outlines;
 use crate::dense::{Block, Class, Cleaned, Manifest};
 use crate::journal::format::Entry;
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::packs;
 use crate::partition::Partition;
@@ -333,10 +332,10 @@ impl Settled {
     }
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// Learns which partitions are compacted, and tells the runtime whether it may keep spares.
     #[inline(always)]
-    pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output>) {
         if let Some(is_on) = self.settled.erasures.follow(catalog, self.id) {
             outputs.push_back(Output::SetErasing { group: self.id, is_on });
         }
@@ -345,7 +344,7 @@ impl<P: Page> Log<P> {
     /// A segment is about to be removed. While the shard starts, it must not become a spare if it
     /// may have old values: the catalog may not know of their deadline.
     #[cold]
-    pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output>) {
         let (erasures, files) = (&mut self.settled.erasures, self.settled.manifest.files());
         if erasures.trust == Trust::Starting
             && files.values().any(|it| it.class == Class::Compacted)

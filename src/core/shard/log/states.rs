@@ -6,7 +6,6 @@
 
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
-use crate::journal::page::Page;
 use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
@@ -247,11 +246,11 @@ impl<L> Seat<L> {
     }
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// Creates or drops a leader, so that there is one just while this node leads. Returns whether
     /// an earlier one has gone. The requests that wait for that one get no answer from it.
     #[inline]
-    pub(crate) fn lead<L: Lead>(&mut self, recover: impl FnOnce(&Log<P>, Term) -> L) -> bool {
+    pub(crate) fn lead<L: Lead>(&mut self, recover: impl FnOnce(&Log, Term) -> L) -> bool {
         let led = (self.is_serving() && self.replica.is_leader()).then(|| self.replica.term());
         let led = led.filter(|term| *term == self.applied.term);
         let seat = L::seat(&mut self.leaders);

@@ -1,6 +1,5 @@
 //! The transactions of a log, and what its entries do to them when they are applied.
 
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
@@ -37,7 +36,7 @@ pub struct Edge {
     pub end: Option<(bool, i32)>,
 }
 
-impl<P: Page> Log<P> {
+impl Log {
     /// Calls [`Log::lead`] for transactions. `older` tells the newest connection that was open
     /// while another node may have led.
     pub(crate) fn lead_transactions(
@@ -82,7 +81,7 @@ impl<P: Page> Log<P> {
 
     /// Returns a warning now and then if half as many are kept. With a bucket, a topic may keep
     /// years of them. It goes by the last count, so it ends when no transactions begin.
-    pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output<P>> {
+    pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output> {
         let (kept, counts_at) = self.transaction_counts.aborted;
         if kept < most / 2 || counts_at < self.transaction_counts.next_warning {
             return None;

@@ -28,7 +28,7 @@ pub(crate) struct Missed {
     next_look: Time,
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Dials the nodes that should have dialed this one, each time that `PATIENCE` has passed.
     pub(super) fn greet_missed(&mut self, now: Time) {
         if now < self.missed.next_look {

@@ -53,7 +53,7 @@ pub fn own_hello(config: &ShardConfig) -> Hello {
     }
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Makes sure that this node dials all shards of `node` that run groups of this shard, or would
     /// run them. The members of a group change, and a former member must be told that it is one no
     /// longer.

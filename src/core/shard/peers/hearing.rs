@@ -109,7 +109,7 @@ pub enum PeerEvent {
     Note(String),
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Handles the frames that a connection has received. An error says why to close the
     /// connection.
     pub(super) fn take_frames(

@@ -15,7 +15,7 @@ use hutong_protocol::model::time::Time;
 /// A node that has sent nothing for this long gets a request, so that it answers.
 const QUIET: Duration = Duration::from_millis(150);
 
-impl<P> Peers<P> {
+impl Peers {
     /// Tells the epoch of this node's layout to all nodes that haven't heard it yet, and asks one
     /// of the nodes with the newest layout for it. Only accepted nodes of the cluster are
     /// connected, so they can be believed.
@@ -54,7 +54,7 @@ impl<P> Peers<P> {
         }
     }
 
-    fn link_to(&mut self, place: Place) -> &mut Link<P> {
+    fn link_to(&mut self, place: Place) -> &mut Link {
         let link = self.up.get(&place).and_then(|connection| self.links.get_mut(connection));
         link.expect("something was just sent there")
     }

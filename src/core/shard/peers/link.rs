@@ -98,7 +98,7 @@ pub struct Peer {
 
 /// A connection.
 #[derive(Debug)]
-pub struct Link<P> {
+pub struct Link {
     /// The shard that was dialed. `None` if the other side dialed.
     pub dialed: Option<Place>,
     /// The shard at the other end, once the handshake is done.
@@ -128,16 +128,16 @@ pub struct Link<P> {
     /// Since when no further request has fitted because an answer is missing.
     full_since: Option<Time>,
     /// What is sent at the end of the turn. `tail` collects small frames, which follow the `parts`.
-    parts: Vec<ResponseSlice<P>>,
+    parts: Vec<ResponseSlice>,
     tail: Vec<u8>,
     answers: usize,
     unsent_bytes: usize,
     unsent_bytes_max: usize,
 }
 
-impl<P> Link<P> {
+impl Link {
     /// A new connection.
-    pub fn new(dialed: Option<Place>, unsent_bytes_max: usize, now: Time) -> Link<P> {
+    pub fn new(dialed: Option<Place>, unsent_bytes_max: usize, now: Time) -> Link {
         Link {
             dialed,
             peer: None,
@@ -168,7 +168,7 @@ impl<P> Link<P> {
         &mut self,
         asked: Asked,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) -> bool {
         if self.is_choked() {
             return false;
@@ -231,7 +231,7 @@ impl<P> Link<P> {
         kind: Kind,
         serial: Serial,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) {
         let at = self.tail.len();
         self.tail.reserve(SMALL_FRAME_BYTES);
@@ -254,7 +254,7 @@ impl<P> Link<P> {
     }
 
     /// Takes everything that is to be sent now.
-    pub(crate) fn take_parts(&mut self) -> Vec<ResponseSlice<P>> {
+    pub(crate) fn take_parts(&mut self) -> Vec<ResponseSlice> {
         self.flush_tail();
         self.answers = 0;
         std::mem::take(&mut self.parts)

@@ -86,7 +86,7 @@ const ALIVE: Duration = Duration::from_millis(600);
 const FAREWELL: Duration = Duration::from_secs(10);
 
 /// The connections of this shard to shards of other nodes.
-pub struct Peers<P> {
+pub struct Peers {
     pub(crate) hello: Hello,
     /// Whether this node's data directory couldn't be marked for a level.
     mark_fails: bool,
@@ -108,7 +108,7 @@ pub struct Peers<P> {
     groups: Vec<RaftGroupId>,
     /// The epoch of the layout that this node follows. 0 if it has none yet.
     epoch: u64,
-    links: BTreeMap<ConnectionId, Link<P>>,
+    links: BTreeMap<ConnectionId, Link>,
     /// How many bytes may wait for the socket of each link.
     unsent_bytes_max: usize,
     /// The connection to each shard that has passed the handshake.
@@ -128,7 +128,7 @@ pub struct Peers<P> {
     /// Connections with something to send.
     dirty: BTreeSet<ConnectionId>,
     /// Connections that must be closed, with the data to send first.
-    closing: Vec<(ConnectionId, Vec<ResponseSlice<P>>)>,
+    closing: Vec<(ConnectionId, Vec<ResponseSlice>)>,
     pub metrics: PeerMetrics,
 }
 
@@ -149,9 +149,9 @@ fn known_directories(config: &ShardConfig) -> BTreeMap<NodeId, u128> {
     known.map(|address| (address.node, address.directory)).collect()
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Starts without connections. `groups` are the known groups of this shard.
-    pub fn new(config: &ShardConfig, groups: Vec<RaftGroupId>, now: Time) -> Peers<P> {
+    pub fn new(config: &ShardConfig, groups: Vec<RaftGroupId>, now: Time) -> Peers {
         let others = config.nodes.iter().filter(|address| address.node != config.node);
         let mut peers = Peers {
             hello: handshake::own_hello(config),
@@ -440,7 +440,7 @@ impl<P> Peers<P> {
 
     /// Handles all frames that have arrived, dials where that is due, and closes connections that
     /// are silent for too long.
-    pub fn advance(&mut self, now: Time, outputs: &mut VecDeque<Output<P>>) {
+    pub fn advance(&mut self, now: Time, outputs: &mut VecDeque<Output>) {
         for connection in std::mem::take(&mut self.heard) {
             let Some(link) = self.links.get_mut(&connection) else { continue };
             for frames in std::mem::take(&mut link.received) {
@@ -498,7 +498,7 @@ impl<P> Peers<P> {
     }
 
     /// Adds the outputs that send all pending data, one write per connection.
-    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
         for connection in std::mem::take(&mut self.dirty) {
             let Some(link) = self.links.get_mut(&connection) else { continue };
             let parts = link.take_parts();

@@ -141,7 +141,7 @@ fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
     })
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Why this node refuses another one, if it does.
     pub(super) fn refusal(&self, hello: &Hello, now: Time) -> Option<Refusal> {
         let (node, own) = (hello.node, self.hello.node);

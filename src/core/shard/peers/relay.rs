@@ -43,7 +43,7 @@ impl Detours {
     }
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Chooses the detours anew. Returns the nodes whose ways have changed, so that requests to
     /// them may be lost.
     pub(crate) fn plan_detours(&mut self, overview: &Overview, now: Time) -> BTreeSet<NodeId> {
@@ -80,7 +80,7 @@ impl<P> Peers<P> {
         group: RaftGroupId,
         asked: Asked,
         request: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) -> bool {
         let way = &self.detours.ways[&to];
         let route = Route { group, origin: self.hello.node, onward: way[1..].to_vec() };

@@ -16,7 +16,7 @@ use hutong_protocol::model::position::Term;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
-impl<P> Peers<P> {
+impl Peers {
     /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
     /// immediate answer. It is needed if somebody here waits until the receiver has the entries in
     /// memory. Returns whether the message was sent.
@@ -26,7 +26,7 @@ impl<P> Peers<P> {
         group: RaftGroupId,
         at_once: bool,
         message: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) -> bool {
         // The message is written behind the rest of the request, without a copy.
         let request = Request::Raft { group, at_once, message: &[] };
@@ -163,7 +163,7 @@ impl<P> Peers<P> {
         to: NodeId,
         group: RaftGroupId,
         head: PartHead,
-        part: ResponseSlice<P>,
+        part: ResponseSlice,
     ) -> bool {
         let request = Request::Part { group, head, bytes: &[] };
         self.ask_member_with(to, group, Asked::Where { group }, &request, |_| {}, vec![part])
@@ -215,7 +215,7 @@ impl<P> Peers<P> {
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) -> bool {
         if !self.detours.leads_to(to) {
             return self.ask_with(self.place_of(to, group), asked, request, rest, pages);
@@ -241,7 +241,7 @@ impl<P> Peers<P> {
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice<P>>,
+        pages: Vec<ResponseSlice>,
     ) -> bool {
         let Some(connection) = self.up.get(&place) else { return false };
         let link = self.links.get_mut(connection).expect("what is up is there");

@@ -58,7 +58,7 @@ impl Trust {
     }
 }
 
-impl<P> Peers<P> {
+impl Peers {
     /// Refuses a request and closes its connection if the sender lacks the right. Returns whether
     /// it has done that.
     pub(super) fn denies(&mut self, request: &Request<'_>, reply: ReplyTo, now: Time) -> bool {

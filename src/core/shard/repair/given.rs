@@ -33,11 +33,7 @@ impl Came {
 impl Repairs {
     /// The places of a group where a committed entry is damaged that no other running node has. At
     /// most [`DAMAGED_PLACES_TOLD_MAX`] of them.
-    pub fn damaged_everywhere<P: Page>(
-        &self,
-        groups: &RaftGroups<P>,
-        group: RaftGroupId,
-    ) -> Vec<JournalPlace> {
+    pub fn damaged_everywhere(&self, groups: &RaftGroups, group: RaftGroupId) -> Vec<JournalPlace> {
         let Some(own) = groups.get(group) else { return Vec::new() };
         let places = self.places.range((group, Position(0))..=(group, Position(u64::MAX)));
         let told = places.filter_map(|(&(group, at), damage)| {
@@ -50,7 +46,7 @@ impl Repairs {
     }
 }
 
-impl<P: Page> Repair<'_, P> {
+impl Repair<'_> {
     /// Answers a node that asks where entries of a group are damaged.
     pub(crate) fn tell_damaged(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let places = self.repairs.damaged_everywhere(self.groups, group);
@@ -99,14 +95,14 @@ impl<P: Page> Repair<'_, P> {
         self.on_looked_behind(index, at, look, looked);
     }
 
-    pub(super) fn on_behind_read(&mut self, mut look: Look, at: Position, page: Option<P>) {
+    pub(super) fn on_behind_read(&mut self, mut look: Look, at: Position, page: Option<Page>) {
         let Some(index) = self.groups.index(look.place.group) else { return };
         let own = self.groups.at_mut(index);
         let looked = look.on_judged_read(own, limit(own), page);
         self.on_looked_behind(index, at, look, looked);
     }
 
-    fn on_looked_behind(&mut self, index: GroupIndex, at: Position, look: Look, looked: Looked<P>) {
+    fn on_looked_behind(&mut self, index: GroupIndex, at: Position, look: Look, looked: Looked) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };

@@ -26,12 +26,12 @@ pub(crate) struct Look {
 
 /// The result of a step of a [`Look`].
 #[derive(Debug)]
-pub(crate) enum Looked<P> {
+pub(crate) enum Looked {
     /// It needs this read, which lies within one segment.
     Read { position: Position, bytes: usize },
     /// The intact entries that follow, from the front of the page to `end`. Each continues the
     /// chain of checksums.
-    Entries { page: P, heads: Vec<EntryHead>, end: Position },
+    Entries { page: Page, heads: Vec<EntryHead>, end: Position },
     /// An entry should follow, but there is no intact one.
     Bad {
         /// Where the damaged entry ends, according to its own header.
@@ -48,12 +48,12 @@ impl Look {
     }
 
     /// Begins to read. `limit` is the end of what may be read.
-    pub fn begin<P: Page>(&mut self, journal: &Journal<P>, limit: Position) -> Looked<P> {
+    pub fn begin(&mut self, journal: &Journal, limit: Position) -> Looked {
         self.reading = journal.entry_start(self.place.at);
         self.read(journal, limit)
     }
 
-    fn read<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Looked<P> {
+    fn read(&self, journal: &Journal, limit: Position) -> Looked {
         if self.reading >= limit {
             return Looked::End;
         }
@@ -63,17 +63,17 @@ impl Look {
     }
 
     /// The end of what may be read in the segment of the current read.
-    fn until<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Position {
+    fn until(&self, journal: &Journal, limit: Position) -> Position {
         journal.segment_end(self.reading).min(limit)
     }
 
     /// Like `on_read`, and takes a stale entry for a damaged one.
-    pub(crate) fn on_judged_read<P: Page>(
+    pub(crate) fn on_judged_read(
         &mut self,
-        own: &RaftGroup<P>,
+        own: &RaftGroup,
         limit: Position,
-        page: Option<P>,
-    ) -> Looked<P> {
+        page: Option<Page>,
+    ) -> Looked {
         let (journal, start) = (&own.log.journal, self.reading);
         let looked = self.on_read(journal, limit, page);
         let Looked::Entries { page, mut heads, .. } = looked else { return looked };
@@ -87,12 +87,12 @@ impl Look {
     }
 
     /// Continues with the page that was read, or with `None` if the disk failed to read it.
-    pub(crate) fn on_read<P: Page>(
+    pub(crate) fn on_read(
         &mut self,
-        journal: &Journal<P>,
+        journal: &Journal,
         limit: Position,
-        page: Option<P>,
-    ) -> Looked<P> {
+        page: Option<Page>,
+    ) -> Looked {
         let Some(page) = page else {
             if self.careful {
                 return self.not_here(journal, limit, None);
@@ -123,12 +123,7 @@ impl Look {
 
     /// The entry isn't where the last read looked. It may still be at the start of the next
     /// segment.
-    fn not_here<P: Page>(
-        &mut self,
-        journal: &Journal<P>,
-        limit: Position,
-        there: Option<EntryHead>,
-    ) -> Looked<P> {
+    fn not_here(&mut self, journal: &Journal, limit: Position, there: Option<EntryHead>) -> Looked {
         let next = journal.next_segment_start(self.place.at);
         let at = journal.entry_start(self.place.at);
         // Without the checksum of the entry before it, an entry of the next segment can't be told

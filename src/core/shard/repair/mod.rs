@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::output::Output;
@@ -78,11 +77,11 @@ pub struct Repairs {
 }
 
 /// The parts of the shard that repairs change.
-pub struct Repair<'a, P> {
+pub struct Repair<'a> {
     pub repairs: &'a mut Repairs,
-    pub groups: &'a mut RaftGroups<P>,
-    pub peers: &'a mut Peers<P>,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub groups: &'a mut RaftGroups,
+    pub peers: &'a mut Peers,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
 /// Counts since the process began.
@@ -256,13 +255,7 @@ impl Repairs {
     }
 
     /// The read of a group's journal from a position on. Its purpose is kept until it is done.
-    fn read<P: Page>(
-        &mut self,
-        own: &RaftGroup<P>,
-        from: Position,
-        bytes: usize,
-        reading: Reading,
-    ) -> Output<P> {
+    fn read(&mut self, own: &RaftGroup, from: Position, bytes: usize, reading: Reading) -> Output {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
         let user =
@@ -274,6 +267,6 @@ impl Repairs {
 }
 
 /// The end of what can be read and repaired: everything before it is committed and on this disk.
-fn limit<P: Page>(group: &RaftGroup<P>) -> Position {
+fn limit(group: &RaftGroup) -> Position {
     group.log.applied().end.min(group.log.journal.flush_position())
 }

@@ -27,7 +27,7 @@ pub(super) enum Wanted {
 
 impl Wanted {
     /// The end of the entries that an answer may contain.
-    pub(super) fn limit<P: Page>(self, group: &RaftGroup<P>) -> Position {
+    pub(super) fn limit(self, group: &RaftGroup) -> Position {
         match self {
             Wanted::Held => group.held_end(),
             Wanted::Led(term) if leads_since(group, term) => group.log.journal.flush_position(),
@@ -38,16 +38,16 @@ impl Wanted {
 
 /// Whether this node leads a group in that term or a later one. Then any node that knows of no
 /// later term follows this node's journal.
-pub fn leads_since<P: Page>(group: &RaftGroup<P>, term: Term) -> bool {
+pub fn leads_since(group: &RaftGroup, term: Term) -> bool {
     group.log.replica.is_leader() && group.log.replica.term() >= term
 }
 
 /// Whether the entry behind a place was trimmed here, and this node can give a snapshot instead.
-pub fn gives_snapshot<P: Page>(group: &RaftGroup<P>, place: &JournalPlace) -> bool {
+pub fn gives_snapshot(group: &RaftGroup, place: &JournalPlace) -> bool {
     group.log.is_serving() && group.log.journal.entry_start(place.at) < group.log.journal.start()
 }
 
-impl<P: Page> Repair<'_, P> {
+impl Repair<'_> {
     /// A question arrived.
     pub(crate) fn on_journal_question(&mut self, question: JournalQuestion, reply: ReplyTo) {
         let (mut place, wanted) = match question {
@@ -94,7 +94,7 @@ impl<P: Page> Repair<'_, P> {
     pub(super) fn on_question_read(
         &mut self,
         mut look: Look,
-        page: Option<P>,
+        page: Option<Page>,
         reply: ReplyTo,
         wanted: Wanted,
     ) {
@@ -111,7 +111,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// Answers the question, or reads more.
-    fn answer_question(&mut self, look: Look, looked: Looked<P>, reply: ReplyTo, wanted: Wanted) {
+    fn answer_question(&mut self, look: Look, looked: Looked, reply: ReplyTo, wanted: Wanted) {
         let Some(own) = self.groups.get(look.place.group) else { return };
         let journal = &own.log.journal;
         if let Looked::Read { position, bytes } = looked {

@@ -22,13 +22,13 @@ use hutong_protocol::model::time::{Now, Time};
 impl Repairs {
     /// Reports that no intact entry follows the one that ends at `at`. Returns whether a repair may
     /// succeed. Then readers should wait, and are told how it ends.
-    pub fn damaged<P: Page>(
+    pub fn damaged(
         &mut self,
-        group: &RaftGroup<P>,
+        group: &RaftGroup,
         at: Position,
         previous_crc: Option<u32>,
         found_by: FoundBy,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) -> bool {
         let at = group.log.journal.entry_start(at);
         if let Some(damage) = self.places.get_mut(&(group.log.id, at)) {
@@ -161,12 +161,7 @@ impl Damage {
 }
 
 /// The log line that reports new damage.
-fn told<P: Page>(
-    group: &RaftGroup<P>,
-    at: Position,
-    found_by: FoundBy,
-    is_repairable: bool,
-) -> String {
+fn told(group: &RaftGroup, at: Position, found_by: FoundBy, is_repairable: bool) -> String {
     let (id, segment) = (group.log.id, group.log.journal.locate(at).0);
     let by = match found_by {
         FoundBy::Consumer { offset, key } => {
@@ -191,8 +186,8 @@ fn told<P: Page>(
 }
 
 /// Checks an entry that another node sent, and returns its head if it belongs behind `at`.
-pub(super) fn check<P: Page>(
-    group: &RaftGroup<P>,
+pub(super) fn check(
+    group: &RaftGroup,
     at: Position,
     previous_crc: Option<u32>,
     bytes: &[u8],
@@ -222,7 +217,7 @@ pub(super) fn check<P: Page>(
     }
 }
 
-impl<P: Page> Repair<'_, P> {
+impl Repair<'_> {
     /// Continues the repairs.
     pub fn go_on(&mut self, now: Time) {
         self.trace_on(now);
@@ -350,7 +345,7 @@ impl<P: Page> Repair<'_, P> {
         &mut self,
         group: RaftGroupId,
         at: Position,
-        there: Option<P>,
+        there: Option<Page>,
         now: Now,
     ) {
         let Some(index) = self.groups.index(group) else { return };
@@ -412,7 +407,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// A read that this module asked for is done.
-    pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<P>, now: Now) {
+    pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<Page>, now: Now) {
         match self.repairs.reads.remove(&read) {
             Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
             Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),
@@ -428,9 +423,9 @@ impl<P: Page> Repair<'_, P> {
 
 /// The entry as a page. The bytes behind it, up to the end of its block, are set to zero, whatever
 /// the other node sent there.
-fn page_of<P: Page>(position: Position, bytes: &[u8]) -> P {
+fn page_of(position: Position, bytes: &[u8]) -> Page {
     let used = Entry::of_page(bytes, position).used_bytes();
-    P::build(bytes.len(), |into| {
+    Page::build(bytes.len(), |into| {
         into[..used].copy_from_slice(&bytes[..used]);
         into[used..].fill(0);
     })

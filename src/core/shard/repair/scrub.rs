@@ -105,9 +105,8 @@ impl Scrub {
     }
 
     /// Lets a long round begin at a random segment.
-    fn begin_anywhere<P: Page>(&mut self, groups: &RaftGroups<P>, seed: u64) {
-        let bytes =
-            |group: &RaftGroup<P>| limit(group).0.saturating_sub(group.log.journal.start().0);
+    fn begin_anywhere(&mut self, groups: &RaftGroups, seed: u64) {
+        let bytes = |group: &RaftGroup| limit(group).0.saturating_sub(group.log.journal.start().0);
         let all: u64 = groups.iter().map(bytes).sum();
         if all / LONG_ROUND_SECONDS <= self.bytes_per_second {
             return;
@@ -138,7 +137,7 @@ impl Scrub {
     }
 }
 
-impl<P: Page> Repair<'_, P> {
+impl Repair<'_> {
     /// Reads the next part of a journal, if it is time. A shard that doesn't serve yet must wait.
     pub fn scrub(&mut self, serves: bool, now: Now) {
         if self.repairs.scrub.next > now.time {
@@ -179,7 +178,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// A read of the scrub is done.
-    pub(super) fn on_scrub_read(&mut self, mut look: Look, page: Option<P>, now: Now) {
+    pub(super) fn on_scrub_read(&mut self, mut look: Look, page: Option<Page>, now: Now) {
         let read = page.as_ref().map_or(0, |page| page.bytes().len());
         self.repairs.scrub.spend(read, now.time);
         let Some(own) = self.groups.get(look.place.group) else { return };
@@ -187,7 +186,7 @@ impl<P: Page> Repair<'_, P> {
         self.scrubbed(look, looked, now);
     }
 
-    fn scrubbed(&mut self, look: Look, looked: Looked<P>, now: Now) {
+    fn scrubbed(&mut self, look: Look, looked: Looked, now: Now) {
         let place = look.place;
         let Some(own) = self.groups.get(place.group) else { return };
         let journal = &own.log.journal;

@@ -87,7 +87,7 @@ impl Trace {
     }
 
     /// Moves behind these entries. Returns whether it has come to its end.
-    fn follow<P: Page>(&mut self, own: &mut RaftGroup<P>, heads: &[EntryHead], page: &P) -> bool {
+    fn follow(&mut self, own: &mut RaftGroup, heads: &[EntryHead], page: &Page) -> bool {
         let proven = own.judge().proven(heads, page.bytes());
         for (count, head) in (1..).zip(heads) {
             self.suspects.push_back((self.place, head.chain()));
@@ -133,12 +133,7 @@ impl Repairs {
     }
 
     /// The same for a fault at or before a position at which no entry need begin.
-    pub(crate) fn trace_up_to<P: Page>(
-        &mut self,
-        own: &RaftGroup<P>,
-        past: Position,
-        by: FoundBy,
-    ) -> bool {
+    pub(crate) fn trace_up_to(&mut self, own: &RaftGroup, past: Position, by: FoundBy) -> bool {
         let journal = &own.log.journal;
         // Stale entries in a row may begin in the segment before.
         let first = journal.locate(past).0.0.saturating_sub(1) * journal.segment_bytes();
@@ -147,7 +142,7 @@ impl Repairs {
     }
 }
 
-impl<P: Page> Repair<'_, P> {
+impl Repair<'_> {
     /// Continues the traces that are due.
     pub(super) fn trace_on(&mut self, now: Time) {
         let is_due = |trace: &Trace| trace.due().is_some_and(|due| due <= now);
@@ -172,7 +167,7 @@ impl<P: Page> Repair<'_, P> {
         &mut self,
         id: TraceId,
         mut look: Look,
-        page: Option<P>,
+        page: Option<Page>,
         now: Time,
     ) {
         // The journal may have been given up meanwhile.
@@ -186,7 +181,7 @@ impl<P: Page> Repair<'_, P> {
         }
     }
 
-    fn traced(&mut self, id: TraceId, look: Look, looked: Looked<P>, now: Time) {
+    fn traced(&mut self, id: TraceId, look: Look, looked: Looked, now: Time) {
         let found = self.groups.get_mut(id.0).zip(self.repairs.traces.get_mut(&id));
         let Some((own, trace)) = found else { return };
         match looked {

@@ -82,7 +82,7 @@ impl CatchUps {
 
 /// What a group asks its shard to do for members that lag behind.
 #[derive(Debug)]
-pub enum CatchUpWork<P> {
+pub enum CatchUpWork {
     Ask {
         to: NodeId,
     },
@@ -94,7 +94,7 @@ pub enum CatchUpWork<P> {
     },
     Send {
         message: Box<Outgoing>,
-        entries: Option<ResponseSlice<P>>,
+        entries: Option<ResponseSlice>,
     },
     Offer {
         to: NodeId,
@@ -103,7 +103,7 @@ pub enum CatchUpWork<P> {
     Part {
         to: NodeId,
         head: PartHead,
-        part: ResponseSlice<P>,
+        part: ResponseSlice,
     },
     /// The entry that follows the one with this checksum, which ends at `at`, is damaged. Without a
     /// checksum, it is the entry at `at` itself.
@@ -118,9 +118,9 @@ pub enum CatchUpWork<P> {
     Note(LogLevel, String),
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Finds members that lag behind, and continues with those that are being brought up to date.
-    pub fn catch_up(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+    pub fn catch_up(&mut self, now: Time) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         if !self.log.replica.is_leader() {
             self.catch_ups.members.clear();
@@ -189,7 +189,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Begins the reads that may begin now.
-    fn read_on(&mut self, cached_from: LogIndex) -> Vec<CatchUpWork<P>> {
+    fn read_on(&mut self, cached_from: LogIndex) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let CatchUps { members, next_read, .. } = &mut self.catch_ups;
         for up in members.values_mut() {
@@ -229,12 +229,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member reports how far its journal reaches.
-    pub(super) fn on_reach(
-        &mut self,
-        from: NodeId,
-        reach: Reach,
-        now: Time,
-    ) -> Vec<CatchUpWork<P>> {
+    pub(super) fn on_reach(&mut self, from: NodeId, reach: Reach, now: Time) -> Vec<CatchUpWork> {
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
         if up.state != State::Asked {
             return Vec::new();
@@ -261,7 +256,7 @@ impl<P: Page> RaftGroup<P> {
     /// Lets Raft take over a member that has everything before the cache. Raft doesn't know that
     /// yet, and might need entries that its log in memory no longer has. An append without entries
     /// makes the member report what it has, and Raft continues from there.
-    fn hand_to_raft(&mut self, node: NodeId) -> Option<CatchUpWork<P>> {
+    fn hand_to_raft(&mut self, node: NodeId) -> Option<CatchUpWork> {
         let cached_from = self.cached_from();
         let reaches = |sent: Chain| sent.index.0 + 1 >= cached_from.0;
         let up = self.catch_ups.members.get(&node)?;
@@ -321,7 +316,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Asks members whether they have the last entry applied here. Raft keeps their answers, and
     /// after a while they are asked again how far they reach.
-    fn probe(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+    fn probe(&mut self, now: Time) -> Vec<CatchUpWork> {
         let mut nodes = Vec::new();
         for (node, up) in &mut self.catch_ups.members {
             if up.state == State::Probe {
@@ -336,14 +331,14 @@ impl<P: Page> RaftGroup<P> {
     /// older than what was committed. The member is sent an entry of this journal by which it finds
     /// that out. It gets nothing else. Above all it gets no snapshot, as it would give up its own
     /// journal for that.
-    pub(crate) fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork<P>> {
+    pub(crate) fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork> {
         let Chain { index, term, .. } = reach.applied;
         let (index, term) = self.log.replica.contradiction(index, term)?;
         self.append_nothing(node, Chain { index, term, ..Chain::default() })
     }
 
     /// An append without entries, which makes a member report whether it has the entry `behind`.
-    fn append_nothing(&self, node: NodeId, behind: Chain) -> Option<CatchUpWork<P>> {
+    fn append_nothing(&self, node: NodeId, behind: Chain) -> Option<CatchUpWork> {
         let message = self.log.replica.append_message(node, behind, &[])?;
         Some(CatchUpWork::Send { message: Box::new(message), entries: None })
     }
@@ -355,7 +350,7 @@ impl<P: Page> RaftGroup<P> {
         at: Position,
         left_over: bool,
         now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    ) -> Option<CatchUpWork> {
         let (applied, flushed) = (self.log.applied().end, self.log.journal.flush_position());
         let up = self.catch_ups.members.get_mut(&node)?;
         if at >= applied.min(flushed) {
@@ -373,7 +368,7 @@ impl<P: Page> RaftGroup<P> {
     /// it, one of those can lead. If no other node has it, nobody needs it. So when the same place
     /// is reported a second time, this node gives up its lead, provided that the others can elect a
     /// leader without it.
-    fn give_way(&mut self, at: Position) -> Option<CatchUpWork<P>> {
+    fn give_way(&mut self, at: Position) -> Option<CatchUpWork> {
         if self.catch_ups.damaged.replace(at) != Some(at) || !self.can_elect_another() {
             return None;
         }
@@ -413,9 +408,9 @@ impl<P: Page> RaftGroup<P> {
     pub(crate) fn on_catch_up_read(
         &mut self,
         read: ReadId,
-        page: Option<P>,
+        page: Option<Page>,
         now: Time,
-    ) -> Vec<CatchUpWork<P>> {
+    ) -> Vec<CatchUpWork> {
         self.lead_in_this_term();
         let mut members = self.catch_ups.members.iter();
         let found = members
@@ -441,7 +436,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Sends the intact entries of a page, or decides what to do instead.
-    fn send_read(&mut self, node: NodeId, page: Option<P>, now: Time) -> Option<CatchUpWork<P>> {
+    fn send_read(&mut self, node: NodeId, page: Option<Page>, now: Time) -> Option<CatchUpWork> {
         let (up, journal) = (self.catch_ups.members.get_mut(&node)?, &self.log.journal);
         let State::Fed(feed) = &mut up.state else { return None };
         let judge = Judge { log: &self.log, traced: &self.lineage };

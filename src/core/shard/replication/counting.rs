@@ -6,7 +6,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
@@ -80,7 +79,7 @@ struct Question {
     goal: Option<Chain>,
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Why this replica doesn't count. `None` if it does.
     pub fn uncounted(&self) -> Option<Uncounted> {
         if self.is_filling() {

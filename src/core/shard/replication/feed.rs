@@ -58,7 +58,7 @@ impl Feed {
     }
 
     /// Begins the next read. Returns its segment, its first byte and its length.
-    pub fn read<P: Page>(&mut self, journal: &Journal<P>, read: ReadId) -> (SegmentId, u64, usize) {
+    pub fn read(&mut self, journal: &Journal, read: ReadId) -> (SegmentId, u64, usize) {
         self.read = Some(read);
         let (segment, byte) = journal.locate(self.at);
         (segment, byte, self.read_bytes(journal).min((journal.segment_bytes() - byte) as usize))
@@ -68,7 +68,7 @@ impl Feed {
         self.at < self.careful_until
     }
 
-    fn read_bytes<P: Page>(&self, journal: &Journal<P>) -> usize {
+    fn read_bytes(&self, journal: &Journal) -> usize {
         if self.is_careful() {
             return self.bytes.unwrap_or(ENTRY_ALIGN_BYTES);
         }
@@ -79,10 +79,10 @@ impl Feed {
 
     /// Looks in the page for the entries that follow `sent`, up to `until`. There is no page if the
     /// disk has failed.
-    pub(crate) fn on_read<P: Page>(
+    pub(crate) fn on_read(
         &mut self,
-        judge: &Judge<'_, P>,
-        page: Option<&P>,
+        judge: &Judge<'_>,
+        page: Option<&Page>,
         sent: Option<Chain>,
         until: Position,
     ) -> Fed {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::slow_disk::SlowDisk;
@@ -96,7 +95,7 @@ impl Fitness {
     }
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Whether writes were waiting at the last checks and none has finished since, or reads hang.
     pub(crate) fn disk_hangs(&self) -> bool {
         let hangs = match self.fitness.trouble {

@@ -22,9 +22,9 @@ use hutong_protocol::model::time::Now;
 
 /// What a group asks its shard to do for its members.
 #[derive(Debug)]
-pub enum GroupWork<P> {
+pub enum GroupWork {
     /// Write this page to the vote file, at this place.
-    WriteVote { at: u64, page: P },
+    WriteVote { at: u64, page: Page },
     /// A message for another member.
     Send(Outgoing),
     /// A member's message was processed.
@@ -150,7 +150,7 @@ struct Staged {
     bytes: Bytes,
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Handles a message of another member. If it has entries, it waits for the writer.
     pub(crate) fn on_peer_message(
         &mut self,
@@ -199,7 +199,7 @@ impl<P: Page> RaftGroup<P> {
         &mut self,
         now: Now,
         is_deleted: &impl Fn(PartitionKey) -> bool,
-    ) -> Option<GroupWork<P>> {
+    ) -> Option<GroupWork> {
         loop {
             if let Some(cut) = self.following.cut.take() {
                 return Some(GroupWork::Truncated(cut));

@@ -1,7 +1,6 @@
 //! The groups of a shard. The node's groups are dealt out to its shards in turn.
 
 use crate::coordinator::Coordinator;
-use crate::journal::page::Page;
 use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
@@ -12,25 +11,25 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_
 pub struct GroupIndex(usize);
 
 /// The groups that run on this shard.
-pub struct RaftGroups<P> {
+pub struct RaftGroups {
     shard: ShardId,
     shards: u16,
-    groups: Vec<RaftGroup<P>>,
+    groups: Vec<RaftGroup>,
     /// The index of each group in `groups`. It has a place for every group that belongs to this
     /// shard, even if this node has no replica of it.
     places: Vec<Option<u32>>,
 }
 
-impl<P> RaftGroups<P> {
+impl RaftGroups {
     /// Creates the list of a shard's groups.
-    pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup<P>>) -> RaftGroups<P> {
+    pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup>) -> RaftGroups {
         let mut made = RaftGroups { shard, shards, groups: Vec::new(), places: Vec::new() };
         groups.into_iter().for_each(|group| made.insert(group));
         made
     }
 
     /// Adds a group.
-    pub fn insert(&mut self, group: RaftGroup<P>) {
+    pub fn insert(&mut self, group: RaftGroup) {
         assert_eq!(
             shard_of_group(group.log.id, self.shards),
             self.shard,
@@ -42,7 +41,7 @@ impl<P> RaftGroups<P> {
     }
 
     /// Removes a group.
-    pub fn remove(&mut self, group: RaftGroupId) -> Option<RaftGroup<P>> {
+    pub fn remove(&mut self, group: RaftGroupId) -> Option<RaftGroup> {
         let removed = self.groups.remove(self.index(group)?.0);
         self.find_places();
         Some(removed)
@@ -67,27 +66,27 @@ impl<P> RaftGroups<P> {
     }
 
     /// The indexes of all groups. They borrow nothing, so the shard may change in between.
-    pub(crate) fn indexes(&self) -> impl Iterator<Item = GroupIndex> + use<P> {
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = GroupIndex> + use<> {
         (0..self.groups.len()).map(GroupIndex)
     }
 
     /// The group at an index.
-    pub fn at(&self, index: GroupIndex) -> &RaftGroup<P> {
+    pub fn at(&self, index: GroupIndex) -> &RaftGroup {
         &self.groups[index.0]
     }
 
     /// The same as `at`, but mutable.
-    pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup<P> {
+    pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup {
         &mut self.groups[index.0]
     }
 
     /// A group, if it runs here.
-    pub fn get(&self, group: RaftGroupId) -> Option<&RaftGroup<P>> {
+    pub fn get(&self, group: RaftGroupId) -> Option<&RaftGroup> {
         self.groups.get(self.index(group)?.0)
     }
 
     /// The same as `get`, but mutable.
-    pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup<P>> {
+    pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup> {
         let index = self.index(group)?;
         self.groups.get_mut(index.0)
     }
@@ -103,17 +102,17 @@ impl<P> RaftGroups<P> {
     }
 
     /// All groups, in the order of their ids.
-    pub fn iter(&self) -> impl Iterator<Item = &RaftGroup<P>> {
+    pub fn iter(&self) -> impl Iterator<Item = &RaftGroup> {
         self.groups.iter()
     }
 
     /// The same as `iter`, but mutable.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup<P>> {
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
         self.groups.iter_mut()
     }
 
     /// The groups whose consumer groups this shard coordinates, each with its coordinator.
-    pub(crate) fn coordinators(&self) -> impl Iterator<Item = (&RaftGroup<P>, &Coordinator)> {
+    pub(crate) fn coordinators(&self) -> impl Iterator<Item = (&RaftGroup, &Coordinator)> {
         self.iter().filter_map(|it| Some((it, it.log.leaders.consumer_groups.leader.as_deref()?)))
     }
 
@@ -133,7 +132,7 @@ impl<P> RaftGroups<P> {
     }
 }
 
-impl<P: Page> RaftGroups<P> {
+impl RaftGroups {
     /// Whether this node leads group 0.
     pub(crate) fn leads_catalog(&self) -> bool {
         self.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())

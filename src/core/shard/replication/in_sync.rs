@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::news::InSync;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::counting::LAG_MAX;
@@ -33,7 +32,7 @@ struct Follower {
     since: Time,
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Called with each tick. Returns the replicas in sync, if this node leads and they have
     /// changed.
     pub(crate) fn look_at_followers(

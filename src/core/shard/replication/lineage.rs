@@ -13,7 +13,6 @@
 use std::collections::BTreeMap;
 
 use crate::journal::format::{Entry, EntryHead, EntryHeader, RunKind};
-use crate::journal::page::Page;
 use crate::shard::log::Log;
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
@@ -52,12 +51,12 @@ impl Lineage {
 }
 
 /// All that a node knows about the terms in a group's log.
-pub(crate) struct Judge<'a, P> {
-    pub log: &'a Log<P>,
+pub(crate) struct Judge<'a> {
+    pub log: &'a Log,
     pub traced: &'a Lineage,
 }
 
-impl<P: Page> Judge<'_, P> {
+impl Judge<'_> {
     /// Judges an intact entry among `bytes`, which lie at position `start`.
     pub fn verdict(&self, head: &EntryHead, bytes: &[u8], start: Position) -> Verdict {
         let EntryHeader { index, term, position, .. } = head.header;

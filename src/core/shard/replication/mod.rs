@@ -22,7 +22,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::log::{Log, LogParts, retention};
 use crate::shard::replication::catch_up::CatchUps;
@@ -61,8 +60,8 @@ struct Readers {
 }
 
 /// One group of this shard.
-pub struct RaftGroup<P> {
-    pub log: Log<P>,
+pub struct RaftGroup {
+    pub log: Log,
     pub following: Following,
     pub catch_ups: CatchUps,
     /// The old entries that traces have proven.
@@ -81,9 +80,9 @@ pub struct RaftGroup<P> {
     pub lacked_segments: u8,
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// A group that continues from what is on disk.
-    pub fn new(parts: LogParts<P>) -> RaftGroup<P> {
+    pub fn new(parts: LogParts) -> RaftGroup {
         RaftGroup {
             log: Log::new(parts),
             following: Following::default(),
@@ -101,7 +100,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The judge of the entries that are read from the disk.
-    pub(crate) fn judge(&self) -> Judge<'_, P> {
+    pub(crate) fn judge(&self) -> Judge<'_> {
         Judge { log: &self.log, traced: &self.lineage }
     }
 

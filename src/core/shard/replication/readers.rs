@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
@@ -13,7 +12,7 @@ const NOTE_INTERVAL: Duration = Duration::from_millis(500);
 /// time.
 const HEARD_FOR: Duration = Duration::from_millis(150);
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Called with each tick. Returns whether the consumers that read here must go to the leader.
     pub(crate) fn tend_readers(&mut self, now: Time) -> bool {
         let committed = self.log.replica.committed_index();

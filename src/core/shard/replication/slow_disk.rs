@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
@@ -57,7 +56,7 @@ impl SlowDisk {
     }
 
     /// Notes whether the group waits for this node's disk alone. Called with each tick.
-    pub(super) fn sample<P: Page>(&mut self, log: &Log<P>) {
+    pub(super) fn sample(&mut self, log: &Log) {
         let progress = log.progress();
         let is_to_blame = log.waits_for_room
             && log.replica.is_leader()
@@ -71,9 +70,9 @@ impl SlowDisk {
     }
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
-    pub(super) fn look<P: Page>(
+    pub(super) fn look(
         &mut self,
-        log: &Log<P>,
+        log: &Log,
         is_stuck: bool,
         is_blocked: bool,
         now: Time,

@@ -1,6 +1,5 @@
 //! A shard's facts for the node's threads that look after the bucket.
 
-use crate::journal::page::Page;
 use crate::metadata::{BucketConfig, Layout};
 use crate::shard::Shard;
 use crate::shard::peers::hello::Hello;
@@ -19,7 +18,7 @@ pub struct BucketFacts {
     pub is_controller: bool,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// `None` until the shard knows its cluster.
     pub fn bucket_facts(&self) -> Option<BucketFacts> {
         let (catalog, first) = (&self.control.catalog, self.groups.get(CATALOG_GROUP));

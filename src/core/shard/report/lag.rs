@@ -5,7 +5,6 @@
 //! shard does nothing else while it collects a part.
 
 use crate::coordinator::{Coordinator, LiveGroup, StoredGroup};
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::Shard;
@@ -63,7 +62,7 @@ pub struct CommittedAt {
     pub offset: i64,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// The consumer groups that this shard coordinates, with their offsets, from a place on.
     pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
         let mut part = OffsetsPart::default();

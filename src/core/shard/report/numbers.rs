@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use crate::journal::page::Page;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
@@ -130,7 +129,7 @@ pub struct GroupNumbers {
     pub lost_objects: usize,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Copies all numbers. That takes about as long as reading every group and copying 100 KiB.
     pub fn numbers(&self) -> ShardNumbers {
         let mut stages = Stages::default();
@@ -190,7 +189,7 @@ impl<P: Page> Shard<P> {
     }
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     fn numbers(&self, scrub: &Scrub) -> GroupNumbers {
         let (progress, metrics) = (self.log.progress(), &self.log.metrics);
         let leaderships = self.log.replica.leaderships();

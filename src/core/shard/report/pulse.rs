@@ -1,6 +1,5 @@
 //! What the page needs of a shard, and Kafka's protocol doesn't tell.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::peers::pulse::{Pulse, STAGES};
@@ -19,7 +18,7 @@ pub struct Surroundings {
     pub rack_warning: Option<String>,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// The shard's numbers in short.
     pub fn pulse(&self) -> Pulse {
         let numbers = self.numbers();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::journal::page::Page;
 use crate::queues::QueueId;
 use crate::shard::Shard;
 use crate::shard::clients::shares::Spot;
@@ -50,7 +49,7 @@ impl QueueSum {
     }
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// The queues that this shard leads, from one on, at this time of day.
     pub fn queues(&self, from: QueuesFrom, wallclock: Wallclock) -> QueuesPart {
         let logs = self.groups.iter().map(|group| &group.log);

@@ -1,6 +1,5 @@
 //! Whether a shard is ready, for `/ready`.
 
-use crate::journal::page::Page;
 pub use crate::shard::replication::counting::Uncounted;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
@@ -16,7 +15,7 @@ pub struct Readiness {
     pub uncounted: Vec<(RaftGroupId, Uncounted)>,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Whether this node has stepped back, because its catalog stays behind that of another.
     pub fn is_out_of_date(&self) -> bool {
         self.cluster.overview.out_of_date.contains(&self.config.node)

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Waits;
@@ -59,7 +58,7 @@ impl TopicSize {
     }
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// The sizes of the replicas on this shard, from a partition on.
     pub fn topic_sizes(&self, from: TopicsFrom) -> TopicsPart {
         let mut groups: Vec<_> = self.groups.iter().filter(|it| it.log.id >= from.group).collect();

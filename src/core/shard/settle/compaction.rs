@@ -6,7 +6,6 @@ use crate::dense::block::bytes_of;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{Pieces, Round, Source};
 use crate::dense::{Block, Class, Cleaned, Lane};
-use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::log::evidence::Evidence;
@@ -23,7 +22,7 @@ const ROUND_BYTES: u64 = 2 << 30;
 /// A piece is this part of a segment, which is what a full disk keeps in reserve.
 const PIECES_PER_SEGMENT: u64 = 4;
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The partitions in these slots whose compaction is due: first the late ones, then the
     /// dirtiest. It notes what each waits for.
     pub(super) fn due_rounds(

@@ -6,7 +6,6 @@ use crate::dense::Block;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::check::{Check, Checked};
 use crate::dense::manifest::Flaw;
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::{Settle, named};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
@@ -33,7 +32,7 @@ pub struct Scrub {
     next_look: Time,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// A block couldn't be read, or its checksum was wrong.
     pub(crate) fn on_rotten(&mut self, key: PartitionKey, block: &Block) {
         let settled = &mut self.group.log.settled;

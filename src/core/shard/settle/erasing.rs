@@ -15,7 +15,6 @@ use std::time::Duration;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::erase::{Erase, Erased};
 use crate::dense::{Class, Cleaned};
-use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::output::LogLevel;
@@ -76,7 +75,7 @@ impl Erasing {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The partitions that have records and a deadline, with their `max.compaction.lag.ms`.
     fn with_deadline(&self) -> impl Iterator<Item = (&Partition, i64)> {
         let log = &self.group.log;

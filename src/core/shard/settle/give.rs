@@ -9,7 +9,6 @@ use crate::dense::jobs::Task;
 use crate::dense::jobs::copy::{Give, Given, Parcel};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
 use crate::shard::settle::Settle;
@@ -27,7 +26,7 @@ pub(crate) struct Questions {
     current: Option<(ReplyTo, u32, Offset)>,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     pub(super) fn on_records_wanted(&mut self, from: NodeId, wanted: Vec<Wanted>, reply: ReplyTo) {
         let waiting = &mut self.plan.questions.waiting;
         if waiting.len() >= SETTLED_QUESTIONS_MAX || self.group.following.is_closed() {

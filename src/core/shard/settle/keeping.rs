@@ -15,7 +15,6 @@ use crate::dense::manifest::File;
 use crate::dense::outline::{Outline, Run};
 use crate::dense::remains::Erasure;
 use crate::dense::{Block, Class};
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::settle::bucket::leaves_soon;
@@ -64,7 +63,7 @@ impl Keeping {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Begins to keep the segment that ends the stretch, unless it should be copied. Then the
     /// settlers are returned.
     pub(super) fn keep(

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use crate::dense::jobs::settle::Pass;
 use crate::dense::{Block, Cleaned};
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::{PAUSE, Settle, named};
@@ -24,7 +23,7 @@ const BAD_SECTOR_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Holes(Vec<(Range<Position>, u32)>);
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The holes that the next pass may go around. `None` if no records may be given up now.
     pub(super) fn lasting_holes(&self) -> Option<Vec<Range<Position>>> {
         // An operator who holds retention wants nothing deleted, and may yet mend the segment.

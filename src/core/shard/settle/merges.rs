@@ -11,7 +11,6 @@ use crate::dense::jobs::rewrite::{Rewrite, Source};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
-use crate::journal::page::Page;
 use crate::shard::settle::notes::Due;
 use crate::shard::settle::{PAUSE, Settle, class_of, settings};
 use hutong_protocol::limits::{DENSE_MERGE_FILES, SMALL_BLOCK_BYTES};
@@ -66,7 +65,7 @@ fn frees_over(part: u64, file: &File) -> bool {
     part * bytes.saturating_sub(file.live_bytes) > bytes
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Begins the next job of the lane. `rounds` are the partitions whose compaction is due.
     /// `is_late` says that a deadline waits for the lane.
     pub(super) fn rewrite(&mut self, rounds: &[Due], is_late: bool) {

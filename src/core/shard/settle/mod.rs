@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use crate::dense::jobs::Task;
 use crate::dense::{Class, Job, Lane, Report};
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::metadata::topic_config::TopicConfig;
 use crate::shard::boundary::config::ShardConfig;
@@ -139,7 +138,7 @@ pub enum Allowed {
 }
 
 /// One group, and the parts of the shard that the work on its files needs.
-pub struct Settle<'a, P> {
+pub struct Settle<'a> {
     pub now: Now,
     pub allowed: Allowed,
     /// The shard's evidence, if the clocks agreed then. Nothing is compacted or freed without it.
@@ -150,14 +149,14 @@ pub struct Settle<'a, P> {
     /// Only one of them at a time writes a pack anew, since that takes the memory of the old one.
     pub may_repack: bool,
     pub catalog: &'a Catalog,
-    pub group: &'a mut RaftGroup<P>,
+    pub group: &'a mut RaftGroup,
     pub plan: &'a mut Plan,
-    pub peers: &'a mut Peers<P>,
+    pub peers: &'a mut Peers,
     pub repairs: &'a mut Repairs,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Removes what is no longer needed, and begins the jobs that are due.
     pub fn plan(&mut self) {
         self.group.log.settled.due = None;

@@ -12,7 +12,6 @@ use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Stretch};
 use crate::dense::jobs::settler::Settler;
 use crate::dense::{Lane, Manifest};
-use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::partition::index::{Landmark, Retention};
@@ -112,7 +111,7 @@ impl Passes {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// How many bytes the group's journal keeps.
     pub(crate) fn journal_size(&self) -> u64 {
         let of_shard = self.config.journal_bytes;

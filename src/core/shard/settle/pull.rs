@@ -14,7 +14,6 @@ use crate::dense::jobs::copy::{Parcel, Store};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned, Lane};
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion, Wanted};
 use crate::shard::settle::{Allowed, Backoff, PAUSE, Settle, class_of, named};
@@ -81,7 +80,7 @@ impl Pull {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The repair of a journal entry has succeeded or failed.
     pub(crate) fn on_journal_repair(&mut self, at: Position, is_repaired: bool) {
         let segment = |position| self.group.log.journal.locate(position).0;

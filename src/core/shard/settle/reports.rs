@@ -5,12 +5,11 @@ use std::mem::take;
 
 use crate::dense::jobs::{Done, Stop};
 use crate::dense::{Directory, Lane, Report};
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle};
 use hutong_protocol::model::failure::IoFailure;
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// A job is over, or a piece of it.
     pub(crate) fn on_report(&mut self, report: Report) {
         if matches!(report.lane, Lane::Answer | Lane::Pack) {

@@ -7,12 +7,11 @@
 use std::ops::Range;
 
 use crate::dense::Lane;
-use crate::journal::page::Page;
 use crate::shard::settle::notes::{Review, Unsettled};
 use crate::shard::settle::{Allowed, Settle};
 use hutong_protocol::model::position::Position;
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Goes on with work that was too much for one turn.
     pub(crate) fn step(&mut self) {
         if !self.plan.reports.is_empty() {

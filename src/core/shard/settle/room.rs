@@ -6,7 +6,6 @@
 
 use crate::dense::jobs::copy::Parcel;
 use crate::dense::{Block, Lane};
-use crate::journal::page::Page;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::{Backoff, PAUSE, Settle, settings};
 use hutong_protocol::model::ids::DenseId;
@@ -28,7 +27,7 @@ impl Refetch {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Begins a job or a visit that frees space, if the snapshot lacks some.
     pub(super) fn make_room(&mut self) {
         if self.group.snapshot().is_none() {

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -37,7 +36,7 @@ impl Tombstones {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The first tombstone and the offset before which they could go, if this node were alone.
     pub(super) fn ripe_here(
         &self,

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use crate::dense::Block;
 use crate::dense::jobs::copy::Parcel;
 use crate::dense::manifest::Flaw;
-use crate::journal::page::Page;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::{Settle, class_of};
 use hutong_protocol::kafka::record_batch;
@@ -18,7 +17,7 @@ use hutong_protocol::model::position::Offset;
 /// How many blocks a job without spares takes. It has them all in memory.
 const WRECKS_MAX: usize = 8;
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     fn rotten_within(&self, (key, offsets): Wanted) -> impl Iterator<Item = (PartitionKey, Block)> {
         let manifest = &self.group.log.settled.manifest;
         let blocks = manifest.blocks_from(key, offsets.start).iter();

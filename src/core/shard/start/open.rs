@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::dense::Manifest;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
-use crate::journal::page::Page;
 use crate::journal::recovery::{self, JournalFiles, Later, RecoverError, Recovered};
 use crate::journal::salvage::Salvage;
 use crate::journal::segments::Segments;
@@ -33,8 +32,8 @@ use hutong_protocol::model::position::{Chain, Position, Term};
 use hutong_protocol::model::time::{Time, Wallclock};
 
 /// A group that was recovered.
-pub struct Opened<P> {
-    pub group: RaftGroup<P>,
+pub struct Opened {
+    pub group: RaftGroup,
     /// For group 0, the catalog in its checkpoint.
     pub catalog: Option<Catalog>,
     /// Lines for the log.
@@ -45,11 +44,11 @@ pub struct Opened<P> {
 ///
 /// # Errors
 /// A message with the group, segment and position of what can't be trusted.
-pub(crate) fn open_group<P: Page>(
+pub(crate) fn open_group(
     config: &ShardConfig,
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
-) -> Result<Opened<P>, String> {
+) -> Result<Opened, String> {
     let mut opened = open_journal(config, files, source)?;
     let (group, mut settled) = (files.group, Settled::new(Manifest::open(files, source)));
     for (file, why) in &settled.manifest.unreadable {
@@ -63,11 +62,11 @@ pub(crate) fn open_group<P: Page>(
     Ok(opened)
 }
 
-fn open_journal<P: Page>(
+fn open_journal(
     config: &ShardConfig,
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
-) -> Result<Opened<P>, String> {
+) -> Result<Opened, String> {
     let group = files.group;
     if files.checkpoint.as_deref().is_some_and(is_marker) {
         let why = "what this node had of it was given up";
@@ -114,13 +113,13 @@ fn open_journal<P: Page>(
     Ok(open_replayed(config, files, found, members, notes))
 }
 
-fn open_replayed<P: Page>(
+fn open_replayed(
     config: &ShardConfig,
     files: &GroupFiles,
     found: Replayed,
     members: Members,
     notes: Vec<(LogLevel, String)>,
-) -> Opened<P> {
+) -> Opened {
     let (group, vote_file) = (files.group, vote_of(files).unwrap_or_else(|known| known));
     let Replayed { applied, recovered, .. } = found;
     let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
@@ -247,12 +246,7 @@ fn start_replica(
 /// Opens a group that must be filled from a snapshot. Either the node stopped while that was in
 /// progress, which a marker shows, or the group's files are damaged or lost. Only the group's vote
 /// still counts, unless that is lost, too.
-fn open_filling<P: Page>(
-    config: &ShardConfig,
-    files: &GroupFiles,
-    level: LogLevel,
-    why: &str,
-) -> Opened<P> {
+fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
     let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
     let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
     let (id, cache_bytes) = (files.group, config.journal_cache_bytes);
@@ -279,9 +273,9 @@ fn open_filling<P: Page>(
 
 /// Continues with a group that has been filled from a snapshot. It begins after the snapshot's
 /// checkpoint, where there are no entries yet. Returns the checkpoint's catalog.
-pub fn go_on_from<P: Page>(
+pub fn go_on_from(
     config: &ShardConfig,
-    group: &mut RaftGroup<P>,
+    group: &mut RaftGroup,
     checkpoint: Checkpoint,
 ) -> Option<Catalog> {
     let Checkpoint { applied, partitions, stores, members, catalog } = checkpoint;
@@ -495,7 +489,6 @@ fn replay_from_disk(entry: &Entry<'_>, partitions: &mut Partitions) -> AppendedE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::page::MemoryPage;
     use crate::journal::source::NothingWritten;
     use crate::replica::Vote;
     use crate::shard::boundary::config::tests::config;
@@ -509,7 +502,7 @@ mod tests {
     use hutong_protocol::model::release::FeatureLevel;
 
     /// A member that has lost its journal and knows of this term.
-    fn emptied(term: Term) -> RaftGroup<MemoryPage> {
+    fn emptied(term: Term) -> RaftGroup {
         let formed = vec![NodeId(0), NodeId(1), NodeId(2)];
         let config = ShardConfig { node: NodeId(1), formed, ..config() };
         let (_, slot) = VoteFile::default().next(Vote { term, voted_for: None });
@@ -532,7 +525,7 @@ mod tests {
         let reply = ReplyTo { connection, serial, at_once: true };
         // This leader may lack entries that were acknowledged here in term 9.
         let work = group.on_offer(NodeId(0), offer(8), reply, Time(0));
-        let refused = |work: &FillWork<_>| match work {
+        let refused = |work: &FillWork| match work {
             FillWork::Answer { to, standing } => *to == reply && *standing == empty,
             _ => false,
         };
@@ -540,7 +533,7 @@ mod tests {
         let work = group.on_offer(NodeId(2), offer(9), reply, Time(0));
         assert!(work.is_empty(), "{work:?}");
         let work = group.fill(FeatureLevel::NEWEST, Time(0));
-        let taken = |work: &FillWork<_>| match work {
+        let taken = |work: &FillWork| match work {
             FillWork::Answer { standing: Standing::Filling(it), .. } => it.offer == offer(9),
             _ => false,
         };

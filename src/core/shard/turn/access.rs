@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::metadata::access::quota::QuotaKey;
 use crate::metadata::access::{ACCESS_LEVEL, AccessChange, UserChange};
 use crate::metadata::{Applied, CatalogError, Command};
@@ -39,7 +38,7 @@ pub(crate) struct AccessUpkeep {
     pub reported: Reported,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Takes a new connection of a client or of another node.
     pub(crate) fn accept(&mut self, id: ConnectionId, host: String, by: ListenerId, now: Now) {
         self.sessions.open(id, &host, by, now.time);

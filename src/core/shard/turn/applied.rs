@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::entry::LogEvent;
 use crate::shard::log::states::StateKind;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Handles the events of entries that the groups have applied.
     pub(crate) fn carry_out_events(&mut self, now: Now) {
         let mut events = std::mem::take(&mut self.events);

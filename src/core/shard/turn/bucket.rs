@@ -1,6 +1,5 @@
 //! The part of a shard's turn that takes in the events of the bucket.
 
-use crate::journal::page::Page;
 use crate::packs::Record;
 use crate::shard::Shard;
 use crate::shard::boundary::bucket::{BucketEvent, ObjectFailure};
@@ -14,7 +13,7 @@ use hutong_protocol::model::time::Now;
 /// Stands for the node's own backup. No connection has this id.
 const OWN_BACKUP: ConnectionId = ConnectionId(u64::MAX);
 
-impl<P: Page> Shard<P> {
+impl Shard {
     #[cold]
     pub(super) fn on_bucket(&mut self, event: BucketEvent, now: Now) {
         match event {

@@ -1,6 +1,5 @@
 //! The handler of each API except Produce.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::clients::fetch::list_offsets;
 use crate::shard::clients::transactions::Attempt;
@@ -8,7 +7,7 @@ use hutong_protocol::kafka::api::Request;
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Gives a request to its handler. An API without a handler doesn't compile.
     pub(super) fn dispatch(&mut self, now: Now, attempt: Attempt<'_>, request: Request) {
         let (time, Attempt { ticket, frame, .. }) = (now.time, attempt);

@@ -1,6 +1,5 @@
 //! Gets the evidence that deletions need, and begins the work that waits for it.
 
-use crate::journal::page::Page;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::confirmations::Confirmed;
@@ -9,7 +8,7 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId};
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Asks for evidence as of now, unless the shard is waiting for some, or needs none.
     pub(super) fn want_evidence(&mut self, now: Time) {
         if !self.gate.note(self.groups.iter().map(|group| &group.log), now) {

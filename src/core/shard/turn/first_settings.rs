@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::metadata::{Applied, CatalogError, Command, first_settings};
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -12,7 +11,7 @@ use hutong_protocol::model::time::{Now, Time};
 /// How long to wait before they are proposed again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Proposes them, unless that is under way. The shard must have the catalog.
     pub(super) fn propose_first_settings(&mut self, now: Now) {
         let (wanted, catalog) = (&self.config.first_settings, &self.control.catalog);

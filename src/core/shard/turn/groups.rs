@@ -1,7 +1,6 @@
 //! One group's part of a turn: its queue becomes an entry, and requests whose level is reached are
 //! answered.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -12,7 +11,7 @@ use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use hutong_protocol::model::time::{Now, Time};
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Takes a group's turn: Raft, the request queue, commits and responses.
     pub(crate) fn turn_group(&mut self, index: GroupIndex, now: Now) {
         self.groups.at_mut(index).retry_space(now.time);

@@ -1,7 +1,6 @@
 //! The parts of the shard that each kind of work may change. A handler borrows these, and no
 //! others.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::clients::access::audit::Audit;
 use crate::shard::clients::access::login::Login;
@@ -17,8 +16,8 @@ use crate::shard::turn::leaders::Balance;
 use crate::shard::turn::level::Upgrade;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
-    pub(crate) fn produce(&mut self) -> Produce<'_, P> {
+impl Shard {
+    pub(crate) fn produce(&mut self) -> Produce<'_> {
         Produce {
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -30,7 +29,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn fetching(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
+    pub(crate) fn fetching(&mut self) -> (&mut Fetches, FetchContext<'_>) {
         let context = FetchContext {
             memory: &self.config.memory,
             catalog: &self.control.catalog,
@@ -45,7 +44,7 @@ impl<P: Page> Shard<P> {
         (&mut self.fetches, context)
     }
 
-    pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
+    pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_> {
         Coordination {
             now: self.clocks.for_dates(now),
             gate: &self.gate,
@@ -61,7 +60,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_, P> {
+    pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_> {
         Transacting {
             now,
             gate: &self.gate,
@@ -78,7 +77,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn sharing(&mut self, now: Now) -> Sharing<'_, P> {
+    pub(crate) fn sharing(&mut self, now: Now) -> Sharing<'_> {
         Sharing {
             now,
             config: &self.config,
@@ -97,7 +96,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn admin(&mut self, now: Now) -> Admin<'_, P> {
+    pub(crate) fn admin(&mut self, now: Now) -> Admin<'_> {
         Admin {
             now,
             gate: &self.gate,
@@ -115,7 +114,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn login(&mut self, now: Now) -> Login<'_, P> {
+    pub(crate) fn login(&mut self, now: Now) -> Login<'_> {
         Login {
             access: self.control.catalog.access(),
             sessions: &mut self.sessions,
@@ -131,7 +130,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(super) fn balance(&mut self) -> Balance<'_, P> {
+    pub(super) fn balance(&mut self) -> Balance<'_> {
         Balance {
             node: self.config.node,
             state: self.state,
@@ -145,7 +144,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(super) fn holding(&mut self) -> Holding<'_, P> {
+    pub(super) fn holding(&mut self) -> Holding<'_> {
         Holding {
             config: &self.config,
             control: &mut self.control,
@@ -159,7 +158,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(super) fn upgrade(&mut self) -> Upgrade<'_, P> {
+    pub(super) fn upgrade(&mut self) -> Upgrade<'_> {
         Upgrade {
             config: &mut self.config,
             control: &mut self.control,
@@ -172,7 +171,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn repair(&mut self) -> Repair<'_, P> {
+    pub(crate) fn repair(&mut self) -> Repair<'_> {
         Repair {
             repairs: &mut self.repairs,
             groups: &mut self.groups,

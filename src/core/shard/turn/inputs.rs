@@ -1,6 +1,5 @@
 //! Events that came since the last turn from disks and other shards.
 
-use crate::journal::page::Page;
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
@@ -9,7 +8,7 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{RaftGroupId, ReadFor, ShardId, WriteFor};
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Handles the events that `handle` has queued, in their order.
     pub(crate) fn take_inputs(&mut self) {
         while let Some((now, input)) = self.inputs.pop_front() {
@@ -17,7 +16,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn take_input(&mut self, now: Now, input: Input<P>) {
+    fn take_input(&mut self, now: Now, input: Input) {
         match input {
             Input::FromShard { from, message } => self.on_message(from, message, now),
             Input::JournalWritten { group, write, result } => match result {
@@ -129,7 +128,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Does something with a group, unless it has been let go of.
-    fn with(&mut self, group: RaftGroupId, what: impl FnOnce(&mut RaftGroup<P>)) {
+    fn with(&mut self, group: RaftGroupId, what: impl FnOnce(&mut RaftGroup)) {
         if let Some(group) = self.groups.get_mut(group) {
             what(group);
         }

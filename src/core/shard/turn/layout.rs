@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::journal::source::{GroupFiles, NothingWritten};
 use crate::metadata::{Command, Layout};
 use crate::replica::Members;
@@ -74,19 +73,19 @@ impl Holdings {
 }
 
 /// The parts of the shard that following the layout changes.
-pub(super) struct Holding<'a, P> {
+pub(super) struct Holding<'a> {
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a mut Cluster,
-    pub groups: &'a mut RaftGroups<P>,
-    pub peers: &'a mut Peers<P>,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub groups: &'a mut RaftGroups,
+    pub peers: &'a mut Peers,
+    pub outputs: &'a mut VecDeque<Output>,
     pub leadership: &'a mut Leadership,
     pub again: &'a mut bool,
     pub holdings: &'a mut Holdings,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Makes the groups that a new layout gives to this shard, and connects to its nodes.
     pub(crate) fn follow_layout(&mut self, now: Now) {
         let Some(layout) = self.control.layout() else { return };
@@ -155,7 +154,7 @@ impl<P: Page> Shard<P> {
 
     /// Answers the requests that wait for a removed group. A connection on which answers are
     /// missing could soon send no more requests.
-    fn answer_for(&mut self, mut removed: RaftGroup<P>) {
+    fn answer_for(&mut self, mut removed: RaftGroup) {
         for to in removed.following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));
         }
@@ -165,7 +164,7 @@ impl<P: Page> Shard<P> {
     }
 }
 
-impl<P: Page> Holding<'_, P> {
+impl Holding<'_> {
     fn follow(&mut self, layout: &Layout, now: Time) {
         self.cluster.follow(layout);
         self.look_for_leavers();

@@ -15,7 +15,6 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::State;
 use crate::shard::boundary::news::Staleness;
 use crate::shard::boundary::output::Output;
@@ -57,26 +56,26 @@ impl Leadership {
     }
 
     /// Whether the catalog can be changed now, or at least after a short election.
-    pub(crate) fn can_decide<P: Page>(&self, groups: &RaftGroups<P>) -> bool {
+    pub(crate) fn can_decide(&self, groups: &RaftGroups) -> bool {
         !self.lacked_controller || groups.hears_controller()
     }
 }
 
 /// The parts of the shard that moving leaders needs.
-pub(super) struct Balance<'a, P> {
+pub(super) struct Balance<'a> {
     pub node: NodeId,
     pub state: State,
     pub control: &'a CatalogControl,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut RaftGroups<P>,
-    pub peers: &'a mut Peers<P>,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub groups: &'a mut RaftGroups,
+    pub peers: &'a mut Peers,
+    pub outputs: &'a mut VecDeque<Output>,
     pub leadership: &'a mut Leadership,
     /// How many reads for consumers are done, if others wait for the disk.
     pub reads_done: Option<u64>,
 }
 
-impl<P: Page> Balance<'_, P> {
+impl Balance<'_> {
     /// Transfers groups to the nodes that should lead them. If this node is about to stop, any
     /// other node will do.
     pub(super) fn move_leaders(&mut self, now: Time) {
@@ -110,7 +109,7 @@ impl<P: Page> Balance<'_, P> {
     }
 
     /// The node to which this one should hand a group over now, if any.
-    fn better_leader(&self, group: &RaftGroup<P>, now: Time) -> Option<NodeId> {
+    fn better_leader(&self, group: &RaftGroup, now: Time) -> Option<NodeId> {
         let (own, id, replica) = (self.node, group.log.id, &group.log.replica);
         let overview = &self.cluster.overview;
         let is_able = |node: &NodeId| {

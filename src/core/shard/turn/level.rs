@@ -16,7 +16,6 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::IoFailure;
@@ -67,18 +66,18 @@ impl LevelChanges {
 }
 
 /// The parts of the shard that a change of the level needs.
-pub(super) struct Upgrade<'a, P> {
+pub(super) struct Upgrade<'a> {
     pub config: &'a mut ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut RaftGroups<P>,
-    pub peers: &'a mut Peers<P>,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub groups: &'a mut RaftGroups,
+    pub peers: &'a mut Peers,
+    pub outputs: &'a mut VecDeque<Output>,
     pub again: &'a mut bool,
     pub level: &'a mut LevelChanges,
 }
 
-impl<P: Page> Upgrade<'_, P> {
+impl Upgrade<'_> {
     /// A client or a visitor asks for a level.
     pub(super) fn raise_level(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         self.control.changes.note(|| format!("ask for cluster level {to}"));
@@ -260,10 +259,7 @@ impl<P: Page> Upgrade<'_, P> {
 
 /// The latest level of the data in the journal of group 0: that of the checkpoint's catalog, or one
 /// that a later entry raises it to. It isn't known yet whether that entry is committed.
-pub(in crate::shard) fn level_on_disk<P: Page>(
-    catalog: &Catalog,
-    groups: &[RaftGroup<P>],
-) -> FeatureLevel {
+pub(in crate::shard) fn level_on_disk(catalog: &Catalog, groups: &[RaftGroup]) -> FeatureLevel {
     let raised = groups.iter().filter_map(|group| group.log.level_appended());
     raised.fold(catalog.level(), FeatureLevel::max)
 }

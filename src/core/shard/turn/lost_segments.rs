@@ -3,7 +3,6 @@
 //! A start can't tell them from trimmed ones: the entry that deleted their records may be behind
 //! the checkpoint, in another group, or on other disks only. So a shard looks once it serves.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::replication::RaftGroup;
@@ -11,7 +10,7 @@ use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Looks at all groups. A node with others only believes the second look in a row, by which
     /// time it has heard what they know.
     pub(crate) fn look_for_lost_segments(&mut self, now: Now) {
@@ -53,7 +52,7 @@ impl<P: Page> Shard<P> {
 }
 
 /// The first segment that has records of a partition, if it lies before the journal's start.
-fn lost_segment<P: Page>(group: &RaftGroup<P>) -> Option<SegmentId> {
+fn lost_segment(group: &RaftGroup) -> Option<SegmentId> {
     let segment = |position| group.log.journal.locate(position).0;
     let first = group.log.partitions.first_wanted().map(segment)?;
     (group.is_current() && first < segment(group.log.journal.start())).then_some(first)

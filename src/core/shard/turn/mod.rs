@@ -28,7 +28,6 @@
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
 //! - `visits`: answers `hutong cluster`, nodes that want to join, and nodes that collect metrics
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::consumer_groups;
 use crate::shard::{Shard, State};
@@ -63,7 +62,7 @@ mod transactions;
 mod upkeep;
 pub mod visits;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Does one turn.
     pub fn advance(&mut self, now: Now) {
         let now = self.clocks.begin_turn(now);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::news::{CatalogMark, InSync, Staleness};
 use crate::shard::boundary::output::Output;
@@ -14,7 +13,7 @@ use hutong_protocol::model::time::Time;
 /// How often a node sends news if nothing has changed.
 const NEWS_INTERVAL: Duration = Duration::from_millis(500);
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Called with every tick of Raft's clock.
     pub(super) fn tend_news(&mut self, now: Time) {
         for index in self.groups.indexes() {

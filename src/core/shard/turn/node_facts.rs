@@ -4,7 +4,6 @@
 //! By the id, the others can tell if a node comes back with an empty directory. By the number, the
 //! planner knows on which shard a group runs, also while the node is down.
 
-use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::metadata::layout::balance::SHARDS_FROM;
 use crate::shard::Shard;
@@ -12,7 +11,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::ids::CATALOG_SHARD;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Proposes a layout with the facts that the present one lacks.
     pub(super) fn note_nodes(&mut self) {
         if self.cluster.shard() != CATALOG_SHARD || !self.groups.leads_catalog() {

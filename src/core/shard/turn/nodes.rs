@@ -36,7 +36,7 @@ pub(crate) fn groups_of_shard(layout: &Layout, shard: ShardId, shards: u16) -> V
     groups.filter(|group| shard_of_group(*group, shards) == shard).collect()
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Handles the messages of other nodes, and advances Raft's clock.
     pub(crate) fn hear_nodes(&mut self, now: Now) {
         self.repairs.has_others(self.cluster.has_others());
@@ -98,7 +98,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork<P>>) {
+    pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork>) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
@@ -147,7 +147,7 @@ impl<P: Page> Shard<P> {
         &mut self,
         group: RaftGroupId,
         read: ReadId,
-        page: Option<P>,
+        page: Option<Page>,
         now: Now,
     ) {
         let Some(index) = self.groups.index(group) else { return };

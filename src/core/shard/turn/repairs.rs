@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::files::{FileQuestion, GroupFile};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -13,7 +12,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Looks for damaged entries, goes on with repairs, and wakes the fetches that wait for them.
     pub(crate) fn drive_repairs(&mut self, now: Now) {
         let serves = self.state == State::Serving;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::{RequestId, Ticket};
 use crate::shard::clients::connections::Connections;
@@ -38,7 +37,7 @@ pub(crate) struct Intake {
     next_complaint: Time,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Handles the requests that have arrived, as long as there is room for them.
     pub(crate) fn take_requests(&mut self, now: Now) {
         self.produce.backlog = self.groups.backlog();
@@ -114,7 +113,7 @@ impl<P: Page> Shard<P> {
         // The rights of a user are in the catalog, too.
         let is_user = self.sessions.client(connection).is_some_and(|it| it.principal != ANONYMOUS);
         let is_heard = needs_others && !is_user;
-        match Connections::<P>::peek_frame(&read) {
+        match Connections::peek_frame(&read) {
             Some(frame) if is_heard && wire::is_hello(&read.bytes[frame.clone()]) => {
                 self.adopt_peer(connection, &read.bytes, frame, now);
             }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::replication::RaftGroup;
 use crate::shard::{Shard, State};
@@ -55,7 +54,7 @@ impl Serving {
     }
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.
     pub(crate) fn change_state(&mut self, now: Now) {
         match self.state {

@@ -15,7 +15,7 @@ use hutong_protocol::model::time::Now;
 /// The cluster level from which on there are dense files.
 const SETTLING_FROM: FeatureLevel = FeatureLevel(2);
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Plans the work on the files of each group for which that is due.
     pub(crate) fn plan_settling(&mut self, now: Now) {
         for index in self.groups.indexes() {
@@ -43,7 +43,7 @@ impl<P: Page> Shard<P> {
         &mut self,
         group: RaftGroupId,
         now: Now,
-        work: impl FnOnce(&mut Settle<'_, P>) -> T,
+        work: impl FnOnce(&mut Settle<'_>) -> T,
     ) -> Option<T> {
         let evidence = self.gate.evidence(now).filter(|evidence| evidence.wallclock().is_some());
         let mut settle = Settle {
@@ -93,7 +93,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// A block was read for consumers.
-    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<P, IoFailure>, now: Now) {
+    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Page, IoFailure>, now: Now) {
         let (fetches, mut context) = self.fetching();
         for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
             self.settle(rotten.group, now, |settle| settle.on_rotten(rotten.key, &rotten.block));

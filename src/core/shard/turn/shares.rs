@@ -2,16 +2,15 @@
 
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::shares::{self, Sharing};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::{Now, Time};
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// The handler for a request of a share group, which may be the shard's first one.
-    pub(super) fn shares(&mut self, now: Now) -> Sharing<'_, P> {
+    pub(super) fn shares(&mut self, now: Now) -> Sharing<'_> {
         let mut sharing = self.sharing(now);
         if !sharing.state.is_used {
             sharing.follow_leadership();

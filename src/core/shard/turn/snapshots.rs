@@ -1,6 +1,5 @@
 //! The part of a shard's turn that deals with snapshots.
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -15,7 +14,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Another node reports what it has of a group.
     pub(in crate::shard) fn on_standing(
         &mut self,
@@ -39,7 +38,7 @@ impl<P: Page> Shard<P> {
         group: RaftGroupId,
         reply: ReplyTo,
         now: Now,
-        take: impl FnOnce(&mut RaftGroup<P>) -> Vec<FillWork<P>>,
+        take: impl FnOnce(&mut RaftGroup) -> Vec<FillWork>,
     ) {
         let Some(index) = self.groups.index(group) else {
             return self.answer_standing(reply, Standing::Absent);
@@ -98,7 +97,7 @@ impl<P: Page> Shard<P> {
         true
     }
 
-    fn do_fill(&mut self, index: GroupIndex, work: Vec<FillWork<P>>, now: Now) {
+    fn do_fill(&mut self, index: GroupIndex, work: Vec<FillWork>, now: Now) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {

@@ -5,7 +5,6 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::news::{Overview, Staleness};
@@ -22,7 +21,7 @@ const ABOUT_NODES: [ApiKey; 6] = [
     ApiKey::DescribeLogDirs,
 ];
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// On shard 0: logs what has changed, and lets all shards follow it.
     pub(super) fn spread_overview(&mut self, overview: Overview, now: Time) {
         let (before, own) = (&self.cluster.overview, self.config.node);

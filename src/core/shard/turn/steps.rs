@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
@@ -33,7 +32,7 @@ impl Steps {
     }
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Takes one step of all unfinished work.
     #[cold]
     pub(super) fn take_steps(&mut self, now: Now) {

@@ -1,13 +1,12 @@
 //! The table of a shard's timers. Each part keeps its own deadlines, and a phase of the turn acts
 //! on them. A deadline that is missing here is only noticed when an event causes a turn.
 
-use crate::journal::page::Page;
 use crate::shard::clients::consumer_groups;
 use crate::shard::log::Log;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// When to call `advance` again if no event comes.
     pub fn next_deadline(&self) -> Option<Time> {
         if self.again {
@@ -58,7 +57,7 @@ impl<P: Page> Shard<P> {
 
 /// The timers that each group has.
 #[inline(always)]
-fn timers_of<P: Page>(log: &Log<P>) -> [Option<Time>; 5] {
+fn timers_of(log: &Log) -> [Option<Time>; 5] {
     [
         log.pending.next_deadline(),
         log.space_deadline(),

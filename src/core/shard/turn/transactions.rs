@@ -2,7 +2,6 @@
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::produce::Produce;
@@ -13,7 +12,7 @@ use crate::transactions::Protocol;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Lets the leaders of transactions go on. Returns whether the journals have got new work.
     ///
     /// This must come before the decisions of consumer groups are passed to the journals, so that

@@ -1,7 +1,6 @@
 //! Work that the clock asks for: time-outs and retention. And work that keeps the journals short:
 //! checkpoints and segments.
 
-use crate::journal::page::Page;
 use crate::replicated::Store;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::IoFailure;
@@ -15,7 +14,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
 
-impl<P: Page> Shard<P> {
+impl Shard {
     /// Answers requests whose deadlines have passed.
     pub(crate) fn expire(&mut self, now: Now) {
         self.admin_requests.expire(now.time, &mut self.connections);
@@ -23,7 +22,7 @@ impl<P: Page> Shard<P> {
         if self.level.next_deadline().is_some() {
             self.upgrade().expire_rise(now.time);
         }
-        let is_led = |group: &RaftGroup<P>| group.hears_leader() || group.is_filling();
+        let is_led = |group: &RaftGroup| group.hears_leader() || group.is_filling();
         let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
         self.serving.note_leaders(is_led, now.time);
         self.coordination(now).expire();

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::metadata::layout::balance;
 use crate::shard::Shard;
@@ -32,7 +31,7 @@ pub(crate) struct Backups {
     pins: BTreeMap<u64, Time>,
 }
 
-impl<P: Page> Shard<P> {
+impl Shard {
     pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
         self.on_behalf_of(reply.connection, now, |shard| shard.take_visit(visit, reply, now));
     }

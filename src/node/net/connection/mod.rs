@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use super::frames::{Cut, Partial};
 use super::transport::Transport;
-use crate::disk::journal_page::JournalPage;
 use crate::driver::shard_io::{Lack, ShardIo};
 use crate::os::executor::spawn_local;
 use hutong_core::journal::page::Page;
@@ -60,7 +59,7 @@ pub struct Connection {
     transport: RefCell<Transport>,
     reader: RefCell<Option<Waker>>,
     writer: RefCell<Option<Waker>>,
-    queue: RefCell<VecDeque<ResponseSlice<JournalPage>>>,
+    queue: RefCell<VecDeque<ResponseSlice>>,
     /// How many bytes of the first queued part were sent.
     sent_of_first: Cell<usize>,
     paused: Cell<bool>,
@@ -147,7 +146,7 @@ impl Connection {
     }
 
     /// Queues a response, which leaves when the turn is over.
-    pub fn respond(&self, now: Time, parts: Vec<ResponseSlice<JournalPage>>) {
+    pub fn respond(&self, now: Time, parts: Vec<ResponseSlice>) {
         if self.dead.get() {
             return;
         }
@@ -159,7 +158,7 @@ impl Connection {
     }
 
     /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
-    pub(crate) fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
+    pub(crate) fn unread_pages(&self, mut show: impl FnMut(&Page)) {
         for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
             if let ResponseSlice::Page { page, .. } = part {
                 show(page);
@@ -448,7 +447,7 @@ impl Connection {
     }
 }
 
-fn bytes_of(part: &ResponseSlice<JournalPage>) -> &[u8] {
+fn bytes_of(part: &ResponseSlice) -> &[u8] {
     match part {
         ResponseSlice::Bytes(bytes) => bytes,
         ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],

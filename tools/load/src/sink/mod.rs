@@ -22,7 +22,6 @@ use kafka_protocol::protocol::StrBytes;
 pub use args::SinkArgs;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
-use hutong_node::disk::journal_page::JournalPage;
 use hutong_node::driver::Core;
 use hutong_node::driver::solo::serve_alone;
 use hutong_protocol::kafka::api::{Request, decode_request, encode_response};
@@ -62,7 +61,7 @@ struct Sink {
     topics: BTreeMap<String, u32>,
     offset: i64,
     records: Records,
-    outputs: VecDeque<Output<JournalPage>>,
+    outputs: VecDeque<Output>,
 }
 
 impl Sink {
@@ -94,7 +93,7 @@ impl Sink {
         &mut self,
         frame: &Bytes,
         out: &mut Vec<u8>,
-        parts: &mut Vec<ResponseSlice<JournalPage>>,
+        parts: &mut Vec<ResponseSlice>,
     ) -> Result<(), Unknown> {
         let header = RequestHeader::decode(frame).map_err(|_| Unknown)?;
         if header.api_key == PRODUCE_KEY {
@@ -192,7 +191,7 @@ fn api_versions() -> ApiVersionsResponse {
 }
 
 impl Core for Sink {
-    fn handle(&mut self, _: Now, input: Input<JournalPage>) {
+    fn handle(&mut self, _: Now, input: Input) {
         if let Input::Frames { connection, frames } = input {
             self.answer_all(connection, frames);
         }
@@ -200,7 +199,7 @@ impl Core for Sink {
 
     fn advance(&mut self, _: Now) {}
 
-    fn poll_output(&mut self) -> Option<Output<JournalPage>> {
+    fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 

@@ -8,7 +8,6 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
 
 use hutong_core::shard::output::ResponseSlice;
-use hutong_node::disk::journal_page::JournalPage;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
 use hutong_protocol::kafka::header::RequestHeader;
@@ -47,7 +46,7 @@ impl Records {
         &self,
         header: &RequestHeader,
         request: &FetchRequest,
-        parts: &mut Vec<ResponseSlice<JournalPage>>,
+        parts: &mut Vec<ResponseSlice>,
     ) {
         let (version, correlation) = (header.api_version, header.correlation_id);
         let topics = request.topics.len();

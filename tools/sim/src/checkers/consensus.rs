@@ -12,7 +12,7 @@ use crate::checkers::ledger::Ledger;
 use crate::checkers::placement::Placement;
 use crate::machine::Host;
 use hutong_core::journal::format::{Entry, EntryHead};
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
@@ -120,7 +120,7 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &MemoryPage,
+        page: &Page,
     ) -> Result<(), String> {
         if is_clear(page) {
             let flushed = self.flushed.get(&(node, group.0)).copied().unwrap_or(0);
@@ -169,7 +169,7 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &MemoryPage,
+        page: &Page,
     ) -> Result<(), String> {
         let entry = Entry::read(page.bytes(), position)
             .ok_or_else(|| format!("consensus: node {node} repairs with what is no entry"))?;
@@ -200,7 +200,7 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &MemoryPage,
+        page: &Page,
     ) -> Result<(), String> {
         if is_clear(page) {
             return Ok(());
@@ -291,7 +291,7 @@ impl Consensus {
     pub fn turned(
         &mut self,
         node: usize,
-        shard: &Shard<MemoryPage>,
+        shard: &Shard,
         now: u64,
     ) -> Result<Vec<(u32, u64)>, String> {
         let mut elected = Vec::new();
@@ -504,6 +504,6 @@ impl Consensus {
 }
 
 /// Whether a page consists of zeros, with which journals mark the unused part of a segment.
-pub fn is_clear(page: &MemoryPage) -> bool {
+pub fn is_clear(page: &Page) -> bool {
     page.bytes().iter().all(|byte| *byte == 0)
 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use crate::checkers::consensus::Consensus;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::replica::Members;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -31,7 +30,7 @@ impl Majority {
     pub fn turned(
         &mut self,
         node: usize,
-        shard: &Shard<MemoryPage>,
+        shard: &Shard,
         consensus: &Consensus,
     ) -> Result<(), String> {
         for group in shard.groups().iter() {

@@ -46,7 +46,6 @@ use std::collections::BTreeMap;
 use crate::base::{Lie, PartitionId, Place, Plan, Report, Trace};
 use crate::kafka::{Fetched, FetchedPart, Topics};
 use crate::machine::Host;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -94,7 +93,7 @@ impl Checks {
     pub fn turned(
         &mut self,
         place: Place,
-        shard: &Shard<MemoryPage>,
+        shard: &Shard,
         now: u64,
     ) -> Result<Vec<(u32, u64)>, String> {
         self.progress.turned(place.node, shard)?;

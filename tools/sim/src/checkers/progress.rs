@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
@@ -29,7 +28,7 @@ struct Positions {
 
 impl ProgressCheck {
     /// Checks a shard after a turn.
-    pub fn turned(&mut self, node: usize, shard: &Shard<MemoryPage>) -> Result<(), String> {
+    pub fn turned(&mut self, node: usize, shard: &Shard) -> Result<(), String> {
         for group in shard.groups().iter() {
             if group.is_filling() {
                 self.fills(node, group.log.id);

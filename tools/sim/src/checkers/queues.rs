@@ -1,6 +1,5 @@
 //! Checks that each queue keeps its bound.
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_protocol::limits::{
     FRAME_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, PENDING_RESPONSES_MAX, REQUEST_QUEUE_BYTES_MAX,
@@ -14,7 +13,7 @@ const REQUESTS_BEYOND: usize = 1 << 16;
 ///
 /// # Errors
 /// The queue that is too long.
-pub fn turned(shard: &Shard<MemoryPage>) -> Result<(), String> {
+pub fn turned(shard: &Shard) -> Result<(), String> {
     let groups = shard.groups();
     let queued = groups.queued_bytes();
     // The bound is checked before a frame is accepted, so it can be exceeded by one frame.

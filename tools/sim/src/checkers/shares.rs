@@ -16,7 +16,6 @@ use crate::base::{MS, PartitionId, SECOND, name};
 use crate::checkers::Checker;
 use crate::kafka::shares::{BACKOFF_MAX_MS, Delivery, Letter, ShareAsk, ShareGroup};
 use crate::kafka::{Asked, Record, Role};
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_core::shard::report::queues::QueuesFrom;
 use hutong_protocol::kafka::share::Verdict;
@@ -113,7 +112,7 @@ impl Shares {
     }
 
     /// Reads a shard's metrics of queues.
-    pub fn note_stalls(&mut self, shard: &Shard<MemoryPage>, clock: Wallclock, now: u64) {
+    pub fn note_stalls(&mut self, shard: &Shard, clock: Wallclock, now: u64) {
         for (names, sum) in shard.queues(QueuesFrom::START, clock).sums {
             let group = self.groups.iter().find(|it| it.name() == names.0);
             if sum.state.stalled > 0

@@ -2,7 +2,6 @@
 
 use crate::base::Lie;
 use crate::disk::{Disk, Operation};
-use hutong_core::journal::page::Page;
 use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX,

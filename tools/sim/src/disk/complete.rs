@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::base::Lie;
 use crate::disk::segment::Segment;
 use crate::disk::{Disk, Files, Journal, Operation};
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output::*;
@@ -20,7 +20,7 @@ const SPARES_MAX: usize = 2;
 
 impl Disk {
     /// Completes an operation. `None` if that isn't reported.
-    pub fn complete(&mut self, number: u64, is_full: bool) -> Option<Input<MemoryPage>> {
+    pub fn complete(&mut self, number: u64, is_full: bool) -> Option<Input> {
         let operation = self.take(number)?;
         let needs_space = match operation {
             WriteCheckpoint { .. } => !self.has_room_for_checkpoints,
@@ -80,7 +80,7 @@ impl Disk {
         &self,
         operation: &Operation,
         result: Result<(), IoFailure>,
-    ) -> Option<Input<MemoryPage>> {
+    ) -> Option<Input> {
         Some(match *operation {
             WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
             WriteVote { group, .. } => Input::VoteWritten { group, result },
@@ -93,7 +93,7 @@ impl Disk {
                     file.bad.check(at, bytes).map(|()| file).map_err(IoFailure::BadSector)
                 });
                 let result = file.map(|file| {
-                    MemoryPage::build(bytes, |into| {
+                    Page::build(bytes, |into| {
                         file.read(at, into);
                         if self.lie == Lie::ReadsWrong && into.len() > 200 {
                             into[150] ^= 4;
@@ -178,7 +178,7 @@ impl Disk {
         let usable = files.spares.iter().position(|(number, _)| is_whole && *number < segment.0);
         let spare = usable.and_then(|at| files.spares.remove(at)).map(|(_, file)| file);
         let mut file = spare.unwrap_or_else(|| Segment::new(blocks));
-        file.write(0, &MemoryPage::from(header.to_vec()));
+        file.write(0, &Page::copy_of(&header));
         file.replaced.clear();
         file.space = part.end;
         files.segments.insert(segment.0, file);

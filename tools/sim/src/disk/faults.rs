@@ -5,7 +5,7 @@ use crate::disk::begin::is_for_helper;
 use crate::disk::dense::DenseFiles;
 use crate::disk::{Disk, Journal, Operation};
 use hutong_core::journal::format::ENTRY_HEADER_BYTES;
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
@@ -17,7 +17,7 @@ pub(super) const SECTOR_BYTES: usize = 512;
 
 impl Disk {
     /// Reports a journal write before it is done, if the disk lies about that.
-    pub fn early_report(&self, number: u64) -> Option<Input<MemoryPage>> {
+    pub fn early_report(&self, number: u64) -> Option<Input> {
         self.report(self.operations.get(&number).filter(|it| self.reports_early(it))?, Ok(()))
     }
 
@@ -27,7 +27,7 @@ impl Disk {
 
     /// Lets an operation fail, which may leave a partial write. `None` if the operation can't fail
     /// or isn't reported.
-    pub fn fail(&mut self, number: u64, random: &mut Random) -> Option<Input<MemoryPage>> {
+    pub fn fail(&mut self, number: u64, random: &mut Random) -> Option<Input> {
         let operation = self.take(number)?;
         let report = self.report(&operation, Err(IoFailure::Failed("input/output error".into())));
         match operation {
@@ -103,10 +103,10 @@ impl Disk {
                 old.copy_from_slice(new);
             }
         }
-        file.write(journal.at, &MemoryPage::from(torn));
+        file.write(journal.at, &Page::copy_of(&torn));
     }
 
-    fn tear_vote(&mut self, group: RaftGroupId, at: u64, page: &MemoryPage, random: &mut Random) {
+    fn tear_vote(&mut self, group: RaftGroupId, at: u64, page: &Page, random: &mut Random) {
         let bytes = match random.below(3) {
             0 => return,
             1 => page.bytes(),
@@ -124,7 +124,7 @@ impl Disk {
                 else {
                     return;
                 };
-                file.write(journal.at, &MemoryPage::from(before));
+                file.write(journal.at, &Page::copy_of(&before));
                 if self.lie == Lie::TearsWritten {
                     self.tear(&journal, random);
                 }
@@ -169,7 +169,7 @@ impl Disk {
         let mut found = vec![0; ENTRY_ALIGN_BYTES];
         file.read(block, &mut found);
         found[(at + byte - block) as usize] ^= 1 << bit;
-        file.write(block, &MemoryPage::from(found));
+        file.write(block, &Page::copy_of(&found));
         true
     }
 

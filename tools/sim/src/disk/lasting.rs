@@ -3,7 +3,7 @@
 
 use crate::disk::segment::Segment;
 use crate::disk::{Disk, Journal};
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
@@ -25,7 +25,7 @@ impl Disk {
         let Some((file, at)) = self.locate(group, position) else { return false };
         let mut before = vec![0; bytes.len()];
         file.read(at, &mut before);
-        file.write(at, &MemoryPage::from(bytes.to_vec()));
+        file.write(at, &Page::copy_of(&bytes));
         file.replaced.remove(&at);
         before != bytes
     }

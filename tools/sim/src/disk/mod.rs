@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::base::Lie;
 use crate::disk::dense::DenseFiles;
 use crate::disk::segment::Segment;
-use hutong_core::journal::page::MemoryPage;
+use hutong_core::journal::page::Page;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint;
@@ -79,14 +79,14 @@ struct Files {
 }
 
 /// An operation is the output with which a shard has asked for it.
-type Operation = Output<MemoryPage>;
+type Operation = Output;
 
 #[derive(Clone, Debug)]
 struct Journal {
     group: RaftGroupId,
     segment: SegmentId,
     at: u64,
-    page: MemoryPage,
+    page: Page,
 }
 
 impl Disk {
@@ -170,7 +170,7 @@ impl Disk {
     /// Writes an entry at once and for good, because the node's process doesn't run yet.
     pub fn repair(&mut self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
         if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
-            file.write(at, &MemoryPage::from(bytes.to_vec()));
+            file.write(at, &Page::copy_of(&bytes));
             file.space = file.space.max(at + bytes.len() as u64);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use hutong_core::journal::format::{Entry, EntryHead};
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
@@ -43,7 +43,7 @@ impl BadSectors {
 /// A segment file. Blocks that were never written are zeros.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    blocks: Vec<Option<(MemoryPage, u32)>>,
+    blocks: Vec<Option<(Page, u32)>>,
     /// How many of its first bytes have space on disk.
     pub space: u64,
     pub bad: BadSectors,
@@ -72,7 +72,7 @@ impl Segment {
     /// Makes the sector with this byte unreadable.
     pub fn ruin(&mut self, byte: u64) {
         let block = self.bad.add(byte) as usize / ENTRY_ALIGN_BYTES;
-        self.blocks[block] = Some((MemoryPage::from(RUINED.to_vec()), 0));
+        self.blocks[block] = Some((Page::copy_of(&RUINED), 0));
     }
 
     /// Its size.
@@ -81,7 +81,7 @@ impl Segment {
     }
 
     /// Writes a page at byte `at`, which must be aligned.
-    pub fn write(&mut self, at: u64, page: &MemoryPage) {
+    pub fn write(&mut self, at: u64, page: &Page) {
         self.bad.mend(&(at..at + page.bytes().len() as u64));
         let first = at as usize / ENTRY_ALIGN_BYTES;
         for number in 0..page.bytes().len() / ENTRY_ALIGN_BYTES {

@@ -8,7 +8,6 @@ use crate::disk::Disk;
 use crate::disk::dense::Name;
 use crate::machine::node::{Node, Running};
 use hutong_core::dense::{Job, Report};
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{RaftGroupId, WriteId};
 use hutong_protocol::model::position::Position;
@@ -29,7 +28,7 @@ pub fn true_wallclock(now: u64) -> i64 {
 }
 
 /// A node's replica of a group.
-pub type Replica = RaftGroup<MemoryPage>;
+pub type Replica = RaftGroup;
 
 /// A machine.
 #[derive(Default)]

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::base::Plan;
 use crate::disk::Disk;
 use crate::machine::access;
-use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::boundary::access::AccessConfig;
@@ -50,8 +49,8 @@ pub struct Lane {
 
 /// A shard with the driver's state for it.
 pub struct Running {
-    pub shard: Shard<MemoryPage>,
-    pub inbox: VecDeque<Input<MemoryPage>>,
+    pub shard: Shard,
+    pub inbox: VecDeque<Input>,
     pub turn_scheduled: bool,
     pub wake_at: u64,
     pub ready: bool,
@@ -202,7 +201,7 @@ pub fn newest_release() -> Release {
 }
 
 /// The bytes that a shard sends in these parts.
-pub fn joined(parts: &[ResponseSlice<MemoryPage>]) -> Vec<u8> {
+pub fn joined(parts: &[ResponseSlice]) -> Vec<u8> {
     let parts = parts.iter().map(|part| match part {
         ResponseSlice::Bytes(bytes) => &bytes[..],
         ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],

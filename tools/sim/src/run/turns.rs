@@ -8,7 +8,6 @@ use crate::clients::transactions::Transactor;
 use crate::kafka::{Reply, What};
 use crate::machine::{Host, joined};
 use crate::run::Run;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::ConnectionId;
@@ -108,7 +107,7 @@ impl Run {
         (0..world.hosts.len()).filter(is_away).collect()
     }
 
-    fn carry(&mut self, place: Place, output: Output<MemoryPage>) -> Result<(), String> {
+    fn carry(&mut self, place: Place, output: Output) -> Result<(), String> {
         let (world, node) = (&mut self.world, place.node);
         match output {
             Output::Respond { connection, parts } => {

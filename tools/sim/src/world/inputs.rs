@@ -3,7 +3,6 @@
 use crate::base::{MS, Place, ShardEvent};
 use crate::machine::Running;
 use crate::world::World;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, ShardId};
@@ -15,7 +14,7 @@ const TURN_SPREAD: u64 = 30_000;
 
 impl World {
     /// Delivers an input to a shard.
-    pub fn input(&mut self, place: Place, input: Input<MemoryPage>) {
+    pub fn input(&mut self, place: Place, input: Input) {
         let Some(running) = self.running(place) else { return };
         running.inbox.push_back(input);
         self.schedule_turn(place, TURN_SPREAD);

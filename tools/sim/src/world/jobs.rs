@@ -7,7 +7,7 @@ use crate::machine::Work;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
 use hutong_core::dense::{Job, Lane, Report};
-use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::page::Page;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
@@ -121,8 +121,7 @@ impl World {
             Work::Report(report) => self.report_job(place, report),
             Work::Read { name, read, at, bytes } => {
                 let mut result = Ok(());
-                let page =
-                    MemoryPage::build(bytes, |to| result = host.disk.dense.read(name, at, to));
+                let page = Page::build(bytes, |to| result = host.disk.dense.read(name, at, to));
                 if fails {
                     result = Err("input/output error".into());
                 }

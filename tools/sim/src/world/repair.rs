@@ -10,7 +10,7 @@ use crate::checkers::consensus::is_clear;
 use crate::machine::{Host, Running, config};
 use crate::world::World;
 use hutong_core::journal::format::Entry;
-use hutong_core::journal::page::MemoryPage;
+use hutong_core::journal::page::Page;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
     DamageAtStart, OtherNode, Repaired, RunningNode, Target, give_held, held,
@@ -131,7 +131,7 @@ impl World {
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
-            let page = MemoryPage::from(bytes.clone());
+            let page = Page::copy_of(&bytes);
             self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }

@@ -3,7 +3,6 @@
 use crate::base::{Event, Lie, MS, Place, SECOND};
 use crate::machine::{Replica, Work, replicas};
 use crate::world::World;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::log::marker::is_marker;
@@ -16,11 +15,7 @@ impl World {
     ///
     /// # Errors
     /// If it must not ask for that.
-    pub fn carry_to_disk(
-        &mut self,
-        place: Place,
-        output: Output<MemoryPage>,
-    ) -> Result<(), String> {
+    pub fn carry_to_disk(&mut self, place: Place, output: Output) -> Result<(), String> {
         let node = place.node;
         match output {
             Output::WriteJournal { group, write, segment, at, ref page } => {
@@ -68,7 +63,7 @@ impl World {
         Ok(())
     }
 
-    fn carry_to_dense(&mut self, place: Place, output: Output<MemoryPage>) -> Result<(), String> {
+    fn carry_to_dense(&mut self, place: Place, output: Output) -> Result<(), String> {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
             Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
@@ -203,7 +198,7 @@ impl World {
         }
     }
 
-    fn report_done(&mut self, place: Place, input: Input<MemoryPage>) {
+    fn report_done(&mut self, place: Place, input: Input) {
         let (Place { node, shard }, percent) = (place, self.plan.vote_crash_percent);
         match input {
             _ if self.hosts[node].node.is_none() => return,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::input::{Input, IoFailure};
@@ -50,7 +49,7 @@ impl Node {
             return self.writes.len();
         };
         self.write_credit += rate;
-        let is_paid = |write: &&Output<MemoryPage>| {
+        let is_paid = |write: &&Output| {
             let Output::WriteJournal { page, .. } = write else { return true };
             let left = self.write_credit.checked_sub(page.bytes().len());
             left.inspect(|left| self.write_credit = *left).is_some()
@@ -113,7 +112,7 @@ impl SegmentSource for Disks<'_> {
 }
 
 /// The group whose disk an output needs, or group 0 if it needs none.
-fn group_of(output: &Output<MemoryPage>) -> RaftGroupId {
+fn group_of(output: &Output) -> RaftGroupId {
     match output {
         Output::ReadJournal { group, .. }
         | Output::WriteVote { group, .. }
@@ -237,7 +236,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn perform_on_disk(&mut self, node: usize, output: Output<MemoryPage>) {
+    pub(super) fn perform_on_disk(&mut self, node: usize, output: Output) {
         let this = &mut self.nodes[node];
         match output {
             Output::WriteJournal { .. } | Output::MarkDirectory { .. } => {

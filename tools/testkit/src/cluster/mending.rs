@@ -2,7 +2,6 @@
 //! that.
 
 use bytes::Bytes;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
@@ -153,7 +152,7 @@ impl Cluster {
         let now = self.clocks();
         let this = &mut self.nodes[node];
         let files = vec![this.disk.files()];
-        Shard::<MemoryPage>::open(this.config.clone(), files, &mut Disks(this), now).is_ok()
+        Shard::open(this.config.clone(), files, &mut Disks(this), now).is_ok()
     }
 
     /// The block at a position on a node's disk.

@@ -27,7 +27,6 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::disk::Disk;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::metadata::Catalog;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
@@ -45,7 +44,7 @@ const BLOCK: usize = 4096;
 const MILLISECOND: u64 = 1_000_000;
 
 struct Node {
-    shard: Option<Shard<MemoryPage>>,
+    shard: Option<Shard>,
     config: ShardConfig,
     /// The disk of group 0.
     disk: Disk,
@@ -60,7 +59,7 @@ struct Node {
     /// How long a journal read takes. `reads` has the reads and the bucket's requests in progress,
     /// with the times at which they are done.
     read_ms: u64,
-    reads: VecDeque<(u64, Input<MemoryPage>)>,
+    reads: VecDeque<(u64, Input)>,
     /// The checkpoints that are left of removed groups.
     left: BTreeMap<RaftGroupId, Bytes>,
     /// Whether there is no room for another group or segment.
@@ -70,11 +69,11 @@ struct Node {
     /// How many bytes the files of all groups may take, if that is limited.
     disk_bytes: Option<u64>,
     /// The writes in progress, the oldest first.
-    writes: VecDeque<Output<MemoryPage>>,
-    inputs: VecDeque<Input<MemoryPage>>,
+    writes: VecDeque<Output>,
+    inputs: VecDeque<Input>,
     /// Which outputs aren't carried out for now. They wait in `hanging`.
-    hangs: fn(&Output<MemoryPage>) -> bool,
-    hanging: Vec<Output<MemoryPage>>,
+    hangs: fn(&Output) -> bool,
+    hanging: Vec<Output>,
     cut_off: bool,
     /// Whether it takes no turns. Its inputs wait.
     paused: bool,
@@ -206,7 +205,7 @@ impl Cluster {
         outputs.into_iter().for_each(|output| self.perform(node, output));
     }
 
-    fn perform(&mut self, node: usize, output: Output<MemoryPage>) {
+    fn perform(&mut self, node: usize, output: Output) {
         match (self.nodes[node].hangs)(&output) {
             true => self.nodes[node].hanging.push(output),
             false => self.carry_out(node, output),
@@ -214,7 +213,7 @@ impl Cluster {
     }
 
     /// Carries out an output of a node, even if others of its kind hang.
-    pub fn carry_out(&mut self, node: usize, output: Output<MemoryPage>) {
+    pub fn carry_out(&mut self, node: usize, output: Output) {
         let this = &mut self.nodes[node];
         match output {
             Output::Dial { connection, host, .. } => self.dial(node, connection, &host),
@@ -247,7 +246,7 @@ impl Cluster {
     }
 
     /// Lets these outputs of a node hang, and all others continue.
-    pub fn hang(&mut self, node: usize, hangs: fn(&Output<MemoryPage>) -> bool) {
+    pub fn hang(&mut self, node: usize, hangs: fn(&Output) -> bool) {
         self.nodes[node].hangs = hangs;
         for output in std::mem::take(&mut self.nodes[node].hanging) {
             self.perform(node, output);
@@ -255,12 +254,12 @@ impl Cluster {
     }
 
     /// Takes the outputs that hang, so that a test can lose them, or carry them out when it likes.
-    pub fn take_hanging(&mut self, node: usize) -> Vec<Output<MemoryPage>> {
+    pub fn take_hanging(&mut self, node: usize) -> Vec<Output> {
         std::mem::take(&mut self.nodes[node].hanging)
     }
 
     /// Gives a node an input for its next turn.
-    pub fn tell(&mut self, node: usize, input: Input<MemoryPage>) {
+    pub fn tell(&mut self, node: usize, input: Input) {
         self.nodes[node].inputs.push_back(input);
     }
 
@@ -321,12 +320,12 @@ impl Cluster {
     }
 
     /// The shard of a node, if it takes turns.
-    pub fn shard(&self, node: usize) -> Option<&Shard<MemoryPage>> {
+    pub fn shard(&self, node: usize) -> Option<&Shard> {
         self.nodes[node].shard.as_ref().filter(|_| !self.nodes[node].paused)
     }
 
     /// The shards that run, with their numbers as nodes.
-    pub fn shards(&self) -> impl Iterator<Item = (usize, &Shard<MemoryPage>)> {
+    pub fn shards(&self) -> impl Iterator<Item = (usize, &Shard)> {
         (0..self.node_count()).filter_map(|node| Some((node, self.shard(node)?)))
     }
 
@@ -360,7 +359,7 @@ impl Cluster {
 
     pub fn leads(&self, node: usize) -> bool {
         let shard = self.nodes[node].shard.as_ref();
-        let leads = |shard: &Shard<MemoryPage>| {
+        let leads = |shard: &Shard| {
             !shard.groups().is_empty() && shard.groups().iter().all(|group| group.log.is_serving())
         };
         shard.is_some_and(leads)

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{Cluster, Node};
-use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::peers::visit::{self, Change, Visit};
@@ -195,7 +194,7 @@ impl Cluster {
         &mut self,
         node: usize,
         connection: ConnectionId,
-        parts: &[ResponseSlice<MemoryPage>],
+        parts: &[ResponseSlice],
     ) {
         if self.sockets.get(&connection).is_some_and(|socket| socket.closed) {
             return;

@@ -1,6 +1,5 @@
 //! Faults for the tests: held messages between coordinator and member, and changes of leaders.
 
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
@@ -17,7 +16,7 @@ pub const MEMBER: usize = 2;
 /// Messages that a shard has sent, and that arrive only when a test says so.
 pub struct Caught {
     from: usize,
-    outputs: Vec<Output<MemoryPage>>,
+    outputs: Vec<Output>,
 }
 
 impl Caught {

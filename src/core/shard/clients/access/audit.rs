@@ -33,12 +33,12 @@ pub struct Reported {
 }
 
 /// The parts of the shard that reports need.
-pub struct Audit<'a, P> {
+pub struct Audit<'a> {
     pub now: Now,
     pub config: &'a ShardConfig,
     pub reported: &'a mut Reported,
     pub metrics: &'a mut AccessMetrics,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
 impl Reported {
@@ -48,7 +48,7 @@ impl Reported {
     }
 }
 
-impl<P> Audit<'_, P> {
+impl Audit<'_> {
     /// An event of this client.
     pub fn event(&self, kind: &'static str, client: &Client, action: &str) -> AuditEvent {
         AuditEvent {

@@ -79,7 +79,7 @@ impl Checks {
     }
 }
 
-impl<P> Login<'_, P> {
+impl Login<'_> {
     /// Handles a client's next token.
     pub(super) fn on_token(&mut self, token: Token, bytes: &[u8]) {
         let Some(proof) = self.take_proof(token.request_id.connection) else { return };

@@ -79,15 +79,15 @@ pub(super) struct Token {
 }
 
 /// The parts of the shard that a login needs.
-pub struct Login<'a, P> {
+pub struct Login<'a> {
     pub access: &'a Access,
     pub sessions: &'a mut Sessions,
     pub checks: &'a mut Checks,
-    pub connections: &'a mut Connections<P>,
-    pub audit: Audit<'a, P>,
+    pub connections: &'a mut Connections,
+    pub audit: Audit<'a>,
 }
 
-impl<P> Login<'_, P> {
+impl Login<'_> {
     /// Whether a frame may be handled as a request. If not, it has been dealt with.
     pub(crate) fn admits(&mut self, request_id: RequestId, frame: &[u8]) -> bool {
         let Some(session) = self.sessions.get_mut(request_id.connection) else {

@@ -177,12 +177,12 @@ impl Quotas {
     }
 
     /// Pauses a connection for as long as its budget is spent.
-    pub(crate) fn throttle<P>(
+    pub(crate) fn throttle(
         &mut self,
         connection: ConnectionId,
         key: QuotaKey,
         now: Time,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         let debt = self.debt(connection, key, now);
         if !debt.is_zero() {

@@ -16,7 +16,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::journal::page::Page;
 use crate::metadata::access::AccessChange;
 use crate::metadata::{Command, ReceiptChange};
 use crate::shard::boundary::request_ids::Ticket;
@@ -57,7 +56,7 @@ macro_rules! filter_of {
     };
 }
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     fn may_use_acls(&self, tags: &BTreeMap<i32, Bytes>) -> Result<(), Refusal> {
         let is_on = self.control.catalog.access().authorizer;
         if !(is_on || tags.contains_key(&EVEN_IF_OFF_TAG) && self.rights().is_super()) {

@@ -1,6 +1,5 @@
 //! The problems with the bucket that a shard knows of, for `hutong cluster status` and the alert.
 
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::clients::admin::AdminRequests;
@@ -12,11 +11,11 @@ const PACK_DELAY_MS_MAX: u64 = 1_800_000;
 
 impl AdminRequests {
     /// The findings of the node's own threads, and those of this shard's groups.
-    pub(crate) fn bucket_health<P: Page>(
+    pub(crate) fn bucket_health(
         &self,
         state: BucketState,
         catalog: &Catalog,
-        groups: &RaftGroups<P>,
+        groups: &RaftGroups,
     ) -> BucketHealth {
         let (mut health, logs) = (self.bucket.clone(), || groups.iter().map(|group| &group.log));
         if state == BucketState::None && logs().any(|log| log.needs_bucket(catalog)) {

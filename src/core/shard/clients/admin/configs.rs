@@ -16,7 +16,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::journal::page::Page;
 use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
@@ -43,7 +42,7 @@ const SET: i8 = 0;
 /// The name of a setting and its change, unless that is invalid.
 type Change = Result<(String, ConfigChange), Refusal>;
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers a DescribeConfigs request.
     pub fn describe_configs(&mut self, ticket: Ticket, request: &DescribeConfigsRequest) {
         // Each resource is described only once, so that a small request can't get a huge response.

@@ -16,7 +16,6 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::shard::boundary::request_ids::Ticket;
@@ -58,7 +57,7 @@ struct Asker {
     unreached: ErrorCode,
 }
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers an ApiVersions request.
     pub fn api_versions(&mut self, ticket: Ticket, request: &ApiVersionsRequest) {
         let named = ticket.version() < SOFTWARE_NAME_FROM

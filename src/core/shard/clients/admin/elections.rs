@@ -30,7 +30,7 @@ pub(super) struct Election {
     partitions: Vec<(usize, usize, RaftGroupId)>,
 }
 
-impl<P> Admin<'_, P> {
+impl Admin<'_> {
     /// Handles an ElectLeaders request.
     pub(crate) fn elect_leaders(&mut self, ticket: Ticket, request: &ElectLeadersRequest) {
         let (catalog, denied) = (&self.control.catalog, self.rights().cluster().err());

@@ -8,7 +8,6 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, Command, NO_QUEUES};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::request_ids::Ticket;
@@ -33,7 +32,7 @@ enum Step {
     Propose(Command),
 }
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Takes an UpdateFeatures request. Returns the level that it asks for, if that is to be
     /// raised, and who waits for it.
     pub(crate) fn update_features(
@@ -164,10 +163,10 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
 }
 
 /// Which nodes keep the cluster from a level, as a sentence. `None` if all can follow.
-pub(crate) fn held_up<P>(
+pub(crate) fn held_up(
     config: &ShardConfig,
     catalog: &Catalog,
-    peers: &Peers<P>,
+    peers: &Peers,
     to: FeatureLevel,
 ) -> Option<String> {
     let mut reasons = Vec::new();

@@ -7,7 +7,6 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 
-use crate::journal::page::Page;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
@@ -16,7 +15,7 @@ use crate::shard::log::evidence::EVIDENCE_OVERDUE;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
     pub(crate) fn describe_log_dirs(&mut self, ticket: Ticket, request: DescribeLogDirsRequest) {
         if let Err(code) = self.rights().cluster() {

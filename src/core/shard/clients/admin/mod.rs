@@ -22,7 +22,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::journal::page::Page;
 use crate::metadata::access::AccessFault;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::config::ShardConfig;
@@ -61,20 +60,20 @@ pub mod topics;
 pub mod users;
 
 /// The parts of the shard that admin handlers need.
-pub struct Admin<'a, P> {
+pub struct Admin<'a> {
     pub now: Now,
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
     pub(crate) gate: &'a Gate,
-    pub peers: &'a Peers<P>,
-    pub groups: &'a mut RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
+    pub peers: &'a Peers,
+    pub groups: &'a mut RaftGroups,
+    pub connections: &'a mut Connections,
     pub sessions: &'a mut Sessions,
     pub quotas: &'a mut Quotas,
     pub requests: &'a mut AdminRequests,
     pub random: &'a mut Random,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
 /// The admin requests in progress.
@@ -132,13 +131,13 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 impl AdminRequests {
     /// Begins a request with `missing` parts in progress. If there are none, the caller must call
     /// `answer_if_complete` to send the response.
-    fn begin<P>(
+    fn begin(
         &mut self,
         ticket: Ticket,
         deadline: Time,
         response: Response,
         missing: usize,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) -> usize {
         connections.hold(ticket.id);
         let request = AdminRequest { ticket, deadline, response, missing };
@@ -150,19 +149,14 @@ impl AdminRequests {
     }
 
     /// Answers a request if none of its parts is in progress any more.
-    fn answer_if_complete<P>(&mut self, id: usize, connections: &mut Connections<P>) {
+    fn answer_if_complete(&mut self, id: usize, connections: &mut Connections) {
         if self.requests.get(&id).is_some_and(|request| request.missing == 0) {
             self.finish(id, connections);
         }
     }
 
     /// Notes that a part is done.
-    fn done<P>(
-        &mut self,
-        id: usize,
-        connections: &mut Connections<P>,
-        fill: impl FnOnce(&mut Response),
-    ) {
+    fn done(&mut self, id: usize, connections: &mut Connections, fill: impl FnOnce(&mut Response)) {
         // If the request is gone, it was answered at its deadline. Its command was carried out
         // anyway.
         let Some(request) = self.requests.get_mut(&id) else { return };
@@ -172,12 +166,12 @@ impl AdminRequests {
     }
 
     /// Notes that the command for a part is done.
-    pub(crate) fn command_done<P>(
+    pub(crate) fn command_done(
         &mut self,
         id: usize,
         part: usize,
         result: &Result<Applied, CatalogError>,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         self.done(id, connections, |response| match response {
             Response::CreateTopics(response) => topics::fill_created(response, part, result),
@@ -186,12 +180,12 @@ impl AdminRequests {
     }
 
     /// Notes that a partition's log start has moved for a part.
-    pub(crate) fn log_start_done<P>(
+    pub(crate) fn log_start_done(
         &mut self,
         id: usize,
         part: usize,
         log_start: Option<i64>,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         self.done(id, connections, |response| {
             if let Response::DeleteRecords(response) = response {
@@ -201,12 +195,7 @@ impl AdminRequests {
     }
 
     /// Notes that this node can't move a partition's log start any more.
-    pub(crate) fn log_start_lost<P>(
-        &mut self,
-        id: usize,
-        part: usize,
-        connections: &mut Connections<P>,
-    ) {
+    pub(crate) fn log_start_lost(&mut self, id: usize, part: usize, connections: &mut Connections) {
         self.done(id, connections, |response| {
             if let Response::DeleteRecords(response) = response {
                 records::fail(response, part, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -214,7 +203,7 @@ impl AdminRequests {
         });
     }
 
-    fn finish<P>(&mut self, id: usize, connections: &mut Connections<P>) {
+    fn finish(&mut self, id: usize, connections: &mut Connections) {
         let Some(request) = self.requests.remove(&id) else { return };
         let AdminRequest { ticket, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
@@ -241,7 +230,7 @@ impl AdminRequests {
     }
 
     /// Answers the requests whose deadlines have passed.
-    pub fn expire<P>(&mut self, now: Time, connections: &mut Connections<P>) {
+    pub fn expire(&mut self, now: Time, connections: &mut Connections) {
         while let Some((deadline, id)) = self.deadlines.first().copied()
             && deadline <= now
         {
@@ -265,7 +254,7 @@ impl AdminRequests {
     }
 }
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Checks the commands, one for each part, and proposes the valid ones. `None` stands for a
     /// part that has already been refused.
     fn run(
@@ -302,7 +291,7 @@ impl<P: Page> Admin<'_, P> {
     }
 }
 
-impl<P> Admin<'_, P> {
+impl Admin<'_> {
     /// The rights of the request that is being handled.
     fn rights(&self) -> Rights<'_> {
         self.sessions.rights(&self.control.catalog)

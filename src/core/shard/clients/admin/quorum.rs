@@ -18,7 +18,6 @@ use kafka_protocol::messages::describe_quorum_response::{
 };
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 
-use crate::journal::page::Page;
 use crate::replica::status::Member;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
@@ -53,7 +52,7 @@ struct QuorumRequest {
     missing: usize,
 }
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers a DescribeQuorum request, either at once or when other shards have replied.
     pub(crate) fn describe_quorum(&mut self, ticket: Ticket, request: &DescribeQuorumRequest) {
         if let Err(code) = self.rights().cluster() {
@@ -204,7 +203,7 @@ impl<P: Page> Admin<'_, P> {
             .with_observers(learners.iter().map(state).collect())
     }
 
-    fn describe_led(&self, number: i32, group: &RaftGroup<P>) -> PartitionData {
+    fn describe_led(&self, number: i32, group: &RaftGroup) -> PartitionData {
         let last = group.log.replica.last_index().0 as i64;
         let mut described = PartitionData::default()
             .with_partition_index(number)

@@ -8,7 +8,6 @@ use kafka_protocol::messages::{
     describe_client_quotas_response as described,
 };
 
-use crate::journal::page::Page;
 use crate::metadata::access::AccessChange;
 use crate::metadata::access::quota::{
     ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
@@ -30,7 +29,7 @@ const ANY_NAME: i8 = 2;
 /// Kafka's quota for the time of its threads.
 const REQUEST_PERCENTAGE: &str = "request_percentage";
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers a DescribeClientQuotas request.
     pub(crate) fn describe_quotas(
         &mut self,

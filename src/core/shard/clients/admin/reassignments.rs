@@ -20,7 +20,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 const NOT_ALONE: &str = "Here a partition only moves with all others of its journal: 'hutong \
     cluster balance' spreads the journals over the nodes and racks.";
 
-impl<P> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers a ListPartitionReassignments request.
     pub(crate) fn list_reassignments(&mut self, ticket: Ticket) {
         let code = self.rights().cluster().err().unwrap_or_default();

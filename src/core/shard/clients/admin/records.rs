@@ -8,7 +8,6 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::{LogStartRequest, Ticket};
 use crate::shard::clients::admin::{Admin, Response, each_once, named_twice};
 use crate::shard::clients::fetch::place;
@@ -24,7 +23,7 @@ const TO_HIGH_WATERMARK: i64 = -1;
 /// other nodes. If it is 0, the client still wants to know whether its records were deleted here.
 const OWN_TIME: Duration = Duration::from_secs(5);
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Handles a DeleteRecords request.
     pub fn delete_records(&mut self, ticket: Ticket, request: DeleteRecordsRequest) {
         let mut moves: Vec<(usize, RaftGroupId, PartitionKey, Offset)> = Vec::new();

@@ -10,7 +10,6 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::journal::page::Page;
 use crate::metadata::{Command, ShareChange, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, split};
@@ -19,7 +18,7 @@ use crate::shard::clients::shares::check_empty;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Handles an AlterShareGroupOffsets request. It creates a group that doesn't exist.
     pub(crate) fn alter_share_offsets(
         &mut self,

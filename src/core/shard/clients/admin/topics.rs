@@ -15,7 +15,6 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -34,7 +33,7 @@ const CREATED_SETTINGS_FROM: i16 = 5;
 /// The first version of DeleteTopics that can name topics by their ids.
 const DELETE_BY_ID_FROM: i16 = 6;
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Handles a CreateTopics request.
     pub fn create_topics(&mut self, ticket: Ticket, request: CreateTopicsRequest) {
         let mut results = Vec::new();

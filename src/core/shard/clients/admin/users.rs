@@ -12,7 +12,6 @@ use kafka_protocol::messages::{
     alter_user_scram_credentials_response as altered,
 };
 
-use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
 use crate::shard::boundary::request_ids::Ticket;
@@ -26,7 +25,7 @@ use hutong_protocol::security::secret::Secret;
 /// What a request says about one user: the mechanisms to delete, and the credentials to set.
 type Asked<'a> = (Vec<i8>, Vec<&'a ScramCredentialUpsertion>);
 
-impl<P: Page> Admin<'_, P> {
+impl Admin<'_> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
     pub(crate) fn describe_users(
         &mut self,

@@ -54,8 +54,8 @@ const LOOKS_FOR_IDLE: u32 = 16;
 
 /// All client connections of a shard.
 #[derive(Debug)]
-pub struct Connections<P> {
-    slots: Slab<Connection<P>>,
+pub struct Connections {
+    slots: Slab<Connection>,
     by_id: FxHashMap<ConnectionId, usize>,
     /// The connection that was looked up last, and its slot.
     last: Option<(ConnectionId, usize)>,
@@ -87,13 +87,13 @@ struct Order {
 
 /// A response that waits for earlier ones.
 #[derive(Debug)]
-struct Early<P> {
+struct Early {
     since: Time,
-    parts: Vec<ResponseSlice<P>>,
+    parts: Vec<ResponseSlice>,
 }
 
 #[derive(Debug)]
-struct Connection<P> {
+struct Connection {
     id: ConnectionId,
     /// The client's address in the form that Kafka uses.
     host: Rc<str>,
@@ -102,9 +102,9 @@ struct Connection<P> {
     next_request: u64,
     next_answer: u64,
     /// Responses that wait for earlier ones.
-    early: BTreeMap<u64, Early<P>>,
+    early: BTreeMap<u64, Early>,
     /// Responses in the right order, which are sent at the end of the turn.
-    parts: Vec<ResponseSlice<P>>,
+    parts: Vec<ResponseSlice>,
     /// The last part of them, to which more responses are appended.
     tail: Vec<u8>,
     /// The size of the previous tail in bytes. The next one will probably be as large.
@@ -125,7 +125,7 @@ struct Connection<P> {
     is_sending: bool,
 }
 
-impl<P> Connections<P> {
+impl Connections {
     /// Starts without connections. A client that sends no request for `idle_max` will be
     /// disconnected.
     pub fn new(idle_max: Option<Duration>) -> Self {
@@ -215,7 +215,7 @@ impl<P> Connections<P> {
         connection.map_or_else(ListenerId::default, |it| it.listener)
     }
 
-    fn remove(&mut self, id: ConnectionId) -> Option<Connection<P>> {
+    fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
         self.last = None;
         let slot = self.by_id.remove(&id)?;
         let connection = self.slots.remove(slot);
@@ -233,7 +233,7 @@ impl<P> Connections<P> {
     }
 
     /// Removes a connection that turned out to come from another node and not from a client.
-    pub fn hand_over(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+    pub fn hand_over(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output>) {
         if self.find(id).is_some_and(|connection| connection.paused) {
             outputs.push_back(Output::ResumeReading { connection: id });
         }
@@ -346,7 +346,7 @@ impl<P> Connections<P> {
     }
 
     #[inline]
-    fn find(&mut self, id: ConnectionId) -> Option<&mut Connection<P>> {
+    fn find(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let slot = self.slot_of(id)?;
         self.slots.get_mut(slot)
     }
@@ -374,7 +374,7 @@ impl<P> Connections<P> {
     }
 
     /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
-    pub(crate) fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output>) {
         let Some(connection) = self.find(id) else { return };
         let wanted = !connection.backlog.is_empty();
         if wanted != connection.paused {
@@ -455,7 +455,7 @@ impl<P> Connections<P> {
 
     /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
     /// gets no response.
-    pub(crate) fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice<P>>) {
+    pub(crate) fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice>) {
         self.answer_with(FETCH_INDEX, request_id, parts);
     }
 
@@ -464,7 +464,7 @@ impl<P> Connections<P> {
         &mut self,
         api: usize,
         request_id: RequestId,
-        parts: Vec<ResponseSlice<P>>,
+        parts: Vec<ResponseSlice>,
     ) {
         let Some(slot) = self.slot_of(request_id.connection) else { return };
         let connection = &mut self.slots[slot];
@@ -526,7 +526,7 @@ impl<P> Connections<P> {
     }
 
     /// Sends all responses that are next in order.
-    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
         let mut closed = Vec::new();
         for id in self.dirty.drain(..) {
             let Some(slot) = self.by_id.get(&id) else { continue };
@@ -552,8 +552,8 @@ impl<P> Connections<P> {
     }
 }
 
-impl<P> Connection<P> {
-    fn new(id: ConnectionId, host: Rc<str>, listener: ListenerId) -> Connection<P> {
+impl Connection {
+    fn new(id: ConnectionId, host: Rc<str>, listener: ListenerId) -> Connection {
         Connection {
             id,
             host,
@@ -627,7 +627,7 @@ impl<P> Connection<P> {
         }
     }
 
-    fn take_parts(&mut self, parts: Vec<ResponseSlice<P>>) {
+    fn take_parts(&mut self, parts: Vec<ResponseSlice>) {
         if !parts.is_empty() {
             self.flush_tail();
             self.parts.extend(parts);

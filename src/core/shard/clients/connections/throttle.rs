@@ -11,7 +11,7 @@ pub fn throttle_ms(pause: Duration) -> i32 {
     i32::try_from(pause.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
 }
 
-impl<P> Connections<P> {
+impl Connections {
     /// Handles no more requests of a connection before this time. Responses still leave.
     pub(crate) fn throttle(&mut self, id: ConnectionId, until: Time) {
         let Some(connection) = self.find(id) else { return };

@@ -11,7 +11,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, Reply, code_of, code_of_result, millis};
 use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{
@@ -34,7 +33,7 @@ const MANY_LEAVE_FROM: i16 = 3;
 /// The size of the suffix that makes a member's id unique: a dash and a UUID.
 const ID_SUFFIX_BYTES: usize = 37;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Handles a JoinGroup request.
     pub(crate) fn join_group(
         &mut self,

@@ -18,7 +18,6 @@ use crate::coordinator::modern::{
     DescribedMember, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions,
     TopicPartition,
 };
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
@@ -30,7 +29,7 @@ const MEMBER_TYPE_FROM: i16 = 1;
 /// The epoch that a member sends when it joins.
 const JOIN_EPOCH: i32 = 0;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_heartbeat(
         &mut self,

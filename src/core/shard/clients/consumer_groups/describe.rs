@@ -15,7 +15,6 @@ use super::{ConsumerGroups, Coordination, Reply, code_of, group_of, text};
 use crate::coordinator::classic::{ClassicGroup, State};
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
-use crate::journal::page::Page;
 use crate::metadata::{Command, ShareChange};
 use crate::replicated::Caller;
 use crate::shard::boundary::request_ids::Ticket;
@@ -37,7 +36,7 @@ const CLASSIC: &str = "classic";
 const SHARE: &str = "share";
 const DEAD: &str = "Dead";
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Answers a DescribeGroups request.
     pub(crate) fn describe_groups(&mut self, ticket: Ticket, request: &DescribeGroupsRequest) {
         let wants_operations = request.include_authorized_operations;
@@ -206,11 +205,11 @@ impl<P: Page> Coordination<'_, P> {
 
 impl ConsumerGroups {
     /// Notes that the command is done that deletes a share group for a DeleteGroups request.
-    pub(crate) fn on_share_group_deleted<P>(
+    pub(crate) fn on_share_group_deleted(
         &mut self,
         (caller, part, raft_group): (Caller, usize, RaftGroupId),
         has_failed: bool,
-        connections: &mut Connections<P>,
+        connections: &mut Connections,
     ) {
         let Some(waiting) = self.waitlist.answered(raft_group, caller) else { return };
         let Reply::DeleteGroups(response) = &mut waiting.reply else { return };

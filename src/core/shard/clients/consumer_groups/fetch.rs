@@ -15,7 +15,6 @@ use uuid::Uuid;
 
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
@@ -27,7 +26,7 @@ pub(super) const MANY_GROUPS_FROM: i16 = 8;
 /// The first version that has one error for a whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Answers an OffsetFetch request from the recorded state.
     pub(super) fn answer_fetch(&mut self, ticket: Ticket, request: &OffsetFetchRequest) {
         // The request may have waited, so the shard may be working for another client by now.

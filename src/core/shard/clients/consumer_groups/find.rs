@@ -5,7 +5,6 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, text};
-use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -16,7 +15,7 @@ const MANY_KEYS_FROM: i16 = 4;
 const CONSUMER_GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Answers a FindCoordinator request. Every shard can do that.
     pub fn find_coordinator(&mut self, ticket: Ticket, request: &FindCoordinatorRequest) {
         let listener = self.connections.listener(ticket.connection());

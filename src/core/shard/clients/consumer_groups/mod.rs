@@ -18,7 +18,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::coordinator::Coordinator;
 use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
 use crate::coordinator::modern::{Assignor, Env, Settings};
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
@@ -79,7 +78,7 @@ pub(crate) enum Reply {
 }
 
 /// The parts of the shard that the handlers need.
-pub(crate) struct Coordination<'a, P> {
+pub(crate) struct Coordination<'a> {
     pub now: Now,
     /// What the node was started with. A setting of the cluster overrides it.
     pub initial_rebalance_delay_ms: u32,
@@ -87,20 +86,20 @@ pub(crate) struct Coordination<'a, P> {
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub(crate) gate: &'a Gate,
-    pub groups: &'a mut RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
+    pub groups: &'a mut RaftGroups,
+    pub connections: &'a mut Connections,
     pub random: &'a mut Random,
     pub rights: Rights<'a>,
     pub state: &'a mut ConsumerGroups,
 }
 
 /// When a coordinator next has something to do without a request.
-pub(crate) fn next_deadline<P>(groups: &RaftGroups<P>) -> Option<Time> {
+pub(crate) fn next_deadline(groups: &RaftGroups) -> Option<Time> {
     groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline()).min()
 }
 
 /// Passes the coordinators' decisions to the journals. Returns whether there were any.
-pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>) -> bool {
+pub(crate) fn append(groups: &mut RaftGroups) -> bool {
     let mut any = false;
     for log in groups.iter_mut().map(|group| &mut group.log) {
         // Most turns have no decisions, so that is asked first.
@@ -111,7 +110,7 @@ pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>) -> bool {
     any
 }
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Creates coordinators for groups that this shard leads now, and drops those of groups that it
     /// no longer leads.
     pub(crate) fn follow_leadership(&mut self) {
@@ -171,7 +170,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Whether this shard leads the group but hasn't created its coordinator yet.
-    fn is_loading(&self, group: &RaftGroup<P>) -> bool {
+    fn is_loading(&self, group: &RaftGroup) -> bool {
         self.coordinator(group.log.id).is_none() && group.log.replica.is_leader()
     }
 
@@ -309,7 +308,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 }
 
-fn group_of<P: Page>(groups: &RaftGroups<P>, raft_group: RaftGroupId) -> &RaftGroup<P> {
+fn group_of(groups: &RaftGroups, raft_group: RaftGroupId) -> &RaftGroup {
     groups.get(raft_group).expect("coordinators go with their groups")
 }
 

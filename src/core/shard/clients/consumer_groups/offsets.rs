@@ -23,7 +23,6 @@ use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRe
 use crate::coordinator::modern::ModernState;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
-use crate::journal::page::Page;
 use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
@@ -36,7 +35,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Handles an OffsetCommit request.
     pub(crate) fn commit_offsets(&mut self, ticket: Ticket, request: &OffsetCommitRequest) {
         let by_id = ticket.version() >= TOPIC_IDS_FROM;

@@ -15,7 +15,6 @@ use super::{ConsumerGroups, Coordination};
 use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
-use crate::journal::page::Page;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::{Time, Wallclock};
 
@@ -35,7 +34,7 @@ impl ConsumerGroups {
     }
 }
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// Records that old offsets have expired, as of the shard's evidence. Nothing expires while
     /// retention is held. Returns whether the check has more than these items left.
     pub(crate) fn apply_offset_retention(&mut self, mut items: usize) -> bool {

@@ -13,7 +13,6 @@ use super::{Coordination, Reply, code_of};
 use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
 use crate::coordinator::{CommittedOffset, Record};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
@@ -24,7 +23,7 @@ const LOADING_FROM: i16 = 2;
 /// The first version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 4;
 
-impl<P: Page> Coordination<'_, P> {
+impl Coordination<'_> {
     /// The Raft group in which a request may stage its offsets.
     ///
     /// # Errors

@@ -45,8 +45,8 @@ enum Reading {
 
 /// The blocks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
-pub struct Blocks<P> {
-    kept: BTreeMap<Place, P>,
+pub struct Blocks {
+    kept: BTreeMap<Place, Page>,
     /// The kept blocks, oldest first, and when each expires.
     order: VecDeque<(Place, Time)>,
     kept_bytes: usize,
@@ -54,12 +54,12 @@ pub struct Blocks<P> {
     reads_max: usize,
     waiters: BTreeMap<Place, Vec<PartId>>,
     queued: VecDeque<BlockOf>,
-    sweeps: Sweeps<P>,
+    sweeps: Sweeps,
     reads: BTreeMap<u64, Reading>,
     last_read: u64,
 }
 
-impl<P> Blocks<P> {
+impl Blocks {
     /// Whether a read is under way.
     pub(crate) fn is_reading(&self) -> bool {
         !self.reads.is_empty()
@@ -82,7 +82,7 @@ impl<P> Blocks<P> {
     }
 }
 
-impl<P: Page> Blocks<P> {
+impl Blocks {
     /// Drops the blocks whose time is up.
     #[inline]
     pub fn begin_turn(&mut self, now: Time) {
@@ -98,12 +98,12 @@ impl<P: Page> Blocks<P> {
     }
 
     /// The intact bytes of a block, if it is in memory.
-    pub fn get(&self, of: &BlockOf) -> Option<&P> {
+    pub fn get(&self, of: &BlockOf) -> Option<&Page> {
         self.kept.get(&of.place())
     }
 
     /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
-    pub fn read(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output<P>>) {
+    pub fn read(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output>) {
         let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
         if waiter.is_some() || (!is_busy && self.get(&of).is_none()) {
             self.queue(of, waiter, outputs);
@@ -116,7 +116,7 @@ impl<P: Page> Blocks<P> {
         &mut self,
         blocks: impl Iterator<Item = BlockOf>,
         parts: &Reads,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         if self.waiters.values().filter(|parts| !parts.is_empty()).count() > parts.waiting {
             return;
@@ -131,7 +131,7 @@ impl<P: Page> Blocks<P> {
         }
     }
 
-    fn queue(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output<P>>) {
+    fn queue(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output>) {
         if !self.waiters.contains_key(&of.place()) {
             self.queued.push_back(of);
             if of.block.is_scattered() {
@@ -142,7 +142,7 @@ impl<P: Page> Blocks<P> {
         self.begin_reads(outputs);
     }
 
-    fn begin_reads(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    fn begin_reads(&mut self, outputs: &mut VecDeque<Output>) {
         while self.reads.len() < self.reads_max {
             let ((group, file), (at, bytes), reading) = match self.sweeps.next_read() {
                 Some((name, sweep, read)) => {
@@ -163,9 +163,9 @@ impl<P: Page> Blocks<P> {
     pub(crate) fn on_read(
         &mut self,
         read: u64,
-        page: Option<P>,
-        outputs: &mut VecDeque<Output<P>>,
-    ) -> impl Iterator<Item = (BlockOf, Option<P>)> + use<P> {
+        page: Option<Page>,
+        outputs: &mut VecDeque<Output>,
+    ) -> impl Iterator<Item = (BlockOf, Option<Page>)> + use<> {
         let (mut whole, mut gathered) = (None, Vec::new());
         match self.reads.remove(&read) {
             Some(Reading::Extent(of)) => {
@@ -183,7 +183,7 @@ impl<P: Page> Blocks<P> {
     }
 
     /// Keeps a block that was read. Returns who has waited for it.
-    pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<P>) -> Vec<PartId> {
+    pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<Page>) -> Vec<PartId> {
         if let Some(page) = page.filter(|_| self.get(of).is_none()) {
             self.kept_bytes += page.bytes().len();
             while self.kept_bytes > self.kept_bytes_max && !self.order.is_empty() {

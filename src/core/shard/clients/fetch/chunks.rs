@@ -32,10 +32,10 @@ use hutong_protocol::model::position::Position;
 
 /// Journal entries in memory, from `start` on.
 #[derive(Clone, Debug)]
-pub struct Chunk<P> {
+pub struct Chunk {
     pub group: RaftGroupId,
     pub start: Position,
-    pub page: P,
+    pub page: Page,
     /// Where the last complete entry ends.
     pub end: Position,
     pub then: Then,
@@ -75,9 +75,9 @@ impl Damaged {
 
 /// The chunks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
-pub struct Chunks<P> {
+pub struct Chunks {
     /// The least recently used chunk comes first.
-    kept: VecDeque<Chunk<P>>,
+    kept: VecDeque<Chunk>,
     kept_max: usize,
     reads: FxHashMap<(RaftGroupId, ReadId), Reading>,
     next_read: u64,
@@ -117,7 +117,7 @@ struct Reading {
     stale: bool,
 }
 
-impl<P> Default for Chunks<P> {
+impl Default for Chunks {
     fn default() -> Self {
         let (kept, reads) = (VecDeque::new(), FxHashMap::default());
         let (wanted, careful) = (Vec::new(), VecDeque::new());
@@ -125,10 +125,10 @@ impl<P> Default for Chunks<P> {
     }
 }
 
-impl<P: Page> Chunks<P> {
+impl Chunks {
     /// The chunk that has a complete entry at `position`. It may also be the chunk that ends there,
     /// if the reason isn't that more must be read.
-    pub fn find(&mut self, group: RaftGroupId, position: Position) -> Option<&Chunk<P>> {
+    pub fn find(&mut self, group: RaftGroupId, position: Position) -> Option<&Chunk> {
         let at = self.kept.iter().position(|chunk| {
             let within = chunk.start <= position && position < chunk.end;
             let ends = position == chunk.end && !matches!(chunk.then, Then::More { .. });
@@ -143,7 +143,7 @@ impl<P: Page> Chunks<P> {
     }
 
     /// Reads further ahead after a reader has moved on to the next chunk.
-    fn want_ahead(&mut self, used: &Chunk<P>) {
+    fn want_ahead(&mut self, used: &Chunk) {
         let (group, mut last) = (used.group, used);
         for ahead in 1..=READ_AHEAD_CHUNKS {
             if !matches!(last.then, Then::More { .. }) {
@@ -170,7 +170,7 @@ impl<P: Page> Chunks<P> {
     /// How many bytes a chunk at `position` must have to hold a complete entry, as far as that is
     /// known.
     pub(crate) fn bytes_needed(&self, group: RaftGroupId, position: Position) -> usize {
-        let before = |chunk: &&Chunk<P>| chunk.group == group && chunk.end == position;
+        let before = |chunk: &&Chunk| chunk.group == group && chunk.end == position;
         match self.kept.iter().rev().find(before).map(|chunk| chunk.then) {
             Some(Then::More { bytes }) => bytes,
             _ => ENTRY_ALIGN_BYTES,
@@ -181,12 +181,12 @@ impl<P: Page> Chunks<P> {
     /// of the chunk is already known, the next one can be read ahead at the same time.
     pub fn read(
         &mut self,
-        journal: &Journal<P>,
+        journal: &Journal,
         group: RaftGroupId,
         position: Position,
         bytes_min: usize,
         wanted_by: For,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         // A node with a small cache is meant to take little memory.
         let like_cache = journal.cache_bytes_max() / READ_CHUNK_BYTES;
@@ -240,8 +240,8 @@ impl<P: Page> Chunks<P> {
         &mut self,
         group: RaftGroupId,
         read: ReadId,
-        result: Result<P, IoFailure>,
-        judge: Option<Judge<'_, P>>,
+        result: Result<Page, IoFailure>,
+        judge: Option<Judge<'_>>,
     ) -> (Vec<JobId>, Result<(), (Position, IoFailure)>) {
         let Some(reading) = self.reads.remove(&(group, read)) else {
             return (Vec::new(), Ok(()));
@@ -290,7 +290,7 @@ impl<P: Page> Chunks<P> {
         });
         let head = head.filter(|head| head.end() == end);
         let then = head.map_or(Then::NextSegment, |head| Then::Damaged(Damaged::of(&head)));
-        let page = P::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
+        let page = Page::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
         self.kept.push_back(Chunk {
             group,
             start,
@@ -326,15 +326,9 @@ impl<P: Page> Chunks<P> {
     }
 }
 
-impl<P: Page> Chunk<P> {
+impl Chunk {
     /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
-    fn check(
-        judge: &Judge<'_, P>,
-        start: Position,
-        until: Position,
-        ahead: u32,
-        page: P,
-    ) -> Chunk<P> {
+    fn check(judge: &Judge<'_>, start: Position, until: Position, ahead: u32, page: Page) -> Chunk {
         let (group, bytes) = (judge.log.id, page.bytes());
         let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
         let then = match behind {

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::Sessions;
@@ -17,28 +16,28 @@ use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, MemorySizes};
 use hutong_protocol::model::ids::ConnectionId;
 
 /// The state that jobs need.
-pub(crate) struct FetchContext<'a, P> {
+pub(crate) struct FetchContext<'a> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
+    pub groups: &'a RaftGroups,
+    pub connections: &'a mut Connections,
     pub sessions: &'a Sessions,
     pub quotas: &'a mut Quotas,
     pub repairs: &'a mut Repairs,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
 /// The state that reading needs. Nothing in it can reach a client.
-pub(crate) struct ReadContext<'a, P> {
+pub(crate) struct ReadContext<'a> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
-    pub groups: &'a RaftGroups<P>,
+    pub groups: &'a RaftGroups,
     pub repairs: &'a mut Repairs,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
-impl<P> FetchContext<'_, P> {
+impl FetchContext<'_> {
     /// How many bytes of records a client may get that asks for so many.
     pub(crate) fn response_bytes(&self, connection: ConnectionId, asked: i32) -> usize {
         // Clients that don't read their responses still take up memory. So when the unread
@@ -50,7 +49,7 @@ impl<P> FetchContext<'_, P> {
         usize::try_from(asked).unwrap_or(0).min(allowed)
     }
 
-    pub(super) fn for_reading(&mut self) -> ReadContext<'_, P> {
+    pub(super) fn for_reading(&mut self) -> ReadContext<'_> {
         ReadContext {
             memory: self.memory,
             catalog: self.catalog,
@@ -68,10 +67,10 @@ pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
 
 /// Checks that this shard leads a partition, and in the epoch that the client expects. -1 means
 /// that the client doesn't know the epoch.
-pub(crate) fn check_leader<P: Page>(
+pub(crate) fn check_leader(
     placement: PartitionPlacement,
     epoch: i32,
-    context: &FetchContext<'_, P>,
+    context: &FetchContext<'_>,
 ) -> ErrorCode {
     let Some(group) = context.groups.get(placement.group) else {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
@@ -84,8 +83,8 @@ pub(crate) fn check_leader<P: Page>(
 
 /// Checks that a replica has a partition, and is in the epoch that the client expects.
 #[inline]
-pub(super) fn check_epoch<P: Page>(
-    group: &RaftGroup<P>,
+pub(super) fn check_epoch(
+    group: &RaftGroup,
     placement: PartitionPlacement,
     epoch: i32,
 ) -> ErrorCode {

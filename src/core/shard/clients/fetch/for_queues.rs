@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::queues::QueueId;
 use crate::replicated::Caller;
@@ -42,19 +41,19 @@ pub(crate) struct Read {
 
 /// The result of a read.
 #[derive(Debug)]
-pub(crate) struct Found<P> {
+pub(crate) struct Found {
     /// The offsets of which it has all batches, except aborted ones if those weren't wanted.
     pub covered: Range<i64>,
-    pub pieces: Vec<Piece<P>>,
+    pub pieces: Vec<Piece>,
 }
 
-impl<P: Page> Found<P> {
+impl Found {
     /// The result for offsets that have no batches.
-    pub(crate) fn nothing(covered: Range<i64>) -> Found<P> {
+    pub(crate) fn nothing(covered: Range<i64>) -> Found {
         Found { covered, pieces: Vec::new() }
     }
 
-    pub(super) fn of(mut progress: Progress<P>) -> Result<Found<P>, ErrorCode> {
+    pub(super) fn of(mut progress: Progress) -> Result<Found, ErrorCode> {
         let part = progress.parts.pop().expect("it has one");
         let from = part.from().0;
         match part.reader {
@@ -75,15 +74,15 @@ impl<P: Page> Found<P> {
     }
 }
 
-impl<P: Page> Fetches<P> {
+impl Fetches {
     /// Begins a read. If it needs the disk, its result comes with a later `take_found`.
     pub(crate) fn read_for_queue(
         &mut self,
         now: Time,
         reader: ReadFor,
         read: Read,
-        context: &mut FetchContext<'_, P>,
-    ) -> Option<Result<Found<P>, ErrorCode>> {
+        context: &mut FetchContext<'_>,
+    ) -> Option<Result<Found, ErrorCode>> {
         let Read { place, offsets, bytes_max, committed_only, since } = read;
         let (offset, until) = (Offset(offsets.start), Some(Offset(offsets.end)));
         let asked = Asked { committed_only, until, ..Asked::all(place.key, offset) };
@@ -100,7 +99,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// The results of the reads that had to wait.
-    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found<P>, ErrorCode>)> {
+    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
         std::mem::take(&mut self.found)
     }
 }

@@ -6,7 +6,6 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
@@ -31,7 +30,7 @@ pub enum Route {
     Empty(ErrorCode),
 }
 
-impl<P: Page> Fetches<P> {
+impl Fetches {
     /// Does what a request asks of its session. A throttled request opens none, as in Kafka.
     pub(super) fn route(
         &mut self,
@@ -39,7 +38,7 @@ impl<P: Page> Fetches<P> {
         ticket: Ticket,
         request: &FetchRequest,
         is_throttled: bool,
-        context: &FetchContext<'_, P>,
+        context: &FetchContext<'_>,
     ) -> Route {
         let (id, epoch) = (request.session_id, request.session_epoch);
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
@@ -114,7 +113,7 @@ impl<P: Page> Fetches<P> {
         id: JobId,
         session_id: i32,
         request: &FetchRequest,
-        context: &FetchContext<'_, P>,
+        context: &FetchContext<'_>,
     ) {
         let (session, _) = self.session_cache.get_mut(session_id).expect("it was just put");
         session.job = Some(id);
@@ -172,8 +171,8 @@ impl<P: Page> Fetches<P> {
     pub(super) fn keep_news(
         &mut self,
         id: JobId,
-        job: &mut Job<P>,
-        context: &FetchContext<'_, P>,
+        job: &mut Job,
+        context: &FetchContext<'_>,
     ) -> Result<(), ErrorCode> {
         let Purpose::Fetch(fetch) = &mut job.purpose else { return Ok(()) };
         if fetch.session_id == NO_SESSION {
@@ -194,7 +193,7 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that a job gets no response, because its client is gone. The session stays for the
     /// client's next connection, unless the client has never learnt its id.
-    pub(super) fn abandon(&mut self, id: JobId, job: &Job<P>) {
+    pub(super) fn abandon(&mut self, id: JobId, job: &Job) {
         if let Purpose::Fetch(fetch) = &job.purpose
             && let Some((session, _)) = self.session_cache.get_mut(fetch.session_id)
             && session.job.take_if(|own| *own == id).is_some()

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{FetchRequest, fetch_request};
 
-use crate::journal::page::Page;
 use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
@@ -23,9 +22,9 @@ use hutong_protocol::model::time::Time;
 
 /// A request that reads partitions.
 #[derive(Debug)]
-pub struct Job<P> {
+pub struct Job {
     pub purpose: Purpose,
-    pub progress: Progress<P>,
+    pub progress: Progress,
     /// Whether the request waits until more records are committed.
     pub parked: bool,
     /// Until when it waits for the bucket.
@@ -71,10 +70,10 @@ impl Named {
     }
 
     /// The topic, if it exists and the client of the request may read it.
-    fn find<'a, P>(
+    fn find<'a>(
         &self,
         request: &FetchRequest,
-        context: &FetchContext<'a, P>,
+        context: &FetchContext<'a>,
     ) -> Result<&'a Topic, ErrorCode> {
         let rights = context.sessions.rights(context.catalog);
         let (topic, name, missing) = match self {
@@ -137,22 +136,22 @@ impl Wanted {
     }
 }
 
-impl<P: Page> FetchPartition<P> {
+impl FetchPartition {
     /// A partition of a fetch that has passed its checks before.
     pub(super) fn of_checked(
         partition: i32,
         (key, group_id): (PartitionKey, RaftGroupId),
         wanted: Wanted,
         committed_only: bool,
-    ) -> FetchPartition<P> {
+    ) -> FetchPartition {
         let asked = wanted.asked(key, committed_only);
         FetchPartition::new(partition, Some(group_id), ErrorCode::NONE, asked)
     }
 }
 
-impl<P: Page> Job<P> {
+impl Job {
     /// A job that doesn't wait for records yet.
-    pub fn new(purpose: Purpose, progress: Progress<P>) -> Job<P> {
+    pub fn new(purpose: Purpose, progress: Progress) -> Job {
         Job { purpose, progress, parked: false, cold_until: None }
     }
 
@@ -161,8 +160,8 @@ impl<P: Page> Job<P> {
         now: Time,
         ticket: Ticket,
         request: &FetchRequest,
-        context: &FetchContext<'_, P>,
-    ) -> Job<P> {
+        context: &FetchContext<'_>,
+    ) -> Job {
         let bytes_max = context.response_bytes(ticket.connection(), request.max_bytes);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let stays_at_follower =
@@ -186,7 +185,7 @@ impl<P: Page> Job<P> {
     }
 
     /// Adds the partitions that its request names.
-    pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_, P>) {
+    pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
         let wanted = Wanted::of(request);
@@ -203,7 +202,7 @@ impl<P: Page> Job<P> {
         named: Named,
         partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,
         request: &FetchRequest,
-        context: &FetchContext<'_, P>,
+        context: &FetchContext<'_>,
     ) {
         let Purpose::Fetch(fetch) = &mut self.purpose else { return };
         let topic = named.find(request, context);

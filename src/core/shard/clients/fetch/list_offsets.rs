@@ -18,7 +18,6 @@ use kafka_protocol::messages::{
 };
 
 use crate::dense::Manifest;
-use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::Ticket;
@@ -54,12 +53,12 @@ enum Found {
 }
 
 /// Answers a ListOffsets request, either at once or after reading batches.
-pub(crate) fn on_list_offsets<P: Page>(
+pub(crate) fn on_list_offsets(
     now: Time,
     ticket: Ticket,
     request: &ListOffsetsRequest,
-    fetches: &mut Fetches<P>,
-    context: &mut FetchContext<'_, P>,
+    fetches: &mut Fetches,
+    context: &mut FetchContext<'_>,
 ) {
     let committed_only = request.isolation_level == READ_COMMITTED;
     let mut lookups = Vec::new();
@@ -114,11 +113,11 @@ pub(crate) fn on_list_offsets<P: Page>(
     }
 }
 
-fn find<P: Page>(
+fn find(
     placement: Option<PartitionPlacement>,
     wanted: &ListOffsetsPartition,
     committed_only: bool,
-    context: &FetchContext<'_, P>,
+    context: &FetchContext<'_>,
 ) -> Found {
     let Some(placement) = placement else {
         return Found::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -212,10 +211,10 @@ fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Off
 }
 
 /// Answers an OffsetForLeaderEpoch request.
-pub(crate) fn on_leader_epoch<P: Page>(
+pub(crate) fn on_leader_epoch(
     ticket: Ticket,
     request: &OffsetForLeaderEpochRequest,
-    context: &mut FetchContext<'_, P>,
+    context: &mut FetchContext<'_>,
 ) {
     let mut topics = Vec::new();
     for asked in &request.topics {

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::job::Purpose;
 use crate::shard::clients::fetch::progress::FetchPartition;
@@ -25,11 +24,7 @@ fn join(parked: &mut Vec<PartId>, id: PartId) {
 
 /// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
 /// stable offset are committed already, and one marker may release them all.
-pub fn missing<P: Page>(
-    wanted: usize,
-    parts: &[FetchPartition<P>],
-    context: &FetchContext<'_, P>,
-) -> i64 {
+pub fn missing(wanted: usize, parts: &[FetchPartition], context: &FetchContext<'_>) -> i64 {
     let mut missing = wanted as u64;
     for part in parts {
         if missing <= MARKER_BYTES as u64 {
@@ -45,12 +40,12 @@ pub fn missing<P: Page>(
 }
 
 /// How soon a batch is due that the delay of its topic has kept from one of these parts.
-pub fn due_in<P>(parts: &[FetchPartition<P>]) -> Option<Duration> {
+pub fn due_in(parts: &[FetchPartition]) -> Option<Duration> {
     let readers = parts.iter().filter_map(|part| part.reader.as_ref());
     readers.filter_map(|it| Some(it.young?.abs_diff(it.latest))).min().map(Duration::from_millis)
 }
 
-impl<P: Page> Fetches<P> {
+impl Fetches {
     /// Lets a job wait for more records.
     pub(super) fn park(&mut self, id: JobId, now: Time) {
         let job = &mut self.jobs[id];
@@ -153,7 +148,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
-    fn has_moved(&self, waiter: PartId, context: &FetchContext<'_, P>) -> bool {
+    fn has_moved(&self, waiter: PartId, context: &FetchContext<'_>) -> bool {
         // The job may have been answered, and its number may belong to another job now.
         let job = self.jobs.get(waiter.job).filter(|job| job.parked);
         let Some(part) = job.and_then(|job| job.progress.parts.get(waiter.part)) else {
@@ -203,7 +198,7 @@ impl<P: Page> Fetches<P> {
 
     /// Continues the long polls that may have enough records now, and those whose deadline has
     /// passed.
-    pub fn advance(&mut self, now: Time, context: &mut FetchContext<'_, P>) {
+    pub fn advance(&mut self, now: Time, context: &mut FetchContext<'_>) {
         if self.cold.next_look.is_some_and(|due| due <= now) {
             self.look_at_cold(now, context);
         }
@@ -248,7 +243,6 @@ impl<P: Page> Fetches<P> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::page::MemoryPage;
     use crate::shard::boundary::request_ids::{RequestId, Ticket};
     use crate::shard::clients::fetch::job::{Fetch, Job};
     use crate::shard::clients::fetch::progress::{Asked, Budget, Progress};
@@ -257,7 +251,7 @@ mod tests {
     use hutong_protocol::model::position::Offset;
 
     /// A long poll of `count` partitions with a deadline.
-    fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
+    fn wait(fetches: &mut Fetches, count: usize, deadline: Time) {
         let asked = Asked::all(PartitionKey(7), Offset(0));
         let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
         let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);

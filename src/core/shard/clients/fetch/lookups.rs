@@ -3,7 +3,6 @@
 use kafka_protocol::messages::ListOffsetsResponse;
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
-use crate::journal::page::Page;
 use crate::shard::clients::fetch::reader::Piece;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
@@ -47,7 +46,7 @@ impl Lookups {
     /// Fills in the result of a lookup that has its batches, and drops them. A request may name
     /// thousands of partitions, whose batches wouldn't fit into memory together.
     #[cold]
-    pub(super) fn conclude<P: Page>(&mut self, at: usize, from: Offset, pieces: Vec<Piece<P>>) {
+    pub(super) fn conclude(&mut self, at: usize, from: Offset, pieces: Vec<Piece>) {
         let lookup = self.lookups[at];
         let found = pieces.iter().find_map(|piece| match lookup.wanted {
             Wanted::From(since) => first_from(piece.bytes(), from.0, since, &mut self.bytes_left),

@@ -89,9 +89,9 @@ pub(crate) use response::Response;
 
 /// All jobs of a shard.
 #[derive(Debug)]
-pub(crate) struct Fetches<P> {
-    jobs: Slab<Job<P>>,
-    source: RecordSource<P>,
+pub(crate) struct Fetches {
+    jobs: Slab<Job>,
+    source: RecordSource,
     /// For each partition, the jobs that wait for it, in the order of their numbers. A request may
     /// name a partition many times, but its job is listed once.
     parked_on: FxHashMap<PartitionKey, Vec<PartId>>,
@@ -106,7 +106,7 @@ pub(crate) struct Fetches<P> {
     /// Waiting parts whose stable offset or log start may have moved.
     stirred: Vec<PartId>,
     /// The reads for queues that are done.
-    found: Vec<(ReadFor, Result<Found<P>, ErrorCode>)>,
+    found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
     /// The groups whose consumers were just sent to followers.
     sent_away: Vec<RaftGroupId>,
     pub cold: packed::ColdJobs,
@@ -116,7 +116,7 @@ pub(crate) struct Fetches<P> {
     reads_done: u64,
 }
 
-impl<P> Fetches<P> {
+impl Fetches {
     /// Starts without jobs. The ids of fetch sessions follow from `seed`.
     pub fn new(memory: &MemorySizes, seed: u64) -> Self {
         Fetches {
@@ -139,7 +139,7 @@ impl<P> Fetches<P> {
     }
 }
 
-impl<P: Page> Fetches<P> {
+impl Fetches {
     /// Begins a turn.
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) {
@@ -154,7 +154,7 @@ impl<P: Page> Fetches<P> {
         now: Time,
         ticket: Ticket,
         request: &FetchRequest,
-        context: &mut FetchContext<'_, P>,
+        context: &mut FetchContext<'_>,
     ) {
         context.connections.hold(ticket.id);
         let is_throttled = context.quotas.must_wait_to_fetch(ticket.connection(), now);
@@ -187,7 +187,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Lets followers hear of each commit at once, if consumers were just sent to them.
-    pub(crate) fn hurry_followers(&mut self, groups: &mut RaftGroups<P>) {
+    pub(crate) fn hurry_followers(&mut self, groups: &mut RaftGroups) {
         while let Some(group) = self.sent_away.pop() {
             if let Some(group) = groups.get_mut(group) {
                 group.log.replica.hurry_term();
@@ -202,7 +202,7 @@ impl<P: Page> Fetches<P> {
         ticket: Ticket,
         lookups: Lookups,
         places: Vec<(PartitionPlacement, Goal, Offset)>,
-        context: &mut FetchContext<'_, P>,
+        context: &mut FetchContext<'_>,
     ) {
         context.connections.hold(ticket.id);
         let of_lookup =
@@ -221,7 +221,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Continues a job until it is answered, or waits for more records or for the disk.
-    fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_, P>) {
+    fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
         let (is_crowded, progress) = (self.is_crowded(context.memory), &mut self.jobs[id].progress);
         if self.source.read(id, progress, is_crowded, &mut context.for_reading())
             && !(progress.reads.has_packed && self.waits_for_bucket(id, now, context))
@@ -243,7 +243,7 @@ impl<P: Page> Fetches<P> {
         group_id: RaftGroupId,
         at: Position,
         repaired: bool,
-        context: &mut FetchContext<'_, P>,
+        context: &mut FetchContext<'_>,
     ) {
         if repaired {
             // A reader that has skipped the entry would report it as damaged again.
@@ -279,8 +279,8 @@ impl<P: Page> Fetches<P> {
         now: Time,
         group_id: RaftGroupId,
         read: ReadId,
-        result: Result<P, IoFailure>,
-        context: &mut FetchContext<'_, P>,
+        result: Result<Page, IoFailure>,
+        context: &mut FetchContext<'_>,
     ) {
         self.reads_done += 1;
         let judge = context.groups.get(group_id).map(|group| group.judge());
@@ -320,8 +320,8 @@ impl<P: Page> Fetches<P> {
         &mut self,
         now: Time,
         read: u64,
-        page: Option<P>,
-        context: &mut FetchContext<'_, P>,
+        page: Option<Page>,
+        context: &mut FetchContext<'_>,
     ) -> Vec<BlockOf> {
         self.reads_done += 1;
         let mut damaged = Vec::new();
@@ -340,13 +340,13 @@ impl<P: Page> Fetches<P> {
         damaged
     }
 
-    fn read_ahead(&mut self, context: &mut FetchContext<'_, P>) {
+    fn read_ahead(&mut self, context: &mut FetchContext<'_>) {
         let is_crowded = self.is_crowded(context.memory);
         self.source.read_ahead(is_crowded, context.groups, context.outputs);
     }
 
     /// Answers a job whose parts have all been read, or lets it wait for more records.
-    fn finish(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_, P>) {
+    fn finish(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
         let job = &mut self.jobs[id];
         if let Purpose::Fetch(fetch) = &mut job.purpose {
             let short = job.progress.bytes_short();
@@ -385,7 +385,7 @@ impl<P: Page> Fetches<P> {
         }
     }
 
-    fn count(&mut self, job: &Job<P>, context: &mut FetchContext<'_, P>) {
+    fn count(&mut self, job: &Job, context: &mut FetchContext<'_>) {
         for part in &job.progress.parts {
             if part.preferred_replica < 0 {
                 context.connections.traffic.error(FETCH_INDEX, part.error);

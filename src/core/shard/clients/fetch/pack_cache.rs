@@ -44,15 +44,15 @@ const REMEMBERED_MAX: usize = 16_384;
 
 /// The state of a block in the cache.
 #[derive(Debug)]
-pub(super) enum Cached<P> {
+pub(super) enum Cached {
     Reading,
-    Intact(P),
+    Intact(Page),
     Lost,
 }
 
 #[derive(Debug)]
-struct Entry<P> {
-    cached: Cached<P>,
+struct Entry {
+    cached: Cached,
     bytes: usize,
     /// From this time on, it may make room for others.
     reserved_until: Time,
@@ -80,7 +80,7 @@ pub(crate) enum Trouble {
 
 /// The packed blocks in a shard's memory.
 #[derive(Debug)]
-pub(super) struct PackCache<P> {
+pub(super) struct PackCache {
     now: Time,
     /// When it next looks for blocks whose time is up. An empty cache doesn't.
     next_expiry: Time,
@@ -88,7 +88,7 @@ pub(super) struct PackCache<P> {
     pub is_failing: bool,
     not_before: Time,
     bytes_max: usize,
-    entries: BTreeMap<Place, Entry<P>>,
+    entries: BTreeMap<Place, Entry>,
     /// The blocks of each read, and whether it is the second attempt.
     reads: BTreeMap<u64, (Vec<Wish>, bool)>,
     last_read: u64,
@@ -99,7 +99,7 @@ pub(super) struct PackCache<P> {
     readers: FxHashMap<u64, Time>,
 }
 
-impl<P> PackCache<P> {
+impl PackCache {
     pub fn new(bytes_max: usize) -> Self {
         let (now, not_before, entries, reads, depths, readers) = Default::default();
         PackCache {
@@ -117,7 +117,7 @@ impl<P> PackCache<P> {
     }
 }
 
-impl<P: Page> PackCache<P> {
+impl PackCache {
     #[inline]
     pub fn begin_turn(&mut self, now: Time) {
         self.now = now;
@@ -137,7 +137,7 @@ impl<P: Page> PackCache<P> {
             if self.entries.is_empty() { Time::NEVER } else { self.now + EXPIRY_PAUSE };
     }
 
-    pub fn get(&self, of: &BlockOf) -> Option<&Cached<P>> {
+    pub fn get(&self, of: &BlockOf) -> Option<&Cached> {
         self.entries.get(&of.place()).map(|entry| &entry.cached)
     }
 
@@ -168,7 +168,7 @@ impl<P: Page> PackCache<P> {
         mut wishes: Vec<Wish>,
         has_nothing: bool,
         is_fed: bool,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) {
         let (now, until) = (self.now, self.now + RESERVED_FOR);
         self.readers.retain(|_, until| now < *until);
@@ -246,13 +246,13 @@ impl<P: Page> PackCache<P> {
         }
     }
 
-    fn put(&mut self, of: &BlockOf, cached: Cached<P>, reserved_until: Time) {
+    fn put(&mut self, of: &BlockOf, cached: Cached, reserved_until: Time) {
         self.next_expiry = self.next_expiry.min(self.now + EXPIRY_PAUSE);
         self.entries
             .insert(of.place(), Entry { cached, bytes: of.block.read_bytes(), reserved_until });
     }
 
-    fn read(&mut self, run: Vec<Wish>, is_second: bool, outputs: &mut VecDeque<Output<P>>) {
+    fn read(&mut self, run: Vec<Wish>, is_second: bool, outputs: &mut VecDeque<Output>) {
         run.iter().for_each(|wish| self.put(&wish.of, Cached::Reading, Time::NEVER));
         let (name, (last, bytes)) = (run[0].name, run[run.len() - 1].of.block.extent());
         let range = run[0].of.block.extent().0..last + bytes as u64;
@@ -271,7 +271,7 @@ impl<P: Page> PackCache<P> {
         &mut self,
         read: u64,
         result: Result<Bytes, ObjectFailure>,
-        outputs: &mut VecDeque<Output<P>>,
+        outputs: &mut VecDeque<Output>,
     ) -> Option<(Name, Option<Trouble>)> {
         let (mut run, is_second) = self.reads.remove(&read)?;
         let (name, start) = (run[0].name, run[0].of.block.extent().0);
@@ -283,7 +283,7 @@ impl<P: Page> PackCache<P> {
             let Some(extent) = extent.filter(|it| of.block.is_intact(of.key, it)) else {
                 return true;
             };
-            let page = P::build(bytes, |into| into.copy_from_slice(extent));
+            let page = Page::build(bytes, |into| into.copy_from_slice(extent));
             self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
             false
         });

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::packs::Name;
 use crate::shard::boundary::bucket::ObjectFailure;
 use crate::shard::clients::fetch::Fetches;
@@ -44,7 +43,7 @@ pub(crate) struct ColdJobs {
     pub groups: BTreeSet<RaftGroupId>,
 }
 
-impl<P: Page> Fetches<P> {
+impl Fetches {
     /// Asks for the next packed blocks of a job that has taken all it can. Returns whether the job
     /// waits for them.
     #[cold]
@@ -52,7 +51,7 @@ impl<P: Page> Fetches<P> {
         &mut self,
         id: JobId,
         now: Time,
-        context: &mut FetchContext<'_, P>,
+        context: &mut FetchContext<'_>,
     ) -> bool {
         let wishes = self.wishes(id, context);
         let (job, cache) = (&mut self.jobs[id], &mut self.source.packs);
@@ -91,7 +90,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// The packed blocks from each part's next offset on, as far as the disk lacks them.
-    fn wishes(&mut self, id: JobId, context: &FetchContext<'_, P>) -> Vec<Wish> {
+    fn wishes(&mut self, id: JobId, context: &FetchContext<'_>) -> Vec<Wish> {
         let parts = &self.jobs[id].progress.parts;
         let mut wishes = Vec::new();
         let ahead_max = (WISHES_MAX / parts.len()).clamp(1, DEPTH_MAX + DEPTH_MAX / 2);
@@ -127,7 +126,7 @@ impl<P: Page> Fetches<P> {
 
     /// Lets the waiting jobs take the blocks that have come, or give up.
     #[cold]
-    pub(super) fn look_at_cold(&mut self, now: Time, context: &mut FetchContext<'_, P>) {
+    pub(super) fn look_at_cold(&mut self, now: Time, context: &mut FetchContext<'_>) {
         self.cold.next_look = None;
         self.ready.extend(std::mem::take(&mut self.cold.long_polls));
         for (job, deadline) in std::mem::take(&mut self.cold.others) {
@@ -155,7 +154,7 @@ impl<P: Page> Fetches<P> {
         &mut self,
         read: u64,
         result: Result<Bytes, ObjectFailure>,
-        context: &mut FetchContext<'_, P>,
+        context: &mut FetchContext<'_>,
     ) -> Option<(Name, Option<Trouble>)> {
         self.cold.next_look = Some(Time(0));
         self.source.packs.on_read(read, result, context.outputs)

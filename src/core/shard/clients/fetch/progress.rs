@@ -2,7 +2,6 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::behind::Behind;
@@ -18,11 +17,11 @@ pub(crate) type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
 
 /// The partitions that a job reads, with the records that they have so far.
 #[derive(Debug)]
-pub struct Progress<P> {
+pub struct Progress {
     /// With a budget, reading may end early once there are some records. Without one, it goes on
     /// until each part has reached its goal.
     pub budget: Option<Budget>,
-    pub parts: Vec<FetchPartition<P>>,
+    pub parts: Vec<FetchPartition>,
     /// The first part that hasn't begun yet.
     pub at: usize,
     /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
@@ -60,9 +59,9 @@ pub(crate) struct Reads {
     pub bytes: usize,
 }
 
-impl<P: Page> Progress<P> {
+impl Progress {
     /// Nothing of these parts is read yet.
-    pub fn new(parts: Vec<FetchPartition<P>>, budget: Option<Budget>) -> Progress<P> {
+    pub fn new(parts: Vec<FetchPartition>, budget: Option<Budget>) -> Progress {
         let (behind, reads) = Default::default();
         Progress {
             budget,
@@ -142,7 +141,7 @@ impl<P: Page> Progress<P> {
 
 /// One partition of a job.
 #[derive(Debug)]
-pub struct FetchPartition<P> {
+pub struct FetchPartition {
     pub partition: i32,
     pub group_id: Option<RaftGroupId>,
     pub error: ErrorCode,
@@ -151,7 +150,7 @@ pub struct FetchPartition<P> {
     pub preferred_replica: i32,
     /// The reader is only created when there is something to read. A long poll may name 100,000
     /// partitions, and needs none.
-    pub reader: Option<Box<PartitionReader<P>>>,
+    pub reader: Option<Box<PartitionReader>>,
     /// The position of the damaged entry that it waits for.
     pub lacks: Option<Position>,
     /// The position of the last damaged entry that it waited for.
@@ -165,14 +164,14 @@ pub struct FetchPartition<P> {
     pub asked: Asked,
 }
 
-impl<P: Page> FetchPartition<P> {
+impl FetchPartition {
     /// A partition whose batches are read. `error` says what is wrong with it, if anything is.
     pub(super) fn new(
         partition: i32,
         group_id: Option<RaftGroupId>,
         error: ErrorCode,
         asked: Asked,
-    ) -> FetchPartition<P> {
+    ) -> FetchPartition {
         FetchPartition {
             partition,
             group_id,
@@ -193,7 +192,7 @@ impl<P: Page> FetchPartition<P> {
         placement: PartitionPlacement,
         goal: Goal,
         offset: Offset,
-    ) -> FetchPartition<P> {
+    ) -> FetchPartition {
         let key = placement.key;
         FetchPartition {
             partition: 0,
@@ -211,7 +210,7 @@ impl<P: Page> FetchPartition<P> {
     }
 
     /// Its partition, if this shard has that.
-    pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
+    pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups) -> Option<&'a Partition> {
         groups.get(self.group_id?)?.log.partitions.by_key(self.asked.key)
     }
 

@@ -1,7 +1,6 @@
 //! Consumers that name their rack (KIP-392). The leader sends them to a follower there, and that
 //! serves them as long as it keeps up.
 
-use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::shard::clients::fetch::context::{FetchContext, check_epoch};
 use crate::shard::clients::fetch::progress::FetchPartition;
@@ -33,11 +32,11 @@ pub(super) fn send_to_leader(
 
 /// Checks a partition of a consumer in `rack` again, after the checks of a leader.
 #[cold]
-pub(super) fn check_rack<P: Page>(
-    part: &mut FetchPartition<P>,
+pub(super) fn check_rack(
+    part: &mut FetchPartition,
     (placement, epoch): (PartitionPlacement, i32),
     (rack, connection): (&str, ConnectionId),
-    context: &FetchContext<'_, P>,
+    context: &FetchContext<'_>,
 ) {
     let Some(group) = context.groups.get(placement.group) else { return };
     let cluster = context.cluster;

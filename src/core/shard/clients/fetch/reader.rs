@@ -28,7 +28,7 @@ pub enum Goal {
 
 /// The reader of one partition.
 #[derive(Clone, Debug)]
-pub struct PartitionReader<P> {
+pub struct PartitionReader {
     pub key: PartitionKey,
     goal: Goal,
     /// The offset of the next record to read.
@@ -56,11 +56,11 @@ pub struct PartitionReader<P> {
     bytes_max: usize,
     /// Whether the first batch may be larger than the limit.
     first_at_any_size: bool,
-    pub pieces: Vec<Piece<P>>,
+    pub pieces: Vec<Piece>,
     /// The size of all batches that it has taken, even if the sieve has left them out.
     pub bytes: usize,
     /// It has all the pieces once the reader has met an aborted transaction.
-    pub sieve: Option<Box<Sieve<P>>>,
+    pub sieve: Option<Box<Sieve>>,
 }
 
 /// Where on disk a reader continues.
@@ -76,13 +76,13 @@ pub struct Cursor {
 
 /// Complete batches that follow each other in a page.
 #[derive(Clone, Debug)]
-pub struct Piece<P> {
-    pub page: P,
+pub struct Piece {
+    pub page: Page,
     pub start: usize,
     pub end: usize,
 }
 
-impl<P: Page> Piece<P> {
+impl Piece {
     /// The batches.
     pub fn bytes(&self) -> &[u8] {
         &self.page.bytes()[self.start..self.end]
@@ -104,7 +104,7 @@ pub enum Step {
     Damaged(Cursor),
 }
 
-impl<P: Page> PartitionReader<P> {
+impl PartitionReader {
     /// A reader from `offset` on. The offset must lie between the log start and the high watermark.
     pub fn new(key: PartitionKey, goal: Goal, offset: Offset, cursor: Option<Cursor>) -> Self {
         PartitionReader {
@@ -189,7 +189,7 @@ impl<P: Page> PartitionReader<P> {
     /// An entry doesn't follow the one before it. Returns whether the reader takes it all the same,
     /// because the other one is the stale one. The offsets will show whether that hides records.
     #[cold]
-    fn crosses_break(&mut self, group: &RaftGroup<P>, entry: &Entry<'_>) -> bool {
+    fn crosses_break(&mut self, group: &RaftGroup, entry: &Entry<'_>) -> bool {
         if self.passed.is_some() {
             return false;
         }
@@ -202,7 +202,7 @@ impl<P: Page> PartitionReader<P> {
     /// Skips the place `scan`, where no entry can be read. If the partition's index says that its
     /// next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
-    fn pass(&mut self, group: &RaftGroup<P>, partition: &Partition, scan: Position, then: Then) {
+    fn pass(&mut self, group: &RaftGroup, partition: &Partition, scan: Position, then: Then) {
         let mut next = group.log.journal.next_segment_start(scan);
         self.passed.get_or_insert(Cursor { position: scan, previous_crc: self.previous_crc });
         if let Then::Damaged(entry) = then
@@ -252,9 +252,9 @@ impl<P: Page> PartitionReader<P> {
     /// them from one chunk.
     pub fn step(
         &mut self,
-        group: &RaftGroup<P>,
+        group: &RaftGroup,
         partition: &Partition,
-        mut chunks: Option<&mut Chunks<P>>,
+        mut chunks: Option<&mut Chunks>,
     ) -> Step {
         let mut within = None;
         loop {
@@ -330,7 +330,7 @@ impl<P: Page> PartitionReader<P> {
     /// Moves the reader to the journal's start if its place has been deleted. That happens when an
     /// index entry or a cursor is from before the log start. The wanted records all come later.
     /// Returns whether the place had been deleted.
-    fn leave_what_is_gone(&mut self, group: &RaftGroup<P>, scan: Position) -> bool {
+    fn leave_what_is_gone(&mut self, group: &RaftGroup, scan: Position) -> bool {
         let start = group.log.journal.start();
         if scan < start {
             (self.scan, self.previous_crc) = (Some(start), None);
@@ -365,7 +365,7 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
-    pub(crate) fn take_block(&mut self, page: &P, block: &Block) -> bool {
+    pub(crate) fn take_block(&mut self, page: &Page, block: &Block) -> bool {
         self.used_chunks = true;
         // The batch in which the end lies is wanted as a whole.
         let end = if self.is_search() { self.end } else { block.next };
@@ -395,7 +395,7 @@ impl<P: Page> PartitionReader<P> {
         }
     }
 
-    fn take_recent(&mut self, group: &RaftGroup<P>, partition: &Partition, at: usize) -> Step {
+    fn take_recent(&mut self, group: &RaftGroup, partition: &Partition, at: usize) -> Step {
         self.scan = None;
         self.previous_crc = None;
         for run in partition.index.recent_from(at) {
@@ -414,7 +414,7 @@ impl<P: Page> PartitionReader<P> {
     /// Takes the wanted batches of a run. Returns false if they didn't all fit.
     fn take_run(
         &mut self,
-        page: &P,
+        page: &Page,
         place: std::ops::Range<usize>,
         last_offset: Offset,
         max_timestamp: i64,

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::FetchContext;
@@ -16,11 +15,11 @@ use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 
 /// Answers a fetch without any partition.
-pub(crate) fn answer_empty<P>(
+pub(crate) fn answer_empty(
     ticket: Ticket,
     code: ErrorCode,
     session_id: i32,
-    context: &mut FetchContext<'_, P>,
+    context: &mut FetchContext<'_>,
 ) {
     let (version, correlation_id) = (ticket.version(), ticket.header.correlation_id);
     let throttle_ms = context.connections.throttle_ms(ticket.connection());
@@ -33,11 +32,7 @@ pub(crate) fn answer_empty<P>(
 }
 
 /// The response to a finished job.
-pub fn fetch_response<P: Page>(
-    job: &Job<P>,
-    fetch: &Fetch,
-    context: &FetchContext<'_, P>,
-) -> Vec<ResponseSlice<P>> {
+pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> Vec<ResponseSlice> {
     let (version, correlation_id) = (fetch.ticket.version(), fetch.ticket.header.correlation_id);
     let topics = fetch.topics.len();
     let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
@@ -83,9 +78,9 @@ pub fn fetch_response<P: Page>(
 }
 
 /// The fields of a part in the response.
-pub(crate) fn partition_header<P: Page>(
-    part: &FetchPartition<P>,
-    context: &FetchContext<'_, P>,
+pub(crate) fn partition_header(
+    part: &FetchPartition,
+    context: &FetchContext<'_>,
 ) -> FetchPartitionHeader {
     let mut header = FetchPartitionHeader::failed(part.partition, part.error);
     if let Some(partition) = part.partition_in(context.groups) {
@@ -119,16 +114,16 @@ pub(crate) fn partition_header<P: Page>(
 
 /// A response that is being built. Large pieces of pages are sent without a copy. Small ones are
 /// copied, because that is cheaper than to send them one by one.
-pub(crate) struct Response<P> {
-    parts: Vec<ResponseSlice<P>>,
+pub(crate) struct Response {
+    parts: Vec<ResponseSlice>,
     tail: Vec<u8>,
 }
 
 /// Pieces smaller than this are copied.
 const COPY_BELOW_BYTES: usize = 4096;
 
-impl<P: Page> Response<P> {
-    pub(crate) fn new() -> Response<P> {
+impl Response {
+    pub(crate) fn new() -> Response {
         Response { parts: Vec::new(), tail: Vec::new() }
     }
 
@@ -136,7 +131,7 @@ impl<P: Page> Response<P> {
         self.tail.extend_from_slice(bytes);
     }
 
-    fn records(&mut self, reader: &PartitionReader<P>) {
+    fn records(&mut self, reader: &PartitionReader) {
         let sieve = reader.sieve.as_ref();
         for piece in sieve.map_or(&reader.pieces, |sieve| &sieve.pieces) {
             self.piece(piece);
@@ -146,7 +141,7 @@ impl<P: Page> Response<P> {
         }
     }
 
-    pub(crate) fn piece(&mut self, piece: &Piece<P>) {
+    pub(crate) fn piece(&mut self, piece: &Piece) {
         if piece.end - piece.start < COPY_BELOW_BYTES {
             return self.bytes(piece.bytes());
         }
@@ -164,7 +159,7 @@ impl<P: Page> Response<P> {
         }
     }
 
-    pub(crate) fn finish(mut self) -> Vec<ResponseSlice<P>> {
+    pub(crate) fn finish(mut self) -> Vec<ResponseSlice> {
         self.flush_tail();
         self.parts
     }

@@ -9,7 +9,6 @@ use std::iter::repeat_n;
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::journal::page::Page;
 use crate::shard::clients::fetch::context::FetchContext;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Named, Wanted, is_follower, push_partition};
@@ -125,11 +124,11 @@ impl FetchSession {
     }
 
     /// Wakes all partitions if their checks could have another result for this request.
-    pub fn check_again<P: Page>(
+    pub fn check_again(
         &mut self,
         connection: ConnectionId,
         request: &FetchRequest,
-        context: &FetchContext<'_, P>,
+        context: &FetchContext<'_>,
         sleepers: &mut Sleepers,
     ) {
         let names_rack = !request.rack_id.is_empty();
@@ -155,12 +154,12 @@ impl FetchSession {
     }
 
     /// Wakes a partition that has changed. Returns its part, for a job that began without it.
-    pub(crate) fn rouse<P: Page>(
+    pub(crate) fn rouse(
         &mut self,
         name: &Name,
         place: (PartitionKey, RaftGroupId),
         sleepers: &mut Sleepers,
-    ) -> FetchPartition<P> {
+    ) -> FetchPartition {
         let wanted = self.wake(name, sleepers).expect("a sleeper is in its session").wanted;
         let committed_only = self.checked.as_ref().is_some_and(|it| it.committed_only);
         FetchPartition::of_checked(name.1, place, wanted, committed_only)
@@ -186,11 +185,11 @@ impl FetchSession {
     }
 
     /// Takes the partitions without news out of a finished job, and notes what the client is told.
-    pub(crate) fn keep_news<P: Page>(
+    pub(crate) fn keep_news(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
-        parts: &mut Vec<FetchPartition<P>>,
-        context: &FetchContext<'_, P>,
+        parts: &mut Vec<FetchPartition>,
+        context: &FetchContext<'_>,
         sleepers: &mut Sleepers,
     ) {
         let all = std::mem::take(topics);
@@ -206,11 +205,11 @@ impl FetchSession {
     }
 
     /// Returns whether the response must have this partition.
-    fn tell<P: Page>(
+    fn tell(
         &mut self,
         name: Name,
-        part: &FetchPartition<P>,
-        context: &FetchContext<'_, P>,
+        part: &FetchPartition,
+        context: &FetchContext<'_>,
         sleepers: &mut Sleepers,
     ) -> bool {
         let header = partition_header(part, context);

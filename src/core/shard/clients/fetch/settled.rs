@@ -3,7 +3,6 @@
 
 use crate::dense::Block;
 use crate::dense::manifest::Flaw;
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::context::ReadContext;
@@ -16,15 +15,15 @@ use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 
-impl<P: Page> RecordSource<P> {
+impl RecordSource {
     /// Lets a part take its settled records. Returns whether it goes on in the journal now.
     pub(super) fn take_settled(
         &mut self,
         id: PartId,
-        progress: &mut Progress<P>,
-        group: &RaftGroup<P>,
+        progress: &mut Progress,
+        group: &RaftGroup,
         partition: &Partition,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) -> bool {
         let Progress { budget, parts, taken, reads, .. } = progress;
         let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
@@ -93,9 +92,9 @@ impl<P: Page> RecordSource<P> {
     fn read_blocks_ahead(
         &mut self,
         taken: BlockOf,
-        group: &RaftGroup<P>,
+        group: &RaftGroup,
         is_only_part: bool,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) {
         let ahead = group.log.settled.manifest.blocks_from(taken.key, taken.block.next).iter();
         let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
@@ -108,8 +107,8 @@ impl<P: Page> RecordSource<P> {
     #[cold]
     fn take_packed(
         &mut self,
-        part: &mut FetchPartition<P>,
-        group: &RaftGroup<P>,
+        part: &mut FetchPartition,
+        group: &RaftGroup,
         (budget, response_bytes_max): (Option<Budget>, usize),
         taken: &mut usize,
         reads: &mut Reads,
@@ -151,7 +150,7 @@ impl<P: Page> RecordSource<P> {
 
     /// A response has room for the blocks of only some partitions. In a kept segment, the runs of
     /// the others lie between theirs. So these are read along, for the consumer's next fetches.
-    pub(super) fn read_along(&mut self, progress: &Progress<P>, context: &mut ReadContext<'_, P>) {
+    pub(super) fn read_along(&mut self, progress: &Progress, context: &mut ReadContext<'_>) {
         let groups = context.groups;
         let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
             let (group, key, reader) = (part.group_id?, part.asked.key, part.reader.as_ref()?);
@@ -165,10 +164,10 @@ impl<P: Page> RecordSource<P> {
     pub(super) fn on_block(
         &mut self,
         id: PartId,
-        progress: &mut Progress<P>,
+        progress: &mut Progress,
         of: &BlockOf,
         has_failed: bool,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) {
         progress.reads.waiting -= 1;
         let part = &mut progress.parts[id.part];
@@ -185,11 +184,11 @@ impl<P: Page> RecordSource<P> {
 
 /// Whether reading ends without this block. The next fetch then begins with the whole block, so
 /// that it is read only once.
-fn has_enough<P: Page>(
+fn has_enough(
     budget: Option<Budget>,
     taken: usize,
     reads: &Reads,
-    reader: &PartitionReader<P>,
+    reader: &PartitionReader,
     block: &Block,
     response_bytes_max: usize,
 ) -> bool {
@@ -201,7 +200,7 @@ fn has_enough<P: Page>(
         || (is_served && reader.bytes > 0 && block.bytes as usize > reader.room())
 }
 
-impl<P> FetchPartition<P> {
+impl FetchPartition {
     /// The next records are missing or damaged. Those before them are delivered first.
     fn lacks_block(&mut self) {
         self.needs_block = false;

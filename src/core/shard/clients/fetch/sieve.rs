@@ -8,7 +8,6 @@
 
 use std::ops::Range;
 
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::reader::Piece;
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
@@ -19,22 +18,22 @@ use hutong_protocol::model::position::Offset;
 
 /// The batches that one reader has taken, without the aborted ones.
 #[derive(Clone, Debug)]
-pub struct Sieve<P> {
-    pub pieces: Vec<Piece<P>>,
+pub struct Sieve {
+    pub pieces: Vec<Piece>,
     listed: Vec<AbortedTransaction>,
     /// The last batch that was taken, if it is left out, with its transaction.
     omitted_end: Option<(BatchHeader, AbortedTransaction)>,
 }
 
-impl<P> Default for Sieve<P> {
+impl Default for Sieve {
     fn default() -> Self {
         Sieve { pieces: Vec::new(), listed: Vec::new(), omitted_end: None }
     }
 }
 
-impl<P: Page> Sieve<P> {
+impl Sieve {
     /// Adds the next pieces, and leaves out the batches that were aborted among these `offsets`.
-    pub fn add(&mut self, pieces: &[Piece<P>], offsets: Range<Offset>, partition: &Partition) {
+    pub fn add(&mut self, pieces: &[Piece], offsets: Range<Offset>, partition: &Partition) {
         let mut aborted = aborted_batches(pieces, offsets, partition).into_iter().peekable();
         for piece in pieces {
             let (records, mut kept_from) = (piece.bytes(), 0);
@@ -58,7 +57,7 @@ impl<P: Page> Sieve<P> {
         }
     }
 
-    fn keep(&mut self, piece: &Piece<P>, part: Range<usize>) {
+    fn keep(&mut self, piece: &Piece, part: Range<usize>) {
         if !part.is_empty() {
             let (start, end) = (piece.start + part.start, piece.start + part.end);
             self.pieces.push(Piece { page: piece.page.clone(), start, end });
@@ -103,8 +102,8 @@ impl<P: Page> Sieve<P> {
 /// The base offset of each aborted batch and abort marker, in ascending order, with the first
 /// offset of its transaction. The memory for this grows with the batches. The transactions may be
 /// far more, where compaction has left few batches.
-fn aborted_batches<P: Page>(
-    pieces: &[Piece<P>],
+fn aborted_batches(
+    pieces: &[Piece],
     offsets: Range<Offset>,
     partition: &Partition,
 ) -> Vec<(i64, i64)> {
@@ -129,7 +128,7 @@ fn aborted_batches<P: Page>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::page::{MemoryPage, align_up};
+    use crate::journal::page::{Page, align_up};
     use hutong_protocol::model::ids::PartitionKey;
 
     #[test]
@@ -142,7 +141,7 @@ mod tests {
         }
         let (end, mut sieve) = (bytes.len(), Sieve::default());
         bytes.resize(align_up(end), 0);
-        let piece = Piece { page: MemoryPage::from(bytes), start: 0, end };
+        let piece = Piece { page: Page::copy_of(&bytes), start: 0, end };
         sieve.add(&[piece], Offset(0)..Offset(count as i64), &Partition::new(PartitionKey(1)));
         assert_eq!(sieve.list().len(), FETCH_ABORTED_MAX);
         assert_eq!(sieve.bytes(), FETCH_ABORTED_MAX * MARKER_BYTES);

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::blocks::Blocks;
@@ -29,19 +28,19 @@ const CURSORS_MAX: usize = 4096;
 
 /// The caches and disk reads that all jobs of a shard share.
 #[derive(Debug)]
-pub(crate) struct RecordSource<P> {
+pub(crate) struct RecordSource {
     /// The time of day in this turn.
     pub wallclock: Wallclock,
-    pub chunks: Chunks<P>,
-    pub blocks: Blocks<P>,
-    pub(super) packs: PackCache<P>,
+    pub chunks: Chunks,
+    pub blocks: Blocks,
+    pub(super) packs: PackCache,
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
     cursors: Cursors,
     /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
     lacking: BTreeMap<(RaftGroupId, Position), Vec<PartId>>,
 }
 
-impl<P> RecordSource<P> {
+impl RecordSource {
     /// Starts with empty caches.
     pub fn new(memory: &MemorySizes) -> Self {
         RecordSource {
@@ -55,15 +54,15 @@ impl<P> RecordSource<P> {
     }
 }
 
-impl<P: Page> RecordSource<P> {
+impl RecordSource {
     /// Reads on. Returns false if the job must wait for the disk or for a repair. If memory
     /// `is_crowded`, a job with a budget ends after one block or chunk.
     pub fn read(
         &mut self,
         job: JobId,
-        progress: &mut Progress<P>,
+        progress: &mut Progress,
         is_crowded: bool,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) -> bool {
         if is_crowded && let Progress { at: 0, budget: Some(budget), .. } = progress {
             budget.bytes_max = budget.bytes_max.min(DENSE_BLOCK_BYTES);
@@ -86,9 +85,9 @@ impl<P: Page> RecordSource<P> {
     fn catch_up(
         &mut self,
         job: JobId,
-        progress: &mut Progress<P>,
+        progress: &mut Progress,
         is_crowded: bool,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) -> bool {
         while progress.reads.waiting == 0
             && let Some(part) = progress.behind.furthest()
@@ -124,9 +123,9 @@ impl<P: Page> RecordSource<P> {
     pub(super) fn step_part(
         &mut self,
         id: PartId,
-        progress: &mut Progress<P>,
+        progress: &mut Progress,
         allowed: bool,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) {
         let part = &mut progress.parts[id.part];
         if !part.error.is_none() {
@@ -194,11 +193,11 @@ impl<P: Page> RecordSource<P> {
     fn take_journal(
         &mut self,
         id: PartId,
-        progress: &mut Progress<P>,
+        progress: &mut Progress,
         allowed: bool,
-        group: &RaftGroup<P>,
+        group: &RaftGroup,
         partition: &Partition,
-        context: &mut ReadContext<'_, P>,
+        context: &mut ReadContext<'_>,
     ) {
         let part = &mut progress.parts[id.part];
         let reader = part.reader.as_mut().expect("it has begun");
@@ -234,7 +233,7 @@ impl<P: Page> RecordSource<P> {
     }
 
     /// Keeps the place where this part ended, so that the next fetch can continue there.
-    fn keep_cursor(&mut self, part: &FetchPartition<P>) {
+    fn keep_cursor(&mut self, part: &FetchPartition) {
         if let Some((offset, cursor)) = part.reader.as_deref().and_then(PartitionReader::cursor) {
             if self.cursors.len() >= CURSORS_MAX {
                 self.cursors.clear();
@@ -247,8 +246,8 @@ impl<P: Page> RecordSource<P> {
     pub fn read_ahead(
         &mut self,
         is_crowded: bool,
-        groups: &RaftGroups<P>,
-        outputs: &mut VecDeque<Output<P>>,
+        groups: &RaftGroups,
+        outputs: &mut VecDeque<Output>,
     ) {
         while let Some(ahead) = self.chunks.next_ahead() {
             // In a crowd, the chunk would be evicted before it is used.

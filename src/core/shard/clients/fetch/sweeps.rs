@@ -14,22 +14,22 @@ type Name = (RaftGroupId, DenseId);
 
 /// The sweeps of a shard, and the blocks that wait for one.
 #[derive(Debug)]
-pub(crate) struct Sweeps<P> {
+pub(crate) struct Sweeps {
     /// How many lists of each file are still to come.
     expected: BTreeMap<Name, usize>,
     /// The blocks whose lists have come, oldest first, and their size.
-    listed: Vec<(BlockOf, P)>,
+    listed: Vec<(BlockOf, Page)>,
     listed_bytes: usize,
-    running: BTreeMap<u64, Sweep<P>>,
+    running: BTreeMap<u64, Sweep>,
     last_sweep: u64,
     /// The memory of all sweeps, unless a single block is larger.
     bytes_max: usize,
 }
 
 #[derive(Debug)]
-struct Sweep<P> {
+struct Sweep {
     name: Name,
-    gather: Gather<P>,
+    gather: Gather<Page>,
     bytes: usize,
     /// How many of its reads are under way, and the one that comes next.
     reads: usize,
@@ -40,15 +40,15 @@ fn name(of: &BlockOf) -> Name {
     (of.group, of.block.file)
 }
 
-impl<P> Sweeps<P> {
+impl Sweeps {
     /// Sweeps that gather this many bytes at the same time.
-    pub fn new(bytes_max: usize) -> Sweeps<P> {
+    pub fn new(bytes_max: usize) -> Sweeps {
         let (expected, listed, running) = Default::default();
         Sweeps { expected, listed, listed_bytes: 0, running, last_sweep: 0, bytes_max }
     }
 }
 
-impl<P: Page> Sweeps<P> {
+impl Sweeps {
     /// The list of this block will be read.
     pub fn expect(&mut self, of: &BlockOf) {
         *self.expected.entry(name(of)).or_default() += 1;
@@ -60,7 +60,7 @@ impl<P: Page> Sweeps<P> {
     }
 
     /// The list of a block has arrived, or is damaged.
-    pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<P>) {
+    pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<Page>) {
         self.expected.entry(name(&of)).and_modify(|count| *count -= 1);
         self.expected.retain(|_, count| *count > 0);
         self.listed_bytes += list.as_ref().map_or(0, |_| of.block.read_bytes());
@@ -112,8 +112,8 @@ impl<P: Page> Sweeps<P> {
         &mut self,
         number: u64,
         read: &Read,
-        page: Option<P>,
-    ) -> Vec<(BlockOf, Option<P>)> {
+        page: Option<Page>,
+    ) -> Vec<(BlockOf, Option<Page>)> {
         let sweep = self.running.get_mut(&number).expect("a sweep stays while it has reads");
         page.iter().for_each(|page| sweep.gather.fill(read, page.bytes()));
         sweep.reads -= 1;

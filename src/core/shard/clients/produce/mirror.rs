@@ -4,7 +4,6 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 
 use super::{Produce, Taken};
-use crate::journal::page::Page;
 use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
@@ -24,7 +23,7 @@ pub(super) const IS_MIRROR: ProduceOutcome = Refused(
 pub(super) const IS_OPEN: ProduceOutcome =
     Refused(ErrorCode::INVALID_REQUIRED_ACKS, "this topic is no mirror, so acks must be -1 to 5");
 
-impl<P: Page> Produce<'_, P> {
+impl Produce<'_> {
     /// Queues or refuses each excerpt of a request.
     #[cold]
     #[inline(never)]

@@ -8,7 +8,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 use slab::Slab;
 
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, PartitionPlacement, Topic, TopicConfig};
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::RequestId;
@@ -47,11 +46,11 @@ mod mirror;
 mod transactional;
 
 /// The parts of the shard that a Produce request needs.
-pub struct Produce<'a, P> {
+pub struct Produce<'a> {
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
+    pub groups: &'a mut RaftGroups,
+    pub connections: &'a mut Connections,
     pub sessions: &'a mut Sessions,
     pub state: &'a mut ProduceState,
     /// The groups that refused to enrol the request while it was parked.
@@ -139,7 +138,7 @@ const ZSTD_FROM: i16 = 7;
 const UNKNOWN_ID: ProduceOutcome =
     ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
 
-impl<'a, P: Page> Produce<'a, P> {
+impl<'a> Produce<'a> {
     /// Handles a request. Valid batches are queued, and errors are answered at once.
     ///
     /// # Errors

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::Produce;
-use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::admitted;
@@ -25,7 +24,7 @@ pub(super) const MISMATCH: ProduceOutcome = Refused(
     "a request must name a transactional id if, and only if, its batches are transactional",
 );
 
-impl<P: Page> Produce<'_, P> {
+impl Produce<'_> {
     /// Handles a request that names a transactional id, once its groups are enrolled.
     ///
     /// # Errors

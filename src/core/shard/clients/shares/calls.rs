@@ -8,7 +8,6 @@ use super::Sharing;
 use super::gather::Reading;
 use super::spot::Named;
 use super::taken::Taken;
-use crate::journal::page::Page;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{Owner, Refusal, Want};
 use crate::replicated::Caller;
@@ -37,12 +36,12 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug)]
-pub(super) struct Call<P> {
+pub(super) struct Call {
     pub ticket: Ticket,
     pub group: Rc<str>,
     pub owner: Owner,
     /// Sorted by topic and partition.
-    pub parts: Vec<Part<P>>,
+    pub parts: Vec<Part>,
     /// Until when it waits for records.
     pub deadline: Time,
     pub records_left: usize,
@@ -70,7 +69,7 @@ pub(super) struct Call<P> {
 
 /// One partition of a call.
 #[derive(Debug)]
-pub(super) struct Part<P> {
+pub(super) struct Part {
     pub named: Named,
     pub raft_group: Option<RaftGroupId>,
     /// Why it can't be read.
@@ -79,16 +78,16 @@ pub(super) struct Part<P> {
     pub is_read: bool,
     /// The result of its acknowledgements, if it had any.
     pub acknowledged: Option<Result<(), Refusal>>,
-    pub taken: Taken<P>,
+    pub taken: Taken,
 }
 
-impl<P: Page> Part<P> {
-    pub fn new(named: Named, raft_group: Option<RaftGroupId>, error: ErrorCode) -> Part<P> {
+impl Part {
+    pub fn new(named: Named, raft_group: Option<RaftGroupId>, error: ErrorCode) -> Part {
         Part { named, raft_group, error, is_read: false, acknowledged: None, taken: Taken::new() }
     }
 }
 
-impl<P: Page> Call<P> {
+impl Call {
     pub fn is_fetch(&self) -> bool {
         self.ticket.header.api_key == FETCH_KEY
     }
@@ -114,12 +113,12 @@ impl<P: Page> Call<P> {
     }
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     pub(super) fn begin_call(
         &mut self,
         ticket: Ticket,
         group: &Option<GroupId>,
-    ) -> (Caller, Box<Call<P>>) {
+    ) -> (Caller, Box<Call>) {
         self.connections.hold(ticket.id);
         self.state.next_caller += 1;
         let call = Call {
@@ -149,7 +148,7 @@ impl<P: Page> Sharing<'_, P> {
     pub(super) fn refuse(
         &mut self,
         caller: Caller,
-        mut call: Box<Call<P>>,
+        mut call: Box<Call>,
         why: Refusal,
         waits: bool,
     ) {
@@ -158,7 +157,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Lets a call's response wait until all records of a Raft group so far are committed.
-    pub(super) fn confirm(&mut self, caller: Caller, call: &mut Call<P>, raft_group: RaftGroupId) {
+    pub(super) fn confirm(&mut self, caller: Caller, call: &mut Call, raft_group: RaftGroupId) {
         if let Some(leader) = self.leader(raft_group) {
             leader.confirm(caller);
             call.missing.push(raft_group);
@@ -166,14 +165,14 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Begins to gather for a call whose acknowledgements are carried out.
-    pub(super) fn start(&mut self, caller: Caller, call: Box<Call<P>>) {
+    pub(super) fn start(&mut self, caller: Caller, call: Box<Call>) {
         // Those that wait already come first, also for the locks that this call has just freed.
         self.serve_lines();
         self.go_on(caller, call);
     }
 
     /// Lets a call gather, as far as it can now.
-    fn go_on(&mut self, caller: Caller, mut call: Box<Call<P>>) {
+    fn go_on(&mut self, caller: Caller, mut call: Box<Call>) {
         let phase = match self.gather(caller, &mut call) {
             Some(phase) => phase,
             None if call.may_wait(self.now.time) => Phase::Parked,
@@ -183,7 +182,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Lets a call wait, or answers it if there is nothing left to wait for.
-    fn put(&mut self, caller: Caller, mut call: Box<Call<P>>, phase: Phase) {
+    fn put(&mut self, caller: Caller, mut call: Box<Call>, phase: Phase) {
         if matches!(phase, Phase::Confirming) {
             while let Some(raft_group) = call.ordered.pop() {
                 self.confirm(caller, &mut call, raft_group);
@@ -212,7 +211,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Takes a call out of all that it waits in.
-    fn take(&mut self, caller: Caller) -> Option<Box<Call<P>>> {
+    fn take(&mut self, caller: Caller) -> Option<Box<Call>> {
         let mut call = self.state.calls.remove(&caller)?;
         call.timer.take().map(|at| self.state.timers.remove(&(at, caller)));
         for part in call.parts.iter().filter(|part| part.is_read) {
@@ -245,7 +244,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Lets a call go on whose read is done.
-    pub(super) fn on_found(&mut self, caller: Caller, found: Result<Found<P>, ErrorCode>) {
+    pub(super) fn on_found(&mut self, caller: Caller, found: Result<Found, ErrorCode>) {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
         let (reading, mut call) = (reading.clone(), self.take(caller).expect("it was just seen"));
         call.disk_waits += u32::from(call.has_records);
@@ -330,14 +329,14 @@ impl<P: Page> Sharing<'_, P> {
         }
     }
 
-    fn respond(&mut self, call: &mut Call<P>) {
+    fn respond(&mut self, call: &mut Call) {
         let (ticket, connection) = (call.ticket, call.ticket.connection());
         // The records of a session that has ended are no longer its own.
         let is_open = self.state.sessions.get_mut(call.owner).is_some();
         for part in &mut call.parts {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
-        let has_news = |it: &Part<P>| !it.error.is_none() || it.taken.bytes() > 0;
+        let has_news = |it: &Part| !it.error.is_none() || it.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_news(part));
         let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
         let bytes = call.parts.iter().map(|part| part.taken.bytes()).sum();
@@ -373,7 +372,7 @@ impl<P: Page> Sharing<'_, P> {
         self.connections.answer_with(api, ticket.id, response.finish());
     }
 
-    fn in_response<'p>(&self, part: &'p Part<P>) -> SharePartition<'p> {
+    fn in_response<'p>(&self, part: &'p Part) -> SharePartition<'p> {
         let has_moved = part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         let topic = has_moved.then(|| self.catalog.topic_by_id(&part.named.0)).flatten();
         let moved =

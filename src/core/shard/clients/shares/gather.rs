@@ -9,7 +9,6 @@ use super::calls::{Call, Phase};
 use super::opened::Opener;
 use super::spot::{Named, Spot, Start};
 use super::taken::{Batch, Delivery};
-use crate::journal::page::Page;
 use crate::queues::{Kind, Step, Want};
 use crate::replicated::Caller;
 use crate::shard::clients::fetch::{Found, Read, ReadFor};
@@ -33,7 +32,7 @@ pub(super) enum Reading {
     Step(Step),
 }
 
-impl<P: Page> Call<P> {
+impl Call {
     /// The index of the part that it is at.
     fn at(&self) -> usize {
         (self.first + self.visited) % self.parts.len()
@@ -44,9 +43,9 @@ impl<P: Page> Call<P> {
     }
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Lets a call take what it can. Returns what it waits for, unless it has been everywhere.
-    pub(super) fn gather(&mut self, caller: Caller, call: &mut Call<P>) -> Option<Phase> {
+    pub(super) fn gather(&mut self, caller: Caller, call: &mut Call) -> Option<Phase> {
         if !self.connections.is_open(call.ticket.connection()) {
             call.records_left = 0;
         }
@@ -81,7 +80,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// What a call should read next at the part that it is at.
-    fn next_read(&mut self, caller: Caller, call: &mut Call<P>) -> Option<(Reading, Read)> {
+    fn next_read(&mut self, caller: Caller, call: &mut Call) -> Option<(Reading, Read)> {
         let (at, group) = (call.at(), call.group.clone());
         let part = Some(&mut call.parts[at]).filter(|it| it.is_read && it.error.is_none())?;
         if self.catalog.topic_by_id(&part.named.0).is_none() {
@@ -190,7 +189,7 @@ impl<P: Page> Sharing<'_, P> {
 
     fn take_opened(
         &mut self,
-        call: &mut Call<P>,
+        call: &mut Call,
         step: Step,
         batches: &[Rc<OpenBatch>],
     ) -> Option<u64> {
@@ -202,9 +201,9 @@ impl<P: Page> Sharing<'_, P> {
     /// were looked at.
     pub(super) fn take_found(
         &mut self,
-        call: &mut Call<P>,
+        call: &mut Call,
         reading: Reading,
-        found: Result<Found<P>, ErrorCode>,
+        found: Result<Found, ErrorCode>,
     ) -> Option<u64> {
         let at = call.at();
         let found = match found {
@@ -244,14 +243,12 @@ impl<P: Page> Sharing<'_, P> {
     /// Sifts or delivers batches, which are all that the `covered` offsets have.
     fn take_batches<'b>(
         &mut self,
-        call: &mut Call<P>,
+        call: &mut Call,
         step: Step,
         mut covered: std::ops::Range<i64>,
-        batches: impl Iterator<Item = Batch<'b, P>> + Clone,
+        batches: impl Iterator<Item = Batch<'b>> + Clone,
     ) -> Option<u64>
-    where
-        P: 'b,
-    {
+where {
         let (at, group) = (call.at(), call.group.clone());
         let spot = Spot::find(self.catalog, &group, call.parts[at].named)?;
         let mut opener = Opener::new(&mut self.state.opened, &spot, &self.config.memory);

@@ -7,7 +7,6 @@ use kafka_protocol::messages::ApiKey;
 use super::Sharing;
 use super::calls::Call;
 use super::spot::{Named, Spot, Start};
-use crate::journal::page::Page;
 use crate::queues::{Queue, Refusal};
 use crate::replicated::Caller;
 use crate::shard::boundary::output::ResponseSlice;
@@ -22,7 +21,7 @@ use hutong_protocol::model::release::FeatureLevel;
 const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
 const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Answers a mirror's DescribeShareGroupOffsets request. A malformed one gets no image.
     pub(super) fn tell_images(&mut self, ticket: Ticket, field: &[u8]) {
         let (mut images, mut bytes) = (Images::default(), 0);
@@ -75,7 +74,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Handles a mirror's ShareAcknowledge request.
-    pub(super) fn import_all(&mut self, caller: Caller, mut call: Box<Call<P>>, field: &[u8]) {
+    pub(super) fn import_all(&mut self, caller: Caller, mut call: Box<Call>, field: &[u8]) {
         let allowed = self.rights().group(&call.group);
         let allowed = allowed.map_err(|code| (code, "This needs Read on the group."));
         let mut all = match allowed.and_then(|()| Import::decode_all(field).or(Err(INVALID))) {

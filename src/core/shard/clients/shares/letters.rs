@@ -2,7 +2,6 @@
 
 use super::Sharing;
 use super::spot::Spot;
-use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::queues::{Letters, Origin, QueueId};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -14,7 +13,7 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 /// How many batches of letters a Raft group makes in one turn.
 const LETTER_BATCHES_PER_TURN: usize = 4;
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// The partition for a queue's dead letters. It is in the queue's own Raft group, so that a
     /// letter and the end of its record are one entry. A topic that has none there gets one.
     ///
@@ -85,7 +84,7 @@ impl<P: Page> Sharing<'_, P> {
 
     /// Reads a queue's next dying records. `None` if no letters can be written for it now, and
     /// `Some(None)` if the result comes later.
-    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<Found<P>, ErrorCode>>> {
+    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<Found, ErrorCode>>> {
         let spot = Spot::of_queue(self.catalog, id)?;
         let (offsets, log_start) = spot.with(self.groups, self.now, |live, env| {
             if !env.rules.has_letters {
@@ -116,7 +115,7 @@ impl<P: Page> Sharing<'_, P> {
         &mut self,
         raft_group: RaftGroupId,
         id: QueueId,
-        found: Result<Found<P>, ErrorCode>,
+        found: Result<Found, ErrorCode>,
     ) {
         self.state.upkeep.reading.remove(&raft_group);
         let written = Spot::of_queue(self.catalog, id).zip(found.ok()).and_then(|(spot, found)| {

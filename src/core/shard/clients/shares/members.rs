@@ -15,7 +15,6 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::Sharing;
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, Command, ShareChange, name};
 use crate::queues::Refusal;
 use crate::queues::members::{Heartbeat, Member, Members};
@@ -59,19 +58,19 @@ pub(super) fn check_ids(group: &str, member: &str) -> Result<(), Refusal> {
 }
 
 /// Whether an id belongs to a share group. `log` is that of its coordinator.
-pub(crate) fn is_share_group<P>(catalog: &Catalog, log: &Log<P>, id: &str) -> bool {
+pub(crate) fn is_share_group(catalog: &Catalog, log: &Log, id: &str) -> bool {
     catalog.share_groups().get(id).is_some()
         || log.leaders.queues.leader.as_ref().is_some_and(|it| it.members.group(id).is_some())
 }
 
 /// The log and the members of a share group's coordinator, if that is this shard. The request's
 /// right on the group is checked here.
-pub(super) fn route<'g, P: Page>(
+pub(super) fn route<'g>(
     catalog: &Catalog,
-    groups: &'g RaftGroups<P>,
+    groups: &'g RaftGroups,
     rights: Rights<'_>,
     id: &str,
-) -> Result<(&'g Log<P>, &'g Members), Refusal> {
+) -> Result<(&'g Log, &'g Members), Refusal> {
     rights
         .group(id)
         .map_err(|code| (code, "No ACL allows this client to do that with the group."))?;
@@ -98,9 +97,9 @@ pub(super) fn route<'g, P: Page>(
 
 /// Checks that this shard coordinates a share group, and that the group has no members. Returns
 /// whether it exists.
-pub(crate) fn check_empty<P: Page>(
+pub(crate) fn check_empty(
     catalog: &Catalog,
-    groups: &RaftGroups<P>,
+    groups: &RaftGroups,
     (rights, now): (Rights<'_>, Time),
     id: &str,
 ) -> Result<bool, Refusal> {
@@ -117,7 +116,7 @@ pub(crate) fn check_empty<P: Page>(
     Ok(true)
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Answers a ShareGroupHeartbeat request.
     pub(crate) fn share_heartbeat(
         &mut self,

@@ -17,7 +17,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, Command};
 use crate::queues::Leader;
 use crate::queues::members::Members;
@@ -64,14 +63,14 @@ pub(crate) use spot::Spot;
 
 /// A shard's state between the requests of share groups.
 #[derive(Debug)]
-pub(crate) struct Shares<P> {
+pub(crate) struct Shares {
     /// Whether the shard has had to do with share groups. Until then, a turn does nothing for them.
     pub is_used: bool,
     /// Changes of the catalog that nobody waits for.
     pub proposals: Vec<Command>,
     sessions: ShareSessions,
     lines: Lines,
-    calls: BTreeMap<Caller, Box<Call<P>>>,
+    calls: BTreeMap<Caller, Box<Call>>,
     next_caller: u64,
     /// When each call stops waiting.
     timers: BTreeSet<(Time, Caller)>,
@@ -91,25 +90,25 @@ pub(crate) struct Shares<P> {
 }
 
 /// The parts of the shard that the handlers need.
-pub(crate) struct Sharing<'a, P> {
+pub(crate) struct Sharing<'a> {
     pub now: Now,
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
+    pub groups: &'a mut RaftGroups,
+    pub connections: &'a mut Connections,
     pub sessions: &'a Sessions,
     pub quotas: &'a mut Quotas,
-    pub fetches: &'a mut Fetches<P>,
+    pub fetches: &'a mut Fetches,
     pub repairs: &'a mut Repairs,
-    pub peers: &'a mut Peers<P>,
+    pub peers: &'a mut Peers,
     pub random: &'a mut Random,
-    pub outputs: &'a mut VecDeque<Output<P>>,
-    pub state: &'a mut Shares<P>,
+    pub outputs: &'a mut VecDeque<Output>,
+    pub state: &'a mut Shares,
 }
 
-impl<P: Page> Shares<P> {
-    pub(crate) fn new() -> Shares<P> {
+impl Shares {
+    pub(crate) fn new() -> Shares {
         Shares {
             is_used: false,
             proposals: Vec::new(),
@@ -147,7 +146,7 @@ impl<P: Page> Shares<P> {
 
     /// When there is next something to do without a request.
     #[inline(never)]
-    pub(crate) fn next_deadline(&self, groups: &RaftGroups<P>) -> Time {
+    pub(crate) fn next_deadline(&self, groups: &RaftGroups) -> Time {
         let of_leaders = groups.iter().filter_map(|group| {
             let leader = group.log.leaders.queues.leader.as_deref()?;
             let append =
@@ -169,7 +168,7 @@ impl<P: Page> Shares<P> {
 /// Passes those decisions of the leaders to the journals that are due by a time. Returns whether
 /// there were any.
 #[inline(never)]
-pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>, by: Time) -> bool {
+pub(crate) fn append(groups: &mut RaftGroups, by: Time) -> bool {
     let mut any = false;
     for log in groups.iter_mut().map(|group| &mut group.log) {
         let is_due = log.leaders.queues.leader.as_ref().is_some_and(|it| it.append_at() <= by);
@@ -178,7 +177,7 @@ pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>, by: Time) -> bool {
     any
 }
 
-impl<'a, P: Page> Sharing<'a, P> {
+impl<'a> Sharing<'a> {
     /// Creates leaders for the Raft groups that this shard leads now, and drops the others.
     pub(crate) fn follow_leadership(&mut self) {
         self.state.is_used = true;
@@ -243,7 +242,7 @@ impl<'a, P: Page> Sharing<'a, P> {
         self.sessions.rights(self.catalog)
     }
 
-    fn fetching(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
+    fn fetching(&mut self) -> (&mut Fetches, FetchContext<'_>) {
         let context = FetchContext {
             memory: &self.config.memory,
             catalog: self.catalog,

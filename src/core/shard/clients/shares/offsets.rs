@@ -13,7 +13,6 @@ use kafka_protocol::messages::{
 use super::members::route;
 use super::spot::{Spot, within};
 use super::{Shares, Sharing};
-use crate::journal::page::Page;
 use crate::queues::QueueId;
 use crate::queues::message::{Asked, Message, QUEUES_PER_MESSAGE};
 use crate::shard::boundary::message::ShardMessage;
@@ -64,7 +63,7 @@ impl Questions {
     }
 }
 
-impl<P> Shares<P> {
+impl Shares {
     /// Takes a message for a Raft group.
     pub(crate) fn on_message(&mut self, group: RaftGroupId, message: Bytes, is_from_here: bool) {
         self.is_used = true;
@@ -72,7 +71,7 @@ impl<P> Shares<P> {
     }
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Handles a DescribeShareGroupOffsets request.
     pub(crate) fn describe_share_offsets(
         &mut self,

@@ -9,7 +9,6 @@ use super::Sharing;
 use super::calls::{Call, Part};
 use super::members::check_ids;
 use super::spot::{Named, Spot, Start};
-use crate::journal::page::Page;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{Owner, Refusal, acknowledgements};
 use crate::replicated::Caller;
@@ -47,7 +46,7 @@ const TOO_MANY: Refusal = (
     "This broker has too many share sessions, or too many partitions in them.",
 );
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Handles a ShareFetch request.
     pub(crate) fn share_fetch(
         &mut self,
@@ -200,7 +199,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// A partition of a call, with the reason why this shard can't serve it, if there is one.
-    pub(super) fn part_of(&mut self, named: Named) -> Part<P> {
+    pub(super) fn part_of(&mut self, named: Named) -> Part {
         let topic = self.catalog.topic_by_id(&named.0).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         let found = topic.and_then(|topic| {
             self.rights().topic(&topic.name)?;
@@ -213,13 +212,7 @@ impl<P: Page> Sharing<'_, P> {
         Part::new(named, found.ok().map(|place| place.group), error)
     }
 
-    fn acknowledge_all(
-        &mut self,
-        caller: Caller,
-        call: &mut Call<P>,
-        said: &Said<'_>,
-        flags: Flags,
-    ) {
+    fn acknowledge_all(&mut self, caller: Caller, call: &mut Call, said: &Said<'_>, flags: Flags) {
         let (mut recorded, is_fetch) = (BTreeSet::new(), call.is_fetch());
         for (named, batches) in said.iter().filter(|(_, it)| !is_fetch || !it.is_empty()) {
             let mut part = self.part_of(*named);
@@ -237,7 +230,7 @@ impl<P: Page> Sharing<'_, P> {
     /// Returns whether the answer must wait for a record.
     fn acknowledge(
         &mut self,
-        call: &Call<P>,
+        call: &Call,
         named: Named,
         batches: &[(i64, i64, &[i8])],
         flags: Flags,
@@ -269,7 +262,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Lets a call read the partitions of its session.
-    fn add_reading(&mut self, call: &mut Call<P>, request: &ShareFetchRequest) {
+    fn add_reading(&mut self, call: &mut Call, request: &ShareFetchRequest) {
         let session = self.state.sessions.get_mut(call.owner).expect("it was just found");
         let acknowledged = call.parts.len();
         for named in Vec::from_iter(session.partitions.iter().copied()) {

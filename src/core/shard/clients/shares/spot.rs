@@ -1,6 +1,5 @@
 //! A queue as the catalog has it: its share group, its partition and their settings.
 
-use crate::journal::page::Page;
 use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscription, Topic};
 use crate::partition::Partition;
 use crate::queues::{Env, Leader, Letters, Live, QueueId, Rules};
@@ -86,7 +85,7 @@ impl<'a> Spot<'a> {
     }
 
     /// A line for the log, which goes on with these words.
-    pub(super) fn warning<P>(&self, what: &str) -> Output<P> {
+    pub(super) fn warning(&self, what: &str) -> Output {
         let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
         let line =
             format!("share group {group:?} at partition {partition} of topic {topic} {what}");
@@ -114,7 +113,7 @@ impl<'a> Spot<'a> {
     }
 
     /// `None` unless this shard leads the partition.
-    pub(super) fn start<P: Page>(&self, log: &Log<P>, now: Now) -> Option<Start> {
+    pub(super) fn start(&self, log: &Log, now: Now) -> Option<Start> {
         let number = log.leaders.queues.leader.as_ref()?.number(&log.stores.queues, self.id);
         let partition = log.partitions.by_key(self.place.key)?;
         let (first, end) = (partition.log_start().0, self.end(partition));
@@ -142,7 +141,7 @@ impl<'a> Spot<'a> {
     }
 
     /// The queue's surroundings in a log that this shard leads.
-    fn env<P: Page>(&self, log: &Log<P>, now: Now) -> Option<Env<'a>> {
+    fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
         let &Leader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
         let rules = Rules {
@@ -164,7 +163,7 @@ impl<'a> Spot<'a> {
     }
 
     /// How far the queue has come, if this shard leads it. Its start and its lag are committed.
-    pub(crate) fn state<P: Page>(&self, log: &Log<P>, now: Now) -> Option<QueueState> {
+    pub(crate) fn state(&self, log: &Log, now: Now) -> Option<QueueState> {
         let (stored, partition) =
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
         let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
@@ -183,9 +182,9 @@ impl<'a> Spot<'a> {
     }
 
     /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.
-    pub(super) fn with<P: Page, T>(
+    pub(super) fn with<T>(
         &self,
-        groups: &mut RaftGroups<P>,
+        groups: &mut RaftGroups,
         now: Now,
         work: impl FnOnce(&mut Live, &Env<'_>) -> T,
     ) -> Option<T> {
@@ -193,9 +192,9 @@ impl<'a> Spot<'a> {
     }
 
     /// The same for work that makes dead letters.
-    pub(super) fn with_letters<P: Page, T>(
+    pub(super) fn with_letters<T>(
         &self,
-        groups: &mut RaftGroups<P>,
+        groups: &mut RaftGroups,
         now: Now,
         work: impl FnOnce(&mut Live, &Env<'_>) -> (T, Option<Letters>),
     ) -> Option<T> {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sharing;
 use super::spot::Spot;
-use crate::journal::page::Page;
 use crate::queues::{Backlog, Bound, Count, Oldest, QueueId};
 use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -75,7 +74,7 @@ impl Survey {
     }
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Goes on with the round. Returns whether more could follow at once.
     pub(super) fn survey(&mut self) -> bool {
         let (survey, now, mut bytes) = (&mut self.state.survey, self.now.time, 0);
@@ -134,7 +133,7 @@ impl<P: Page> Sharing<'_, P> {
     }
 
     /// Takes the result of the last read. Returns how many bytes were looked at.
-    pub(super) fn on_surveyed(&mut self, found: Result<Found<P>, ErrorCode>) -> Option<usize> {
+    pub(super) fn on_surveyed(&mut self, found: Result<Found, ErrorCode>) -> Option<usize> {
         let survey = &mut self.state.survey;
         survey.is_reading = false;
         let (id, read, count) = survey.reads.pop()?;

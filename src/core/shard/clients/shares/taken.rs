@@ -9,7 +9,6 @@ use std::rc::Rc;
 
 use super::calls::Call;
 use super::opened::Opener;
-use crate::journal::page::Page;
 use crate::queues::{Env, Live, Step};
 use crate::shard::clients::fetch::{Piece, Response};
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
@@ -21,13 +20,13 @@ const SMALL_BATCH_BYTES: usize = 4096;
 
 /// A batch from which records may be acquired.
 #[derive(Debug)]
-pub(super) enum Batch<'a, P> {
+pub(super) enum Batch<'a> {
     /// Its place in a piece.
-    Stored(&'a Piece<P>, Range<usize>, BatchHeader),
+    Stored(&'a Piece, Range<usize>, BatchHeader),
     Opened(Rc<OpenBatch>),
 }
 
-impl<P> Clone for Batch<'_, P> {
+impl Clone for Batch<'_> {
     fn clone(&self) -> Self {
         match self {
             Batch::Stored(piece, place, header) => Batch::Stored(piece, place.clone(), *header),
@@ -36,8 +35,8 @@ impl<P> Clone for Batch<'_, P> {
     }
 }
 
-impl<'a, P: Page> Batch<'a, P> {
-    pub fn all_of(piece: &'a Piece<P>) -> impl Iterator<Item = Batch<'a, P>> + Clone {
+impl<'a> Batch<'a> {
+    pub fn all_of(piece: &'a Piece) -> impl Iterator<Item = Batch<'a>> + Clone {
         record_batch::batches(piece.bytes()).map(|(at, header)| Batch::Stored(piece, at, header))
     }
 
@@ -58,26 +57,26 @@ impl<'a, P: Page> Batch<'a, P> {
 
 /// How a batch is sent.
 #[derive(Debug)]
-enum Carrier<P> {
-    Whole(Piece<P>),
+enum Carrier {
+    Whole(Piece),
     /// The slice is made when all its records are known.
     Opened(Rc<OpenBatch>),
     Slice(Vec<u8>),
 }
 
 #[derive(Debug)]
-pub(super) struct Taken<P> {
+pub(super) struct Taken {
     pub acquired: Vec<Acquired>,
     /// By their base offsets, each with the number of records in the stored batch.
-    carriers: BTreeMap<i64, (Carrier<P>, i32)>,
+    carriers: BTreeMap<i64, (Carrier, i32)>,
     /// Whether it has acquired all records of some batch.
     has_whole: bool,
     /// The size of the batches, once it is sealed.
     bytes: usize,
 }
 
-impl<P: Page> Taken<P> {
-    pub fn new() -> Taken<P> {
+impl Taken {
+    pub fn new() -> Taken {
         Taken { acquired: Vec::new(), carriers: BTreeMap::new(), has_whole: false, bytes: 0 }
     }
 
@@ -116,7 +115,7 @@ impl<P: Page> Taken<P> {
     }
 
     /// Adds the batches to a response. It must be sealed.
-    pub fn write(&self, response: &mut Response<P>) {
+    pub fn write(&self, response: &mut Response) {
         for (carrier, _) in self.carriers.values() {
             match carrier {
                 Carrier::Whole(piece) => response.piece(piece),
@@ -128,27 +127,25 @@ impl<P: Page> Taken<P> {
 }
 
 /// One step of a call that acquires records.
-pub(super) struct Delivery<'a, 'b, P> {
+pub(super) struct Delivery<'a, 'b> {
     pub live: &'a mut Live,
     pub env: &'a Env<'a>,
     pub step: Step,
-    pub call: &'a mut Call<P>,
+    pub call: &'a mut Call,
     /// The index of the part.
     pub at: usize,
     pub opener: &'a mut Opener<'b>,
 }
 
-impl<P: Page> Delivery<'_, '_, P> {
+impl Delivery<'_, '_> {
     /// Acquires what is available in these batches. The `covered` offsets that have no record are
     /// finished. Returns whether the call may find more at this queue.
     pub fn run<'c>(
         mut self,
         covered: Range<i64>,
-        batches: impl Iterator<Item = Batch<'c, P>>,
+        batches: impl Iterator<Item = Batch<'c>>,
     ) -> bool
-    where
-        P: 'c,
-    {
+where {
         let (mut reached, wanted) = (covered.start, self.step.records);
         for batch in batches.filter(|batch| !batch.header().is_control()) {
             let header = batch.header();
@@ -165,7 +162,7 @@ impl<P: Page> Delivery<'_, '_, P> {
     }
 
     /// Returns whether it has left nothing of these offsets of a batch.
-    fn take(&mut self, batch: Batch<'_, P>, offsets: Range<i64>) -> bool {
+    fn take(&mut self, batch: Batch<'_>, offsets: Range<i64>) -> bool {
         let (header, available) =
             (batch.header(), self.live.available(&self.step, offsets.clone()));
         if available == 0 {
@@ -232,7 +229,7 @@ impl<P: Page> Delivery<'_, '_, P> {
     }
 
     /// Chooses how a batch is sent, of which so many records were just acquired.
-    fn carry(&mut self, batch: Batch<'_, P>, count: usize) {
+    fn carry(&mut self, batch: Batch<'_>, count: usize) {
         let (header, taken) = (batch.header(), &mut self.call.parts[self.at].taken);
         taken.has_whole |= count == header.record_count as usize;
         if matches!(taken.carriers.get(&header.base_offset), Some((Carrier::Whole(_), _))) {

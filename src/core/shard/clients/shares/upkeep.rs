@@ -7,7 +7,6 @@ use std::ops::Range;
 use super::Sharing;
 use super::opened::Opened;
 use super::spot::{Spot, Start};
-use crate::journal::page::Page;
 use crate::metadata::Reset;
 use crate::queues::QueueId;
 use hutong_protocol::limits::{QUEUES_MAX, STEP_ITEMS};
@@ -39,7 +38,7 @@ pub(super) struct Upkeep {
     next_complaint: Time,
 }
 
-impl<P: Page> Sharing<'_, P> {
+impl Sharing<'_> {
     /// Does what is due. Returns whether there is more for the next turn.
     pub(super) fn keep_up(&mut self) -> bool {
         let upkeep = &mut self.state.upkeep;

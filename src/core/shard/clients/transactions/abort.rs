@@ -13,7 +13,6 @@ use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use super::Transacting;
 use super::codes::code_of;
 use super::waiting::{Reply, Waiting};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::transactions::Producer;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -50,7 +49,7 @@ impl Aborting {
     }
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Handles a WriteTxnMarkers request.
     pub fn abort(&mut self, ticket: Ticket, request: &WriteTxnMarkersRequest) {
         let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());

@@ -14,7 +14,6 @@ use kafka_protocol::messages::{
 use super::Transacting;
 use super::codes::protocol_of;
 use super::waiting::{Attempt, Reply, Waiting};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
@@ -36,7 +35,7 @@ struct Added<'a> {
     parts: BTreeSet<(RaftGroupId, Part)>,
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
         &mut self,

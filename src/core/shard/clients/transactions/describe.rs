@@ -15,7 +15,6 @@ use kafka_protocol::messages::{
 use super::waiting::{Reply, Waiting};
 use super::{Transacting, text};
 use crate::coordinator::modern::pattern::Pattern;
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::producers::NO_MARKER;
 use crate::shard::boundary::request_ids::Ticket;
@@ -90,7 +89,7 @@ impl Describing {
     }
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Answers a ListTransactions request, for the coordinators that this shard leads.
     pub fn list(&mut self, ticket: Ticket, request: &ListTransactionsRequest) {
         let mut response = ListTransactionsResponse::default();

@@ -8,7 +8,6 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 use super::Transacting;
 use super::codes::{code_of, protocol_of};
 use super::waiting::{Attempt, Refusals, Reply, Waiting};
-use crate::journal::page::Page;
 use crate::shard::clients::produce::find_topic;
 use crate::shard::log::Log;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
@@ -28,8 +27,8 @@ type Parts = BTreeMap<RaftGroupId, Vec<Part>>;
 ///
 /// # Errors
 /// Why the producer wasn't admitted when its request was enrolled.
-pub(crate) fn admitted<P: Page>(
-    log: &mut Log<P>,
+pub(crate) fn admitted(
+    log: &mut Log,
     enrolment: &Enrolment<'_>,
     refusals: &Refusals,
 ) -> Result<(u64, Pass), Fault> {
@@ -44,7 +43,7 @@ pub(crate) fn admitted<P: Page>(
     })
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
     /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
     pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {

@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
@@ -34,22 +33,22 @@ pub(crate) use waiting::Attempt;
 pub use waiting::{Parked, Refusals, Transactions};
 
 /// The parts of the shard that the handlers need.
-pub(crate) struct Transacting<'a, P> {
+pub(crate) struct Transacting<'a> {
     pub now: Now,
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub(crate) gate: &'a Gate,
-    pub groups: &'a mut RaftGroups<P>,
-    pub connections: &'a mut Connections<P>,
-    pub peers: &'a mut Peers<P>,
+    pub groups: &'a mut RaftGroups,
+    pub connections: &'a mut Connections,
+    pub peers: &'a mut Peers,
     pub producer_ids: &'a mut ProducerIds,
     pub rights: Rights<'a>,
     pub state: &'a mut Transactions,
-    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub outputs: &'a mut VecDeque<Output>,
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// The coordinator of a transactional id, if this shard leads it. The request's right on the id
     /// is checked here.
     fn route(&mut self, id: &str) -> Result<RaftGroupId, ErrorCode> {

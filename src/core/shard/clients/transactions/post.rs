@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::waiting::Hop;
 use super::{Transacting, Transactions};
-use crate::journal::page::Page;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::transactions::Envelope;
@@ -30,7 +29,7 @@ impl Transactions {
     }
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Delivers and sends messages until this shard's leaders have no more. A message without a
     /// way to its group is dropped, and its sender repeats it.
     pub(super) fn exchange(&mut self, is_serving: bool) {

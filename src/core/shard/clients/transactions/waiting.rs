@@ -10,7 +10,6 @@ use super::Transacting;
 use super::abort::Aborting;
 use super::codes::code_of;
 use super::describe::Describing;
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::waitlist::{self, Waitlist};
@@ -83,11 +82,11 @@ pub(crate) enum Reply {
 
 impl Transactions {
     /// A group's leader of transactions, if this node leads the group.
-    pub(super) fn leader<'a, P: Page>(
+    pub(super) fn leader<'a>(
         &mut self,
-        log: &'a mut Log<P>,
+        log: &'a mut Log,
         cluster: &Cluster,
-        connections: &Connections<P>,
+        connections: &Connections,
         now: Now,
     ) -> Option<&'a mut Leader> {
         self.is_used = true;
@@ -98,7 +97,7 @@ impl Transactions {
     }
 
     /// Lets a request wait. Producers may share a connection, so small requests don't hold it up.
-    pub(super) fn wait<P>(&mut self, waiting: Waiting, connections: &mut Connections<P>) -> Caller {
+    pub(super) fn wait(&mut self, waiting: Waiting, connections: &mut Connections) -> Caller {
         let is_small = match &waiting.reply {
             Reply::Init | Reply::AddOffsets | Reply::End | Reply::Watch(_) => true,
             Reply::AddPartitions(response) => {
@@ -114,7 +113,7 @@ impl Transactions {
     }
 
     /// When a request's time is up, or a leader has something to do.
-    pub fn next_deadline<P: Page>(&self, groups: &RaftGroups<P>, is_serving: bool) -> Option<Time> {
+    pub fn next_deadline(&self, groups: &RaftGroups, is_serving: bool) -> Option<Time> {
         let deciding = groups.iter().filter(|group| is_serving && !group.log.refuses_decisions());
         let leaders = deciding.filter_map(|group| group.log.leaders.transactions.leader.as_ref());
         leaders
@@ -124,7 +123,7 @@ impl Transactions {
     }
 }
 
-impl<P: Page> Transacting<'_, P> {
+impl Transacting<'_> {
     /// Takes the answer of a group's leader, and responds if it was the last one.
     pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };

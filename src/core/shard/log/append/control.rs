@@ -1,7 +1,6 @@
 //! The items of a new entry that aren't record batches.
 
 use crate::journal::format::{RUN_BYTES, Run, RunKind};
-use crate::journal::page::Page;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use hutong_protocol::limits::ENTRY_BYTES_TARGET;
@@ -9,7 +8,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// Takes as many control items as an entry has room for.
-pub(super) fn take_control<P: Page>(log: &mut Log<P>) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
+pub(super) fn take_control(log: &mut Log) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
     let mut bytes = 0;
     let mut data = Vec::new();
     for item in &log.control {

@@ -6,7 +6,6 @@
 use super::own::{self, OwnBatch};
 use super::{Fate, NONE, Workspace};
 use crate::journal::format::Run;
-use crate::journal::page::Page;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -24,12 +23,7 @@ const MISFIT: Fate = Fate::Refused(ProduceOutcome::Refused(
 
 /// Decides about the excerpt at this place of the queue. Its partition must exist.
 #[cold]
-pub(super) fn place<P: Page>(
-    log: &mut Log<P>,
-    workspace: &mut Workspace,
-    number: usize,
-    now: Now,
-) -> Fate {
+pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now: Now) -> Fate {
     let queued = log.queue.get(number);
     let (key, slot, excerpt) = (queued.key, queued.partition, log.queue.shared_bytes_of(queued));
     let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");

@@ -7,7 +7,7 @@
 use crate::dense::remains::Erasure;
 use crate::journal::Blocked;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
-use crate::journal::page::{Page, align_up};
+use crate::journal::page::align_up;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;
@@ -88,8 +88,8 @@ const NONE: u32 = u32::MAX;
 
 /// Appends entries until the queue is empty or there is no room. Batches that are refused go to
 /// `answered` at once.
-pub fn append<P: Page>(
-    log: &mut Log<P>,
+pub fn append(
+    log: &mut Log,
     workspace: &mut Workspace,
     catalog: &Catalog,
     now: Now,
@@ -136,7 +136,7 @@ pub fn append<P: Page>(
 }
 
 /// How many batches the next entry takes, and the most bytes it can have.
-fn next_entry_size<P: Page>(log: &Log<P>, is_held: bool) -> (usize, usize) {
+fn next_entry_size(log: &Log, is_held: bool) -> (usize, usize) {
     let mut count = 0;
     let mut bytes = ENTRY_HEADER_BYTES;
     for item in &log.control {
@@ -166,8 +166,8 @@ struct EntryPlan {
     now: Now,
 }
 
-fn append_entry<P: Page>(
-    log: &mut Log<P>,
+fn append_entry(
+    log: &mut Log,
     workspace: &mut Workspace,
     catalog: &Catalog,
     plan: EntryPlan,
@@ -197,7 +197,7 @@ fn append_entry<P: Page>(
 
 /// Decides about the first `count` batches of the queue. Those that are appended get their offsets
 /// and runs.
-fn decide<P: Page>(log: &mut Log<P>, workspace: &mut Workspace, count: usize, now: Now) {
+fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, now: Now) {
     workspace.fates.clear();
     for number in 0..count {
         let batch = log.queue.get(number);
@@ -296,8 +296,8 @@ fn place(
 }
 
 /// Builds the entry, and hands it to the journal, Raft and its partitions.
-fn write_entry<P: Page>(
-    log: &mut Log<P>,
+fn write_entry(
+    log: &mut Log,
     workspace: &mut Workspace,
     plan: &EntryPlan,
     control: Vec<ControlItem>,
@@ -365,8 +365,8 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
     }
 }
 
-fn grow_partitions<P: Page>(
-    log: &mut Log<P>,
+fn grow_partitions(
+    log: &mut Log,
     workspace: &mut Workspace,
     entry: Position,
     mut at: usize,
@@ -404,8 +404,8 @@ fn grow_partitions<P: Page>(
 /// Removes the decided batches from the queue. Refused ones are answered at once, and the others
 /// when their acknowledgement level is reached. A duplicate waits as well, since its original may
 /// not have reached that level yet.
-fn dequeue_decided<P: Page>(
-    log: &mut Log<P>,
+fn dequeue_decided(
+    log: &mut Log,
     workspace: &mut Workspace,
     now: Now,
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),

@@ -6,7 +6,6 @@
 use super::schedule::Draft;
 use super::{Content, SECTIONS_FROM, end_sized, seal, sections};
 use crate::coordinator::store;
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::shard::log::Log;
 use crate::shard::log::partitions::{PartitionSlot, PartitionsDraft};
@@ -17,7 +16,7 @@ use hutong_protocol::model::release::FeatureLevel;
 const PARTITION_BYTES: usize = 384;
 const ITEM_BYTES: usize = 192;
 
-impl<P: Page> Log<P> {
+impl Log {
     /// Takes a checkpoint after the last applied entry. One with more items than a step has is left
     /// to `step_checkpoint`, unless the cluster's level asks for the untagged body.
     pub(crate) fn take_checkpoint(

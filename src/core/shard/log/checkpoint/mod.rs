@@ -16,7 +16,6 @@
 use std::collections::BTreeMap;
 
 use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum, u32_at, u64_at};
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::packs::adoption::KeptRecords;
 use crate::partition::Partition;
@@ -121,7 +120,7 @@ impl Checkpoint {
 }
 
 /// Encodes a checkpoint of a group's state after the last applied entry, all at once.
-pub fn encode<P: Page>(log: &Log<P>, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
+pub fn encode(log: &Log, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
     Content::of(log, catalog).encode(level)
 }
 
@@ -134,7 +133,7 @@ fn seal(mut out: Vec<u8>, version: u32) -> Vec<u8> {
 }
 
 impl<'a> Content<'a> {
-    fn of<P: Page>(log: &'a Log<P>, catalog: Option<&'a Catalog>) -> Content<'a> {
+    fn of(log: &'a Log, catalog: Option<&'a Catalog>) -> Content<'a> {
         let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
         let (partitions, members) = (&log.partitions, log.replica.group_members());
         Content { applied, partitions, unapplied, stores: &log.stores, members, catalog }

@@ -14,9 +14,9 @@ use crate::shard::replication::snapshot_transfer::transfers::{DAMAGE_PAUSE, Proo
 use hutong_protocol::model::ids::{ReadFor, ReadId};
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Notes which members may get an offer, and reads on for the others.
-    pub(super) fn proofread(&mut self, now: Time) -> Option<CatchUpWork<P>> {
+    pub(super) fn proofread(&mut self, now: Time) -> Option<CatchUpWork> {
         let (log, Snapshots { members, proofread, next_read, .. }) =
             (&self.log, &mut self.snapshots);
         let mut at = log.journal.start();
@@ -49,9 +49,9 @@ impl<P: Page> RaftGroup<P> {
     pub(super) fn on_proofread(
         &mut self,
         read: ReadId,
-        page: Option<&P>,
+        page: Option<&Page>,
         now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    ) -> Option<CatchUpWork> {
         let (log, proofread) = (&self.log, self.snapshots.proofread.as_mut()?);
         if proofread.feed.reading() != Some(read) || proofread.at < log.journal.start() {
             return None;

@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::replication::RaftGroup;
@@ -79,7 +78,7 @@ impl Snapshots {
     }
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Prepares a snapshot if the member that reports this standing is stuck on a full disk, and
     /// may get on with it. Returns a line for the log then.
     pub(super) fn relieve(
@@ -87,7 +86,7 @@ impl<P: Page> RaftGroup<P> {
         node: NodeId,
         standing: Standing,
         now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    ) -> Option<CatchUpWork> {
         if !self.fitness.is_full(node, now) || !self.log.is_serving() {
             return None;
         }

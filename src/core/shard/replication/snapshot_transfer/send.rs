@@ -18,7 +18,7 @@ use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// A member has answered a message. While it is being filled it has no Raft, so Raft would take
     /// it for dead. A leader that has a majority only with this member must go on leading until the
     /// member has its snapshot.
@@ -43,7 +43,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Continues all snapshot transfers.
-    pub(crate) fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+    pub(crate) fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork> {
         self.snapshots.watch_disk(self.log.space_deadline().is_some(), now);
         self.snapshots.prune(&self.log.journal, self.log.replica.group_members(), now);
         if self.snapshots.members.is_empty() {
@@ -62,7 +62,7 @@ impl<P: Page> RaftGroup<P> {
         work
     }
 
-    fn send_checkpoints(&mut self) -> Vec<CatchUpWork<P>> {
+    fn send_checkpoints(&mut self) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let Snapshots { members, metrics, .. } = &mut self.snapshots;
         for (to, sending) in members {
@@ -88,7 +88,7 @@ impl<P: Page> RaftGroup<P> {
         work
     }
 
-    fn read_for_snapshots(&mut self) -> Vec<CatchUpWork<P>> {
+    fn read_for_snapshots(&mut self) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let Snapshots { members, next_read, .. } = &mut self.snapshots;
         for sending in members.values_mut() {
@@ -111,7 +111,7 @@ impl<P: Page> RaftGroup<P> {
         standing: Standing,
         unasked: bool,
         now: Time,
-    ) -> Vec<CatchUpWork<P>> {
+    ) -> Vec<CatchUpWork> {
         if !self.log.replica.is_leader() {
             return Vec::new();
         }
@@ -204,12 +204,7 @@ impl<P: Page> RaftGroup<P> {
         }
     }
 
-    fn on_snapshot_done(
-        &mut self,
-        from: NodeId,
-        reach: Reach,
-        now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    fn on_snapshot_done(&mut self, from: NodeId, reach: Reach, now: Time) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&from)?;
         sending.heard = now;
         match sending.stage {
@@ -293,9 +288,9 @@ impl<P: Page> RaftGroup<P> {
     pub(crate) fn on_snapshot_read(
         &mut self,
         read: ReadId,
-        page: Option<P>,
+        page: Option<Page>,
         now: Time,
-    ) -> Vec<CatchUpWork<P>> {
+    ) -> Vec<CatchUpWork> {
         let mut members = self.snapshots.members.iter();
         let found = members
             .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
@@ -310,9 +305,9 @@ impl<P: Page> RaftGroup<P> {
     fn snapshot_part(
         &mut self,
         node: NodeId,
-        page: Option<P>,
+        page: Option<Page>,
         now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    ) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let Stage::Fed(feed) = &mut sending.stage else { return None };
         let (until, sent) = (sending.offer.until, Some(sending.sent).filter(|it| it.index.0 > 0));
@@ -341,7 +336,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// No intact entry continues what was sent.
-    fn damaged(&mut self, node: NodeId, now: Time) -> Option<CatchUpWork<P>> {
+    fn damaged(&mut self, node: NodeId, now: Time) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let at = next_place(&self.log.journal, sending);
         if at < self.log.journal.start()

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::journal::Journal;
-use crate::journal::page::Page;
 use crate::replica::Members;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartOf};
@@ -258,7 +257,7 @@ impl Snapshots {
 
     /// Ends the transfers that are over, whose next entries were trimmed, or whose node has left
     /// the group. The members that still need a snapshot then get a new one.
-    pub(super) fn prune<P: Page>(&mut self, journal: &Journal<P>, group: &Members, now: Time) {
+    pub(super) fn prune(&mut self, journal: &Journal, group: &Members, now: Time) {
         self.members.retain(|node, sending| {
             let needed = match sending.stage {
                 Stage::Wanting(_) => journal.start(),
@@ -317,7 +316,7 @@ impl Snapshots {
     }
 
     /// Offers the kept checkpoint to the members that it helps.
-    pub(super) fn offer<P>(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+    pub(super) fn offer(&mut self, now: Time) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let Some(Kept { offer, checkpoint }) = self.kept.clone() else { return work };
         for (node, sending) in &mut self.members {
@@ -342,7 +341,7 @@ impl Snapshots {
 }
 
 /// Where the next entry of a snapshot should lie.
-pub(super) fn next_place<P: Page>(journal: &Journal<P>, sending: &Sending) -> Position {
+pub(super) fn next_place(journal: &Journal, sending: &Sending) -> Position {
     match sending.sent.index {
         LogIndex(0) => sending.offer.start,
         _ => journal.entry_start(sending.sent.end),

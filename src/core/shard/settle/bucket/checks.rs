@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::journal::page::Page;
 use crate::packs::{PackList, Store};
 use crate::shard::boundary::bucket::{BucketRequest, BucketState, ObjectFailure};
 use crate::shard::log::packed::{Loss, Packed};
@@ -78,7 +77,7 @@ impl Checks {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The state of the node's bucket has changed.
     pub(crate) fn on_bucket_state(&mut self) {
         if self.config.bucket == BucketState::Unproven {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::dense::Block;
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::settle::ages::prune;
 use crate::shard::settle::notes::ForBucket;
@@ -25,7 +24,7 @@ const SMALL_WAIT_TIMES: u32 = 144;
 /// Since when the records of each partition before an offset have waited, and whether they are few.
 pub(super) type Waiting = FxHashMap<PartitionKey, (Offset, Time, bool)>;
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     fn pack_wait(&self) -> Duration {
         Duration::from_millis(self.catalog.broker_config().bucket.pack_ms as u64)
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::dense::Block;
-use crate::journal::page::Page;
 use crate::packs::Record;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::settle::bucket::LOST_FOR;
@@ -36,7 +35,7 @@ pub(super) struct Chores {
     old: Option<(u32, Option<Bytes>)>,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Drops what no longer counts, and notes what should be written anew. `emptied` are partitions
     /// that may have no packed records any more.
     pub(super) fn drop_packs(&mut self, emptied: &[PartitionKey]) {

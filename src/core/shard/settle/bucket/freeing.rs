@@ -7,7 +7,6 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::dense::Lane;
-use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::packs::End;
 use crate::partition::index::Retention;
@@ -54,7 +53,7 @@ pub(in crate::shard::settle) fn leaves_soon(catalog: &Catalog, key: PartitionKey
     })
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     pub(super) fn is_disk_short(&self) -> bool {
         self.now.time < self.plan.bucket.freeing.short_until || self.is_disk_full()
     }

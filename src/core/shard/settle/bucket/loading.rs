@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::packs::record::decode_index;
 use crate::packs::{Name, PackList};
 use crate::shard::boundary::bucket::BucketRequest;
@@ -31,7 +30,7 @@ pub(super) struct Loading {
     failed: BTreeMap<u32, Time>,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Goes on with the list if it `is_needed`, or was a while ago.
     pub(crate) fn load_list(&mut self, is_needed: bool) {
         let (now, is_filling) = (self.now.time, self.group.is_filling());

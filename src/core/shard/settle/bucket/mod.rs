@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
 use crate::packs::{Name, Record};
 use crate::replicated::{Batch, Store};
 use crate::shard::boundary::bucket::{BucketRequest, BucketState, ObjectFailure};
@@ -78,7 +77,7 @@ struct Lead {
     backoff: Backoff,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// The cluster's owner, if this node may upload.
     pub(super) fn owner(&self) -> Option<u64> {
         if let BucketState::Ready { owner } = self.config.bucket { Some(owner) } else { None }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dense::{Block, Lane};
-use crate::journal::page::Page;
 use crate::packs::record::NO_PACK;
 use crate::packs::{PackList, Record};
 use crate::shard::boundary::output::LogLevel;
@@ -31,7 +30,7 @@ pub(super) struct Rescue {
     in_vain: usize,
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Takes the next step, if objects are lost.
     pub(super) fn rescue(&mut self) {
         if self.group.log.settled.packed.lost.is_empty()

@@ -9,7 +9,6 @@ use siphasher::sip::SipHasher;
 
 use crate::dense::jobs::{Stop, Task, pack};
 use crate::dense::{Block, Directory, Lane};
-use crate::journal::page::Page;
 use crate::packs::record::encode_index;
 use crate::packs::{Index, Name, Pack, Record};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
@@ -59,7 +58,7 @@ impl Uploads {
     }
 }
 
-impl<P: Page> Settle<'_, P> {
+impl Settle<'_> {
     /// Whether another pack may be begun.
     pub(super) fn may_pack(&self) -> bool {
         let has_room = self.plan.bucket.lead.uploads.all.len() < PACKS_IN_FLIGHT_MAX;

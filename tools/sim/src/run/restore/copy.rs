@@ -9,7 +9,6 @@ use crate::base::Plan;
 use crate::disk::Disk;
 use crate::kafka::wire;
 use crate::machine::{config, joined};
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
@@ -26,10 +25,10 @@ const PATIENCE_MS: u32 = 15_000;
 
 /// A restored node that runs.
 pub struct Restored {
-    pub shard: Shard<MemoryPage>,
+    pub shard: Shard,
     pub now: Now,
     disk: Disk,
-    inputs: VecDeque<Input<MemoryPage>>,
+    inputs: VecDeque<Input>,
     is_ready: bool,
     response: Vec<u8>,
 }

@@ -1,12 +1,11 @@
 //! The part that a member takes in elections while it is being filled.
 
 use super::{FillWork, Stage};
-use crate::journal::page::Page;
 use crate::replica::Incoming;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Handles a message of Raft, if the group is being filled.
     pub(crate) fn hear_while_filling(&mut self, incoming: &Incoming) {
         let Some(filling) = &mut self.filling else { return };
@@ -32,7 +31,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Writes the vote file, and then answers the candidate.
-    pub(super) fn vote(&mut self, work: &mut Vec<FillWork<P>>) {
+    pub(super) fn vote(&mut self, work: &mut Vec<FillWork>) {
         work.extend(self.log.poll_vote().map(|(at, page)| FillWork::WriteVote { at, page }));
         if self.log.is_vote_on_disk() {
             work.extend(self.filling_mut().for_candidate.take().map(FillWork::Send));

@@ -40,7 +40,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// What a group that is being filled asks its shard to do.
 #[derive(Debug)]
-pub enum FillWork<P> {
+pub enum FillWork {
     Answer {
         to: ReplyTo,
         standing: Standing,
@@ -52,7 +52,7 @@ pub enum FillWork<P> {
     Send(Box<Outgoing>),
     WriteVote {
         at: u64,
-        page: P,
+        page: Page,
     },
     WriteCheckpoint {
         position: Position,
@@ -181,7 +181,7 @@ impl Filling {
     }
 }
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// Whether the group is being filled. Meanwhile it has no Raft.
     pub fn is_filling(&self) -> bool {
         self.filling.is_some()
@@ -241,7 +241,7 @@ impl<P: Page> RaftGroup<P> {
         offer: Offer,
         reply: ReplyTo,
         now: Time,
-    ) -> Vec<FillWork<P>> {
+    ) -> Vec<FillWork> {
         let segment_bytes = self.log.journal.segment_bytes();
         let is_sound = offer.start.0 % segment_bytes == SEGMENT_HEADER_BYTES
             && offer.until.end.0 + SEGMENT_HEADER_BYTES >= offer.start.0
@@ -304,7 +304,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Drops an unusable snapshot, and waits for a new offer.
-    fn begin_anew(&mut self, why: &str) -> FillWork<P> {
+    fn begin_anew(&mut self, why: &str) -> FillWork {
         let filling = self.filling_mut();
         let from = filling.offered.map(|offered| offered.from);
         filling.drop_parts();
@@ -315,7 +315,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Takes a turn of a group that is being filled. `level` is that of the data directory.
-    pub fn fill(&mut self, level: FeatureLevel, now: Time) -> Vec<FillWork<P>> {
+    pub fn fill(&mut self, level: FeatureLevel, now: Time) -> Vec<FillWork> {
         let mut work = Vec::new();
         match self.filling_mut().stage {
             Stage::Waiting | Stage::Marking | Stage::Finishing => {}
@@ -342,7 +342,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Notices that the snapshot is stuck on a full disk.
-    fn watch_room(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+    fn watch_room(&mut self, now: Time, work: &mut Vec<FillWork>) {
         let lacks_room = self.snapshot_lacks_segment() || self.log.space.refused.is_some();
         let filling = self.filling_mut();
         filling.full_since = lacks_room.then_some(filling.full_since.unwrap_or(now));
@@ -365,7 +365,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Waits until nothing is under way, then writes the marker.
-    fn rest(&mut self, level: FeatureLevel, now: Time, work: &mut Vec<FillWork<P>>) {
+    fn rest(&mut self, level: FeatureLevel, now: Time, work: &mut Vec<FillWork>) {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
         let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
@@ -388,7 +388,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Removes the old journal. The marker is on disk, and nothing is under way.
-    fn clear(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+    fn clear(&mut self, now: Time, work: &mut Vec<FillWork>) {
         let segment_bytes = self.log.journal.segment_bytes();
         let filling = self.filling_mut();
         let Some(offered) = &mut filling.offered else {
@@ -408,7 +408,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Writes parts to the journal, and answers those that are on disk. Once everything is there,
     /// writes the checkpoint.
-    fn take(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+    fn take(&mut self, now: Time, work: &mut Vec<FillWork>) {
         if let Err(why) = self.write_waiting() {
             work.push(self.begin_anew(&why));
             return;
@@ -446,7 +446,7 @@ impl<P: Page> RaftGroup<P> {
         &mut self,
         result: Result<(), IoFailure>,
         now: Time,
-    ) -> Vec<FillWork<P>> {
+    ) -> Vec<FillWork> {
         let mut work = Vec::new();
         let position = self.log.checkpoint.position;
         self.log.checkpoint.done(position, result.is_ok());

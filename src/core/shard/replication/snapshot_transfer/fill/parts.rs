@@ -14,7 +14,7 @@ use hutong_protocol::limits::PEER_QUEUE_BYTES_MAX;
 use hutong_protocol::model::position::{LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> RaftGroup<P> {
+impl RaftGroup {
     /// A part has arrived. `fill` answers it.
     pub(crate) fn on_part(
         &mut self,
@@ -22,7 +22,7 @@ impl<P: Page> RaftGroup<P> {
         bytes: Bytes,
         reply: ReplyTo,
         now: Time,
-    ) -> Vec<FillWork<P>> {
+    ) -> Vec<FillWork> {
         let is_closed = self.following.is_closed();
         let offer = self.filling.as_ref().and_then(|filling| match filling.stage {
             Stage::Taking => filling.offer(),
@@ -138,7 +138,7 @@ impl<P: Page> RaftGroup<P> {
                 self.filling_mut().answers.push(piece.reply);
                 return Err(format!("an entry lies at position {}, where none is due", piece.at));
             }
-            let page = P::build(piece.bytes.len(), |into| into.copy_from_slice(&piece.bytes));
+            let page = Page::build(piece.bytes.len(), |into| into.copy_from_slice(&piece.bytes));
             self.log.journal.copy(piece.at, page, piece.last.crc);
             let filling = self.filling_mut();
             filling.waiting_bytes -= piece.bytes.len();

@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
+use crate::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// The size of the smallest block.
@@ -128,7 +128,7 @@ impl Region {
 
 /// Gives the pages of this thread that have long been unused back to the system. It is called once
 /// a second. Without it, a shard would keep the most memory that it has ever needed.
-pub(crate) fn release_idle_memory() {
+pub fn release_idle_memory() {
     let mut released = 0;
     REGIONS.with_borrow(|regions| {
         for region in regions {
@@ -191,18 +191,21 @@ impl DiskBuffer {
         DiskBuffer { region, at: 0, units: 0, len: bytes }
     }
 
+    #[inline]
     fn start(&self) -> *mut u8 {
         // SAFETY: the block is within the region.
         unsafe { self.region.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
     }
 
     /// The content.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the block is this buffer's alone, and anonymous memory begins as zeros.
         unsafe { std::slice::from_raw_parts(self.start(), self.len) }
     }
 
     /// The content, to be changed.
+    #[inline]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         // SAFETY: as in `bytes`, and it is borrowed for as long.
         unsafe { std::slice::from_raw_parts_mut(self.start(), self.len) }

@@ -1,0 +1,8 @@
+//! The memory that a disk reads and writes. It is a crate of its own because it needs `unsafe`,
+//! which the core forbids.
+//!
+//! - `aligned`: zeroed memory that is aligned for O_DIRECT
+//! - `disk_memory`: each thread's pool of recycled buffers, in huge pages if the system has them
+
+pub mod aligned;
+pub mod disk_memory;
