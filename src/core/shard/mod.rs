@@ -93,7 +93,7 @@ pub struct Shard {
     fetches: Fetches,
     repairs: Repairs,
     /// The work on each group's dense files.
-    settling: BTreeMap<RaftGroupId, settle::Plan>,
+    settling: BTreeMap<RaftGroupId, settle::Scheduler>,
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,

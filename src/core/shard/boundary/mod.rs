@@ -12,6 +12,7 @@
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
 //! - `files`: a backup's questions about the files of a group
 //! - `disk_user`: the kinds of work that share the disk
+//! - `log_limiter`: keeps a fault that lasts from filling the log
 
 pub mod access;
 pub mod bucket;
@@ -21,6 +22,7 @@ pub mod endpoints;
 pub mod ends;
 pub mod files;
 pub mod input;
+pub mod log_limiter;
 pub mod message;
 pub mod news;
 pub mod output;

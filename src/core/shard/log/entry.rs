@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::metadata::Command;
+use crate::partition::Partition;
 use crate::replica::Members;
 use crate::shard::boundary::request_ids::{CommandId, LogStartRequest};
 use crate::shard::log::partitions::PartitionSlot;
@@ -26,6 +27,12 @@ pub enum ControlItem {
 }
 
 impl ControlItem {
+    /// An item that changes nothing: it moves a partition's log start to where it is.
+    pub(crate) fn filler(partition: &Partition) -> ControlItem {
+        let offset = partition.log_start();
+        ControlItem::LogStart { partition: partition.key, offset, request: None }
+    }
+
     /// Whether followers must hear of the commit at once. A client that has just made a topic may
     /// use it on any node.
     pub(crate) fn is_for_all(&self) -> bool {

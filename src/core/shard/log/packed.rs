@@ -2,6 +2,7 @@
 //! them there.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::dense::block::bytes_of;
 use crate::metadata::Catalog;
@@ -35,8 +36,19 @@ pub struct Packed {
     pub list_until: Time,
     /// The part of that list with the records that this disk has, too. Every member keeps it.
     pub local: Option<PackList>,
-    /// The objects that were found lost, and until when that is believed.
-    pub lost: BTreeMap<u32, (Loss, Time)>,
+    /// The objects that were found lost, by their numbers.
+    pub lost: BTreeMap<u32, Lost>,
+}
+
+/// How long an object counts as lost, unless it is found lost again.
+pub(crate) const LOST_FOR: Duration = Duration::from_secs(1800);
+
+/// An object that was found lost.
+#[derive(Clone, Copy, Debug)]
+pub struct Lost {
+    pub loss: Loss,
+    /// From this time on, the object is read like any other.
+    pub until: Time,
 }
 
 /// How an object is lost.
@@ -117,7 +129,7 @@ impl Packed {
 
     /// A part of an object was read, so it isn't missing. Another part may still be damaged.
     pub(crate) fn on_found(&mut self, number: u32) {
-        self.lost.retain(|it, (loss, _)| (*it, *loss) != (number, Loss::Missing));
+        self.lost.retain(|object, lost| *object != number || lost.loss != Loss::Missing);
     }
 
     /// The list, once all indexes were read.

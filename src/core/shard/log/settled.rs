@@ -44,6 +44,8 @@ pub struct Settled {
     /// the partitions of which the checkpoint that is being written knows better.
     unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
     saving: BTreeMap<PartitionKey, (Position, Offset)>,
+    /// Other members need these partitions settled up to these offsets.
+    pub(crate) urged: BTreeMap<PartitionKey, Offset>,
     /// Why compacted partitions aren't compacted further.
     pub waits: BTreeMap<PartitionKey, Waits>,
     pub metrics: SettledMetrics,
@@ -333,6 +335,20 @@ impl Settled {
 }
 
 impl Log {
+    /// Has a partition settled up to this offset soon. Returns false if it is already.
+    pub(crate) fn urge_settling(&mut self, key: PartitionKey, until: Offset) -> bool {
+        let is_needed = has_in_journal(&self.partitions, key, until);
+        if is_needed && self.settled.urged.insert(key, until).is_none() {
+            self.settled.plan_now();
+        }
+        is_needed
+    }
+
+    /// Forgets the urged partitions that are settled far enough.
+    pub(crate) fn forget_met_urges(&mut self) {
+        self.settled.urged.retain(|key, until| has_in_journal(&self.partitions, *key, *until));
+    }
+
     /// Learns which partitions are compacted, and tells the runtime whether it may keep spares.
     #[inline(always)]
     pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output>) {
@@ -384,4 +400,9 @@ impl Log {
             waits: self.settled.waits.get(&key).copied(),
         }
     }
+}
+
+/// Whether a partition still needs the journal for records before this offset.
+fn has_in_journal(partitions: &Partitions, key: PartitionKey, until: Offset) -> bool {
+    partitions.by_key(key).is_some_and(|partition| partition.journal_from() < until)
 }

@@ -2,7 +2,7 @@
 //!
 //! A block only has the time of its newest record, and so has the index of a journal. So a record's
 //! own time is noted while the record is in the journal cache. If that is too late, as after a
-//! start, the time of the records before it counts. Compaction may then be early, but never late.
+//! start, the time of the records before it is used. Compaction may then be early, but never late.
 
 use rustc_hash::FxHashMap;
 
@@ -16,7 +16,13 @@ use hutong_protocol::model::time::Wallclock;
 
 /// One record of each partition, with its time.
 #[derive(Debug, Default)]
-pub(crate) struct Ages(FxHashMap<PartitionKey, (Offset, i64)>);
+pub(super) struct Ages(FxHashMap<PartitionKey, DatedRecord>);
+
+#[derive(Debug)]
+struct DatedRecord {
+    offset: Offset,
+    timestamp: i64,
+}
 
 impl Ages {
     /// The age in milliseconds of the record at this offset, if there is one.
@@ -31,12 +37,13 @@ impl Ages {
             return None;
         }
         // A timestamp in the future must not put the deadline off.
-        let first_sight = || (offset, written(partition, offset, manifest).min(now.0));
-        let known = self.0.entry(partition.key).or_insert_with(first_sight);
-        if known.0 != offset {
-            *known = first_sight();
+        let look_up =
+            || DatedRecord { offset, timestamp: written(partition, offset, manifest).min(now.0) };
+        let known = self.0.entry(partition.key).or_insert_with(look_up);
+        if known.offset != offset {
+            *known = look_up();
         }
-        Some(now.0.saturating_sub(known.1))
+        Some(now.0.saturating_sub(known.timestamp))
     }
 
     /// Forgets the partitions that are gone.
@@ -45,7 +52,7 @@ impl Ages {
     }
 }
 
-/// Forgets the partitions that are gone, once a table is longer than that of all partitions.
+/// Removes deleted partitions from a table, once it has more rows than the group has partitions.
 pub(super) fn prune<T>(table: &mut FxHashMap<PartitionKey, T>, partitions: &Partitions) {
     if table.len() > partitions.len() {
         table.retain(|key, _| partitions.slot(*key).is_some());
@@ -53,7 +60,7 @@ pub(super) fn prune<T>(table: &mut FxHashMap<PartitionKey, T>, partitions: &Part
     }
 }
 
-/// The time of a record, or an earlier one.
+/// The timestamp of a record, or an earlier time.
 fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
     if let Some(Place::Recent(at)) = partition.index.locate(offset, Position(0))
         && let Some(run) = partition.index.recent_from(at).next()

@@ -1,9 +1,10 @@
 //! Takes the values that compaction has removed off the disk.
 //!
 //! An old value may lie in a dense file that has live blocks of other partitions, in the journal,
-//! and in files that were segments before. Dense files are always rewritten in the end. The others
-//! only go for `max.compaction.lag.ms`: the leader closes its segment, each member settles and
-//! removes all before it, and no file is used again.
+//! and in spare files that were segments before. Dense files are always rewritten in the end. The
+//! journal and the spare files are only erased for a deadline (`max.compaction.lag.ms`): the leader
+//! closes its segment, each member settles and removes all segments up to that one, and no file is
+//! used again.
 //!
 //! A kept segment isn't rewritten if it only has such values among its remains. Those are erased in
 //! spare time once the journal has let go of the segment, and at once after a round.
@@ -15,45 +16,84 @@ use std::time::Duration;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::erase::{Erase, Erased};
 use crate::dense::{Class, Cleaned};
-use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
+use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::erasures::CLOSING_FROM;
-use crate::shard::settle::{Allowed, COMPLAINT_PAUSE, PAUSE, Settle, settings};
+use crate::shard::settle::compaction::tombstones::cleaned_ago;
+use crate::shard::settle::context::{Allowed, Context, has_deadline};
+use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
 /// The shortest time between two erasures of a journal. Each takes a new segment.
 const PAUSE_MIN_MS: i64 = 30_000;
-/// How soon a node looks again whether a segment can be closed, or has lost its name.
-const NEXT_LOOK: Duration = Duration::from_secs(1);
-/// A segment stays for this long after its end, so that a follower which lags needs no snapshot.
+/// How soon a node checks again whether a segment can be closed, or whether the journal's name for
+/// a kept segment is gone.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
+/// A segment stays for this long after it was closed, so that a follower which lags needs no
+/// snapshot.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The state of a group that has a partition with a deadline.
-#[derive(Debug)]
-pub struct Erasing {
-    /// Segments up to here, and kept ones up to this file, may be from before the deadline was set.
-    reused_until: Position,
-    last_old_file: Option<DenseId>,
-    /// The journal must go up to here.
-    until: Position,
-    /// When that was decided, and how far all partitions with a deadline were compacted in sum.
-    decided: Option<Time>,
-    compacted: i128,
-    /// Up to here, the journal may have records that blocks have as well. `None` means its end.
-    early_until: Option<Position>,
-    /// The segments up to here have ended, and may go at this time.
-    ended: (Position, Time),
+/// Has old values erased from one group's journal and kept segments.
+#[derive(Debug, Default)]
+pub(super) struct Eraser {
+    /// `None` unless a partition with a deadline has records.
+    journal: Option<JournalErasure>,
+    /// The segments before this position are to be settled and removed now.
+    pub erased_until: Position,
+    /// No remains are erased before this time.
+    next_job: Time,
+    warnings: LogLimiter,
 }
 
-impl Erasing {
-    /// Decides how much of the `journal` must go after a round. The last pass was to end at
-    /// `settled`. Returns whether that has to wait.
+/// The erasure of the journal of a group that has a partition with a deadline.
+#[derive(Debug)]
+struct JournalErasure {
+    /// The segments before this position may be recycled files, from before the deadline was set.
+    recycled_until: Position,
+    /// The last dense file that was made before the deadline was set.
+    last_old_file: Option<DenseId>,
+    /// The journal must go up to this position.
+    until: Position,
+    /// When the whole journal was last found to have old values.
+    decided_at: Option<Time>,
+    /// The sum of the offsets up to which all partitions with a deadline were compacted when
+    /// `until` was last set. It changes with each round.
+    compacted_sum: i128,
+    /// Before this position, the journal may have records that blocks have as well. `None` stands
+    /// for the journal's end.
+    early_until: Option<Position>,
+    /// The segments before this position are closed, and may go at the end of their grace time.
+    closed_until: Position,
+    grace_ends: Time,
+}
+
+impl JournalErasure {
+    fn new(context: &Context<'_>) -> JournalErasure {
+        let (log, segment_bytes) = (&context.group.log, context.config.segment_bytes);
+        let prepared = log.journal.append_position().0 / segment_bytes + 1 + SEGMENTS_AHEAD;
+        // A journal that still has its first segment has recycled none.
+        let has_recycled = log.journal.start().0 >= segment_bytes;
+        JournalErasure {
+            recycled_until: Position(if has_recycled { prepared * segment_bytes } else { 0 }),
+            last_old_file: log.settled.manifest.files().keys().next_back().copied(),
+            until: Position(0),
+            decided_at: None,
+            compacted_sum: 0,
+            early_until: None,
+            closed_until: Position(0),
+            grace_ends: Time::default(),
+        }
+    }
+
+    /// Decides how much of the `journal` must go after a round. Passes have `settled` it up to that
+    /// position. Returns false if the decision has to wait.
     fn decide(
         &mut self,
         journal: Range<Position>,
@@ -61,206 +101,202 @@ impl Erasing {
         lag_ms: i64,
         now: Time,
     ) -> bool {
-        let waited_ms = self.decided.map(|at| now.since(at).as_millis() as i64);
-        if self.early_until.is_some_and(|early| early.max(self.reused_until) <= journal.start) {
+        let waited_ms = self.decided_at.map(|at| now.since(at).as_millis() as i64);
+        if self.early_until.is_some_and(|early| early.max(self.recycled_until) <= journal.start) {
             // The journal is so busy that the round's records have left it by themselves.
             self.until = self.until.max(settled.clamp(journal.start, journal.end));
         } else if waited_ms.is_none_or(|ms| ms >= lag_ms.max(PAUSE_MIN_MS)) {
-            (self.until, self.decided) = (self.reused_until.max(journal.end), Some(now));
+            self.until = self.recycled_until.max(journal.end);
+            self.decided_at = Some(now);
         } else {
-            // A tombstone that came after the last decision has that long. Older values are gone.
-            return true;
+            // A tombstone that came after the last decision hasn't reached its deadline yet, and
+            // that decision has dealt with all older ones.
+            return false;
         }
-        false
+        true
     }
 }
 
-impl Settle<'_> {
-    /// The partitions that have records and a deadline, with their `max.compaction.lag.ms`.
-    fn with_deadline(&self) -> impl Iterator<Item = (&Partition, i64)> {
-        let log = &self.group.log;
-        let slots =
-            if log.settled.erasures.forbids_spares { log.partitions.slot_count() } else { 0 };
-        log.partitions.within(0..slots).filter_map(|partition| {
-            let lag_ms = self.rules(partition.key).filter(has_deadline)?.max_lag_ms;
-            (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
-        })
-    }
-
-    /// Has the journal settled and removed, if it may have values that a round has dropped.
-    pub(super) fn erase_journal(&mut self) {
-        if self.allowed < Allowed::Compaction || self.catalog.level() < CLOSING_FROM {
+impl Eraser {
+    /// Has the journal settled and removed, if it may have values that a round has dropped. The
+    /// last pass was to end at `last_pass_until`.
+    pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
+        if context.allowed < Allowed::Compaction || context.catalog.level() < CLOSING_FROM {
             return;
         }
-        let manifest = &self.group.log.settled.manifest;
-        let (mut shortest, mut compacted) = (None, 0);
-        for (partition, lag_ms) in self.with_deadline() {
-            compacted +=
-                manifest.cleaned(partition.key).map(Cleaned::until).map_or(0, |it| it.0.into());
-            if shortest.is_none_or(|(shortest, _)| lag_ms < shortest) {
-                shortest = Some((lag_ms, (partition.key, partition.log_start())));
+        let mut shortest: Option<(i64, &Partition)> = None;
+        let mut compacted_sum = 0;
+        for (partition, lag_ms) in partitions_with_deadline(context) {
+            let cleaned = context.group.log.settled.manifest.cleaned(partition.key);
+            compacted_sum += i128::from(cleaned.map_or(Offset(0), Cleaned::until).0);
+            if shortest.is_none_or(|(shortest_ms, _)| lag_ms < shortest_ms) {
+                shortest = Some((lag_ms, partition));
             }
         }
-        let Some((lag_ms, (partition, offset))) = shortest else {
-            self.plan.erasing = None;
+        let Some((lag_ms, partition)) = shortest else {
+            self.journal = None;
             return;
         };
-        let (segment, journal) = (self.config.segment_bytes, &self.group.log.journal);
-        let append = journal.append_position().0;
-        let erasing = self.plan.erasing.get_or_insert_with(|| Erasing {
-            // A journal that has never lost a segment has had no spare.
-            reused_until: match journal.start().0 < segment {
-                true => Position(0),
-                false => Position((append / segment + 1 + SEGMENTS_AHEAD) * segment),
-            },
-            last_old_file: manifest.files().keys().next_back().copied(),
-            until: Position(0),
-            decided: None,
-            compacted: 0,
-            early_until: None,
-            ended: Default::default(),
-        });
-        erasing.early_until.get_or_insert(Position(append));
-        let (start, end) =
-            (journal.start().0.min(append) / segment * segment, append.next_multiple_of(segment));
-        let settled = Position(self.plan.passes.until().0.next_multiple_of(segment));
-        if compacted != erasing.compacted
-            && !erasing.decide(Position(start)..Position(end), settled, lag_ms, self.now.time)
+        let filler = ControlItem::filler(partition);
+        let (journal, segment_bytes) = (&context.group.log.journal, context.config.segment_bytes);
+        let append = journal.append_position();
+        let erasure = self.journal.get_or_insert_with(|| JournalErasure::new(context));
+        erasure.early_until.get_or_insert(append);
+        let segment_end = |position: Position| Position(position.0.next_multiple_of(segment_bytes));
+        let start = Position(journal.start().min(append).0 / segment_bytes * segment_bytes);
+        let (whole, settled) = (start..segment_end(append), segment_end(last_pass_until));
+        if compacted_sum != erasure.compacted_sum
+            && erasure.decide(whole, settled, lag_ms, context.now.time)
         {
-            erasing.compacted = compacted;
+            erasure.compacted_sum = compacted_sum;
         }
-        let (until, applied) = (erasing.until, self.group.log.applied().end.0);
-        self.let_ended_segments_go();
+        let until = erasure.until;
+        self.let_closed_segments_go(context);
+        let log = &mut context.group.log;
         // No follower should have to make its next segment while the leader waits.
-        self.group.log.journal.grow_for(segment);
-        if applied <= until.0 && self.group.log.is_serving() {
-            self.group.log.settled.plan_by(self.now.time + NEXT_LOOK);
-            if append <= until.0 {
-                self.close_segment(ControlItem::LogStart { partition, offset, request: None });
+        log.journal.grow_for(segment_bytes);
+        if log.applied().end <= until && log.is_serving() {
+            log.settled.plan_by(context.now.time + RECHECK_PAUSE);
+            if append <= until {
+                close_segment(context, filler);
             }
         }
     }
 
-    /// Has the segments settled that must go, as far as an entry on this disk follows them.
-    fn let_ended_segments_go(&mut self) {
-        let (now, is_alone) = (self.now.time, self.other_members().is_empty());
-        let (log, segment) = (&mut self.group.log, self.config.segment_bytes);
-        let Some(Erasing { until, ended, .. }) = &mut self.plan.erasing else { return };
-        let limit = log.applied().end.min(log.journal.flush_position());
-        let wanted = Position(until.0.min(limit.0.saturating_sub(1) / segment * segment));
-        if now >= ended.1 {
-            self.plan.passes.erased = if is_alone { wanted } else { ended.0.min(wanted) };
-            *ended = (wanted, if self.plan.passes.erased < wanted { now + GRACE } else { now });
+    /// Moves `erased_until` over the segments that must go, as far as an entry on this disk follows
+    /// them and their grace time is over.
+    fn let_closed_segments_go(&mut self, context: &mut Context<'_>) {
+        let Some(erasure) = &mut self.journal else { return };
+        let (now, segment_bytes) = (context.now.time, context.config.segment_bytes);
+        let last_byte = context.applied_on_disk().0.saturating_sub(1);
+        let closed = erasure.until.min(Position(last_byte / segment_bytes * segment_bytes));
+        if now >= erasure.grace_ends {
+            self.erased_until = match context.is_only_member() {
+                true => closed,
+                false => closed.min(erasure.closed_until),
+            };
+            erasure.closed_until = closed;
+            erasure.grace_ends = if self.erased_until < closed { now + GRACE } else { now };
         }
-        if now < ended.1 {
-            log.settled.plan_by(ended.1);
+        if now < erasure.grace_ends {
+            context.group.log.settled.plan_by(erasure.grace_ends);
         }
     }
 
     /// Blocks are made of records whose segments may stay in the journal for long.
-    pub(super) fn note_early_blocks(&mut self) {
-        self.plan.erasing.iter_mut().for_each(|erasing| erasing.early_until = None);
-    }
-
-    /// The kept segments with remains that end by this position and have left the journal, each
-    /// with its length.
-    fn unerased(&self, until: Position) -> impl DoubleEndedIterator<Item = (DenseId, u64)> {
-        let end = until.min(self.group.log.journal.start()).0 / self.config.segment_bytes;
-        let files = self.group.log.settled.manifest.files().iter();
-        let due = files.filter(move |(_, file)| file.unerased.is_some_and(|it| it.0 < end));
-        due.map(|(id, file)| (*id, file.bytes))
-    }
-
-    /// Begins to erase the remains of kept segments, oldest first. Returns whether it has.
-    pub(super) fn erase_remains(&mut self) -> bool {
-        let files = Vec::from_iter(self.unerased(Position(u64::MAX)).rev());
-        let is_due = !files.is_empty() && self.has_come(self.plan.next_erasure);
-        if is_due {
-            self.run(Task::Erase(Erase::new(files)), false);
+    pub fn on_early_blocks(&mut self) {
+        if let Some(erasure) = &mut self.journal {
+            erasure.early_until = None;
         }
-        is_due
     }
 
-    /// A file that can't be erased is rewritten. Retention may have deleted it meanwhile.
-    pub(super) fn on_erased(&mut self, erased: Erased) {
-        let now = self.now.time;
+    /// Proposes to erase the remains of kept segments, oldest first.
+    pub fn propose(&self, context: &mut Context<'_>) -> Option<Proposal> {
+        let files = Vec::from_iter(unerased(context, Position(u64::MAX)).rev());
+        let is_due = !files.is_empty() && context.has_come(self.next_job);
+        is_due.then(|| Proposal::start(Task::Erase(Erase::new(files)), false))
+    }
+
+    /// A job has tried to erase remains. A file that can't be erased is rewritten instead.
+    pub fn on_erased(&mut self, context: &mut Context<'_>, erased: Erased) {
+        let now = context.now.time;
         for (id, result) in erased {
-            let Some(file) = self.group.log.settled.manifest.file_mut(id) else { continue };
+            // Retention may have deleted the file meanwhile.
+            let Some(file) = context.group.log.settled.manifest.file_mut(id) else { continue };
             match result {
                 Ok(true) => file.unerased = None,
-                Ok(false) => self.plan.next_erasure = now + NEXT_LOOK,
+                Ok(false) => self.next_job = now + RECHECK_PAUSE,
                 // A copy would need even more room.
-                Err(IoFailure::NoSpace) => self.plan.next_erasure = now + PAUSE,
+                Err(IoFailure::NoSpace) => self.next_job = now + PAUSE,
                 Err(failure) => {
-                    (file.is_frail, self.plan.next_erasure) = (true, now + PAUSE);
-                    if now >= self.plan.next_complaint {
-                        self.plan.next_complaint = now + COMPLAINT_PAUSE;
+                    file.is_frail = true;
+                    self.next_job = now + PAUSE;
+                    if self.warnings.allows(now, WARNING_PAUSE) {
                         let line = format!(
                             "old values in dense file {id} can't be erased, so the file is \
                              written anew: {failure}"
                         );
-                        self.log(LogLevel::Warn, &line);
+                        context.log(LogLevel::Warn, &line);
                     }
                 }
             }
         }
     }
 
-    /// Closes the segment if all members have room for the next ones. `filler` changes nothing.
-    fn close_segment(&mut self, filler: ControlItem) {
-        let has_room =
-            self.group.log.journal.space_left() >= SEGMENTS_AHEAD * self.config.segment_bytes;
-        let is_fit = |node| self.group.fitness.is_fit(node, self.now.time);
-        if has_room && !self.is_disk_full() && self.other_members().into_iter().all(is_fit) {
-            let log = &mut self.group.log;
-            log.journal.close_segment();
-            if log.control.is_empty() {
-                log.control.push(filler);
-            }
-        }
-    }
-
-    /// The dense files that are rewritten for the sake of old values: at once for a deadline, and
-    /// otherwise before their tombstones go.
-    pub(super) fn files_to_erase(&self) -> BTreeSet<DenseId> {
-        let (manifest, mut files) =
-            (&self.group.log.settled.manifest, BTreeSet::from_iter(self.kept_before()));
+    /// The dense files that must be rewritten because of their old values: at once if their topic
+    /// has a deadline, and otherwise before the tombstones of those values go.
+    pub fn files_to_rewrite(&self, context: &Context<'_>) -> BTreeSet<DenseId> {
+        let manifest = &context.group.log.settled.manifest;
+        let mut files = BTreeSet::from_iter(self.kept_before_deadline(context));
         for key in manifest.with_outdated() {
-            let until = match self.rules(key) {
+            let until = match context.compaction(key) {
                 Some(rules) if has_deadline(&rules) => Offset(i64::MAX),
-                Some(rules) => self.cleaned_ago(key, rules.delete_retention_ms),
+                Some(rules) => cleaned_ago(context, key, rules.delete_retention_ms),
                 None => continue,
             };
-            files
-                .extend(manifest.outdated(key).filter(|(_, from)| *from < until).map(|(id, _)| id));
+            let outdated = manifest.outdated(key).filter(|(_, from)| *from < until);
+            files.extend(outdated.map(|(id, _)| id));
         }
         files
     }
 
     /// The kept segments that may have blocks of a topic from before it had its deadline.
-    fn kept_before(&self) -> impl Iterator<Item = DenseId> {
-        let files = self.group.log.settled.manifest.files();
-        let last_old = self.plan.erasing.as_ref().and_then(|it| it.last_old_file);
+    fn kept_before_deadline(&self, context: &Context<'_>) -> impl Iterator<Item = DenseId> {
+        let files = context.group.log.settled.manifest.files();
+        let last_old = self.journal.as_ref().and_then(|erasure| erasure.last_old_file);
         let old = last_old.into_iter().flat_map(|last| files.range(..=last));
         old.filter(|(_, file)| file.class == Class::SegmentWithCompacted).map(|(id, _)| *id)
     }
 
-    /// Whether a deadline waits for the rewrite or the erasure of a file.
-    pub(super) fn is_erasing_late(&self) -> bool {
-        let manifest = &self.group.log.settled.manifest;
-        self.kept_before().next().is_some()
-            || self.plan.erasing.as_ref().is_some_and(|it| self.unerased(it.until).next().is_some())
-            || manifest
-                .with_outdated()
-                .filter_map(|key| self.rules(key))
-                .any(|it| has_deadline(&it))
-    }
-
-    fn rules(&self, key: PartitionKey) -> Option<Compaction> {
-        settings(self.catalog, key)?.compaction
+    /// Whether a deadline waits for the rewrite of a file, or for the erasure of its remains.
+    pub fn is_late(&self, context: &Context<'_>) -> bool {
+        let has_remains = |erasure: &JournalErasure| unerased(context, erasure.until).count() > 0;
+        let with_old_values = context.group.log.settled.manifest.with_outdated();
+        let mut rules = with_old_values.filter_map(|key| context.compaction(key));
+        self.kept_before_deadline(context).next().is_some()
+            || self.journal.as_ref().is_some_and(has_remains)
+            || rules.any(|rules| has_deadline(&rules))
     }
 }
 
-fn has_deadline(rules: &Compaction) -> bool {
-    rules.max_lag_ms < i64::MAX
+/// The partitions that have records and a deadline, each with its `max.compaction.lag.ms`.
+fn partitions_with_deadline<'a>(
+    context: &'a Context<'_>,
+) -> impl Iterator<Item = (&'a Partition, i64)> {
+    let log = &context.group.log;
+    // A journal that may recycle its files has no such partition, so the search is saved.
+    let slots = if log.settled.erasures.forbids_spares { context.slots() } else { 0..0 };
+    log.partitions.within(slots).filter_map(|partition| {
+        let lag_ms = context.compaction(partition.key).filter(has_deadline)?.max_lag_ms;
+        (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
+    })
+}
+
+/// The kept segments with remains that end by `until` and have left the journal, each with its
+/// length.
+fn unerased(
+    context: &Context<'_>,
+    until: Position,
+) -> impl DoubleEndedIterator<Item = (DenseId, u64)> {
+    let log = &context.group.log;
+    let end = until.min(log.journal.start()).0 / context.config.segment_bytes;
+    let files = log.settled.manifest.files().iter();
+    let due = files.filter(move |(_, file)| file.unerased.is_some_and(|segment| segment.0 < end));
+    due.map(|(id, file)| (*id, file.bytes))
+}
+
+/// Closes the journal's segment, if all members have room for the next ones. The next entry then
+/// begins a new segment. The `filler` makes sure that there is a next entry.
+fn close_segment(context: &mut Context<'_>, filler: ControlItem) {
+    let space_left = context.group.log.journal.space_left();
+    let has_room =
+        space_left >= SEGMENTS_AHEAD * context.config.segment_bytes && !context.is_disk_full();
+    let is_fit = |node| context.group.fitness.is_fit(node, context.now.time);
+    if has_room && context.other_members().into_iter().all(is_fit) {
+        let log = &mut context.group.log;
+        log.journal.close_segment();
+        if log.control.is_empty() {
+            log.control.push(filler);
+        }
+    }
 }

@@ -2,10 +2,11 @@
 
 use crate::packs::Record;
 use crate::shard::Shard;
-use crate::shard::boundary::bucket::{BucketEvent, ObjectFailure};
+use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::clients::fetch::Trouble;
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::visit::Visit;
+use crate::shard::settle::Scheduler;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
@@ -18,43 +19,54 @@ impl Shard {
     pub(super) fn on_bucket(&mut self, event: BucketEvent, now: Now) {
         match event {
             BucketEvent::Put { name, result } => {
-                _ = self.settle(name.group, now, |it| it.on_put(name, result))
+                _ = self.settle(name.group, now, |scheduler, context| {
+                    scheduler.tiering.on_put(context, name, result)
+                })
             }
             BucketEvent::Got { name, result } => {
-                _ = self.settle(name.group, now, |it| it.on_object(name, result))
+                _ = self.settle(name.group, now, |scheduler, context| {
+                    scheduler.tiering.on_object(context, name, result)
+                })
             }
             BucketEvent::Read { read, result } => {
                 let (fetches, mut context) = self.fetching();
                 let Some((name, trouble)) = fetches.on_pack_read(read, result, &mut context) else {
                     return;
                 };
-                self.settle(name.group, now, |it| match trouble {
-                    None => it.group.log.settled.packed.on_found(name.number),
-                    Some(Trouble::Failure(ObjectFailure::Away(why))) => it.complain_of_bucket(&why),
-                    Some(Trouble::Failure(ObjectFailure::Missing)) => {
-                        it.on_lost(name.number, Loss::Missing)
+                self.settle(name.group, now, |scheduler, context| match trouble {
+                    None => context.group.log.settled.packed.on_found(name.number),
+                    Some(Trouble::Failure(failure)) => {
+                        scheduler.tiering.on_failure(context, name.number, &failure)
                     }
-                    Some(Trouble::Damage) => it.on_lost(name.number, Loss::Damaged),
+                    Some(Trouble::Damage) => {
+                        scheduler.tiering.on_lost(context, name.number, Loss::Damaged)
+                    }
                 });
             }
             BucketEvent::Checked { name, result } => {
-                _ = self.settle(name.group, now, |it| it.on_pack_checked(name.number, result))
+                _ = self.settle(name.group, now, |scheduler, context| {
+                    scheduler.tiering.on_pack_checked(context, name.number, result)
+                })
             }
             BucketEvent::State(state) => {
                 self.config.bucket = state;
                 for index in self.groups.indexes() {
-                    self.settle(self.groups.at(index).log.id, now, |it| it.on_bucket_state());
+                    self.settle(self.groups.at(index).log.id, now, |scheduler, context| {
+                        scheduler.tiering.on_bucket_state(context)
+                    });
                 }
             }
             BucketEvent::Health(health) => self.admin_requests.bucket = health,
             BucketEvent::DiskIsShort => {
                 for index in self.groups.indexes() {
-                    self.settle(self.groups.at(index).log.id, now, |it| it.on_short_disk());
+                    self.settle(self.groups.at(index).log.id, now, Scheduler::on_short_disk);
                 }
             }
             BucketEvent::NewOwner(owner) => {
                 if self.control.catalog.level() >= FeatureLevel::BUCKETS {
-                    self.settle(CATALOG_GROUP, now, |it| it.propose(&Record::Owner(owner)));
+                    self.settle(CATALOG_GROUP, now, |scheduler, context| {
+                        scheduler.tiering.append(context, &Record::Owner(owner))
+                    });
                 }
             }
             BucketEvent::Visit(bytes) => {
@@ -69,7 +81,9 @@ impl Shard {
         while !self.fetches.cold.groups.is_empty()
             && let Some(group) = self.fetches.cold.groups.pop_first()
         {
-            self.settle(group, now, |it| it.load_list(true));
+            self.settle(group, now, |scheduler, context| {
+                scheduler.tiering.load_list(context, true)
+            });
         }
     }
 }

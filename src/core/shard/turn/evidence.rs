@@ -66,8 +66,8 @@ impl Shard {
             self.check_partitions(now);
         }
         self.step_offset_retention(now);
-        for (id, plan) in &mut self.settling {
-            if std::mem::take(&mut plan.needs_evidence)
+        for (id, scheduler) in &mut self.settling {
+            if scheduler.on_evidence()
                 && let Some(group) = self.groups.get_mut(*id)
             {
                 group.log.settled.plan_now();

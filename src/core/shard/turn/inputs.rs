@@ -39,7 +39,9 @@ impl Shard {
             Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
             Input::Bucket(event) => self.on_bucket(*event, now),
             Input::JobDone(report) => {
-                self.settle(report.group, now, |settle| settle.on_report(*report));
+                self.settle(report.group, now, |scheduler, context| {
+                    scheduler.on_report(context, *report)
+                });
             }
             Input::VoteWritten { group, result } => match result {
                 Ok(()) => self.with(group, |group| group.log.on_vote_written()),

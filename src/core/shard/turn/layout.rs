@@ -127,7 +127,7 @@ impl Shard {
     pub(crate) fn let_go(&mut self) {
         let quiet = |group: &RaftGroupId| {
             self.groups.get(*group).is_none_or(|group| group.log.is_quiet())
-                && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
+                && self.settling.get(group).is_none_or(|scheduler| scheduler.is_quiet())
         };
         let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
         for group in done {

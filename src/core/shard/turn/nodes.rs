@@ -233,7 +233,9 @@ impl Shard {
                 self.on_settled_question(from, group, question, reply, now);
             }
             PeerEvent::Settled { from, group, number, answer } => {
-                self.settle(group, now, |settle| settle.on_answer(from, number, answer));
+                self.settle(group, now, |scheduler, context| {
+                    scheduler.on_answer(context, from, number, answer)
+                });
             }
             PeerEvent::Lost { reason } => self.outputs.push_back(Output::Fatal { reason }),
             PeerEvent::Back(node) => {

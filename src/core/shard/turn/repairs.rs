@@ -7,6 +7,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::repair::FoundBy;
+use crate::shard::settle::on_unreadable;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -23,8 +24,8 @@ impl Shard {
         self.repair().go_on(now.time);
         for outcome in self.repairs.take_outcomes() {
             self.repair().on_outcome(&outcome, now.time);
-            self.settle(outcome.group, now, |it| {
-                it.on_journal_repair(outcome.at, outcome.repaired)
+            self.settle(outcome.group, now, |scheduler, context| {
+                scheduler.on_journal_repair(context, outcome.at, outcome.repaired)
             });
             let (fetches, mut context) = self.fetching();
             fetches.on_repair(now.time, outcome.group, outcome.at, outcome.repaired, &mut context);
@@ -47,7 +48,7 @@ impl Shard {
                 self.repairs.trace_up_to(own, end.min(own.log.applied().end), FoundBy::Disk)
             }
             GroupFile::Dense(file) => {
-                self.settle(group, now, |settle| settle.on_unreadable(file)) == Some(true)
+                self.settle(group, now, |_, context| on_unreadable(context, file)) == Some(true)
             }
             GroupFile::Checkpoint => {
                 own.log.checkpoint.hurry(own.log.applied().end);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::{RequestId, Ticket};
 use crate::shard::clients::connections::Connections;
@@ -22,19 +23,19 @@ use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::limits::{PENDING_RESPONSES_MAX, TURN_DECOMPRESSED_BYTES};
 use hutong_protocol::model::ids::ConnectionId;
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::Now;
 use hutong_protocol::security::names::ANONYMOUS;
 
 /// The shortest time between two log lines about invalid requests.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The state of reading requests.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     /// Connections that are paused because the request queue is full.
     pub queue_waiters: Vec<ConnectionId>,
-    /// Lines about clients' mistakes aren't logged before this time.
-    next_complaint: Time,
+    /// Limits the lines about clients' mistakes.
+    warnings: LogLimiter,
 }
 
 impl Shard {
@@ -220,8 +221,7 @@ impl Shard {
     pub(super) fn refuse(&mut self, now: Now, request_id: RequestId, why: DecodeError) {
         self.metrics.bad_requests += 1;
         self.connections.close(request_id.connection);
-        if now.time >= self.intake.next_complaint {
-            self.intake.next_complaint = now.time + COMPLAINT_INTERVAL;
+        if self.intake.warnings.allows(now.time, WARNING_PAUSE) {
             let line = format!(
                 "closed connection {}: {why} ({} bad requests so far)",
                 request_id.connection, self.metrics.bad_requests

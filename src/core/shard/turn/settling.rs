@@ -6,7 +6,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::erasures::Trust;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::settle::{Allowed, Settle};
+use crate::shard::settle::{Allowed, Context, Scheduler, on_rotten};
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -21,7 +21,7 @@ impl Shard {
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
             if group.log.settled.due.is_some_and(|due| due <= now.time) {
-                self.settle(group.log.id, now, |settle| settle.plan());
+                self.settle(group.log.id, now, Scheduler::plan);
                 // A checkpoint or the end of a snapshot may be due now.
                 self.again = true;
             }
@@ -43,26 +43,28 @@ impl Shard {
         &mut self,
         group: RaftGroupId,
         now: Now,
-        work: impl FnOnce(&mut Settle<'_>) -> T,
+        work: impl FnOnce(&mut Scheduler, &mut Context<'_>) -> T,
     ) -> Option<T> {
         let evidence = self.gate.evidence(now).filter(|evidence| evidence.wallclock().is_some());
-        let mut settle = Settle {
+        let mut others = self.settling.iter().filter(|(id, _)| **id != group);
+        let may_repack = !others.any(|(_, other)| other.tiering.is_repacking());
+        let mut context = Context {
             now,
             allowed: self.allowed_on_files(evidence.is_some()),
             evidence,
             config: &self.config,
             group_count: self.groups.len(),
-            may_repack: !self.settling.iter().any(|(id, plan)| *id != group && plan.is_repacking()),
+            may_repack,
             catalog: &self.control.catalog,
             group: self.groups.get_mut(group)?,
-            plan: self.settling.entry(group).or_default(),
             peers: &mut self.peers,
             repairs: &mut self.repairs,
             outputs: &mut self.outputs,
         };
-        let result = work(&mut settle);
-        self.steps.want(settle.plan.has_steps());
-        if settle.plan.needs_evidence {
+        let scheduler = self.settling.entry(group).or_default();
+        let result = work(scheduler, &mut context);
+        self.steps.want(scheduler.has_steps());
+        if scheduler.needs_evidence() {
             self.want_evidence(now.time);
         }
         Some(result)
@@ -81,11 +83,11 @@ impl Shard {
     /// A journal has got another segment. If it is nearly full, retention is checked at once, so
     /// that records which have expired aren't copied. Settling is planned with that.
     pub(crate) fn on_journal_grown(&mut self, group: RaftGroupId, now: Now) {
-        let is_filling_up = self.settle(group, now, |settle| {
-            settle.on_room();
-            let journal = &settle.group.log.journal;
+        let is_filling_up = self.settle(group, now, |scheduler, context| {
+            scheduler.on_journal_grown(context);
+            let journal = &context.group.log.journal;
             let bytes = journal.append_position().0.saturating_sub(journal.start().0);
-            bytes > settle.journal_size() / 2
+            bytes > context.journal_size() / 2
         });
         if is_filling_up == Some(true) {
             self.upkeep.hurry(now.time);
@@ -96,7 +98,9 @@ impl Shard {
     pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Page, IoFailure>, now: Now) {
         let (fetches, mut context) = self.fetching();
         for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
-            self.settle(rotten.group, now, |settle| settle.on_rotten(rotten.key, &rotten.block));
+            self.settle(rotten.group, now, |_, context| {
+                on_rotten(context, rotten.key, &rotten.block)
+            });
         }
     }
 
@@ -108,7 +112,10 @@ impl Shard {
         reply: ReplyTo,
         now: Now,
     ) {
-        if self.settle(group, now, |settle| settle.on_question(from, question, reply)).is_none() {
+        let taken = self.settle(group, now, |scheduler, context| {
+            scheduler.on_question(context, from, question, reply)
+        });
+        if taken.is_none() {
             self.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
         }
     }

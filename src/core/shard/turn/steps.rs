@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::shard::settle::Scheduler;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
@@ -44,7 +45,7 @@ impl Shard {
             log.step_checkpoint(self.config.step_items);
             self.steps.want(log.checkpoint.has_steps());
             let group = log.id;
-            self.settle(group, now, |settle| settle.step());
+            self.settle(group, now, Scheduler::step);
         }
         if self.state == State::Serving {
             self.step_retention(now);

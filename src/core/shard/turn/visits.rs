@@ -136,7 +136,9 @@ impl Shard {
                 }
             }
             Visit::Lost { group, number } => {
-                _ = self.settle(group, now, |it| it.on_lost(number, Loss::Missing))
+                _ = self.settle(group, now, |scheduler, context| {
+                    scheduler.tiering.on_lost(context, number, Loss::Missing)
+                })
             }
             _ => {}
         }

@@ -23,7 +23,9 @@ impl AdminRequests {
         }
         let mut lost = logs().flat_map(|log| {
             let all = log.settled.packed.lost.iter();
-            all.filter_map(|(it, (loss, _))| Some((log.stores.packs.name(log.id, *it)?, *loss)))
+            all.filter_map(|(number, lost)| {
+                Some((log.stores.packs.name(log.id, *number)?, lost.loss))
+            })
         });
         health.problems.extend(lost.next().map(|(name, loss)| {
             format!(

@@ -3,12 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use super::Sharing;
 use super::opened::Opened;
 use super::spot::{Spot, Start};
 use crate::metadata::Reset;
 use crate::queues::QueueId;
+use crate::shard::boundary::log_limiter::LogLimiter;
 use hutong_protocol::limits::{QUEUES_MAX, STEP_ITEMS};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
@@ -20,7 +22,7 @@ const SWEEP_MS: u32 = 10_000;
 const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
-const COMPLAINT_MS: u32 = 60_000;
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
@@ -35,7 +37,7 @@ pub(super) struct Upkeep {
     pub last_written: Option<QueueId>,
     /// The partitions for dead letters that were proposed since the last sweep.
     pub proposed: BTreeSet<(TopicId, RaftGroupId)>,
-    next_complaint: Time,
+    warnings: LogLimiter,
 }
 
 impl Sharing<'_> {
@@ -180,8 +182,7 @@ impl Sharing<'_> {
 
     /// Logs why a queue is stuck.
     pub(super) fn complain(&mut self, spot: &Spot<'_>, what: &str) {
-        if self.state.upkeep.next_complaint <= self.now.time {
-            self.state.upkeep.next_complaint = self.now.time.after_ms(COMPLAINT_MS);
+        if self.state.upkeep.warnings.allows(self.now.time, WARNING_PAUSE) {
             self.outputs.push_back(spot.warning(what));
         }
     }

@@ -17,7 +17,7 @@
 //! before anything is removed, and the marker by the new checkpoint once the whole journal is on
 //! disk. A group that opens with a marker waits for a snapshot and starts it from the beginning.
 //! The vote file and the dense files stay as they are. The member fetches the settled records that
-//! it lacks (`settle/pull`) before it writes the checkpoint.
+//! it lacks (`settle/repair`) before it writes the checkpoint.
 //!
 //! `turn/snapshots` is what a shard does for both. `relief` begins a transfer to a member that is
 //! stuck on a full disk. `proofread` keeps a member from giving up an entry's last intact copy.

@@ -1,0 +1,180 @@
+//! Decides when tombstones go: `delete.retention.ms` after *every* member has compacted past them.
+//!
+//! A consumer may read a value on one node, and go on at another. If that one had dropped the
+//! tombstone alone, the consumer would keep the value forever. The marker of a transaction counts
+//! as a tombstone once its batches are gone.
+//!
+//! A tombstone is *ripe* on a node if it could go there without regard to the other members.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::metadata::topic_config::Compaction;
+use crate::partition::Partition;
+use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::peers::settled_wire::{CleanedAsked, SettledAnswer, SettledQuestion};
+use crate::shard::settle::context::{Allowed, Context};
+use crate::shard::settle::pauses::PAUSE;
+use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::{Time, Wallclock};
+
+/// How long a member's answer is valid. A repair can undo that member's compaction.
+const ANSWER_LIFE: Duration = Duration::from_secs(15);
+
+/// The questions and answers about tombstones that this member has heard.
+#[derive(Debug, Default)]
+pub(in crate::shard::settle) struct Tombstones {
+    next_question: Time,
+    answers: BTreeMap<NodeId, Answer>,
+    /// How far other members need each partition compacted here, so that their tombstones can go.
+    needed_by_others: BTreeMap<PartitionKey, Offset>,
+}
+
+/// The last answer of another member.
+#[derive(Debug)]
+struct Answer {
+    heard_at: Time,
+    /// For each partition, the offset before which the member's tombstones are ripe.
+    ripe_before: BTreeMap<PartitionKey, Offset>,
+}
+
+impl Tombstones {
+    /// How far another member needs this one to compact a partition.
+    pub fn needed_by_others(&self, key: PartitionKey) -> Offset {
+        self.needed_by_others.get(&key).copied().unwrap_or_default()
+    }
+
+    /// The offset before which tombstones are ripe on all members, if there is a tombstone before
+    /// it.
+    pub fn droppable_before(
+        &self,
+        context: &Context<'_>,
+        partition: &Partition,
+        rules: &Compaction,
+    ) -> Option<Offset> {
+        let mut ripe = ripe_here(context, partition, rules)?;
+        for member in context.other_members() {
+            let is_fresh = |answer: &&Answer| context.now.time.since(answer.heard_at) < ANSWER_LIFE;
+            let answer = self.answers.get(&member).filter(is_fresh)?;
+            ripe.end = ripe.end.min(*answer.ripe_before.get(&partition.key)?);
+        }
+        (!ripe.is_empty()).then_some(ripe.end)
+    }
+
+    /// Asks the other members whether these tombstones are ripe there, too.
+    pub fn ask(&mut self, context: &mut Context<'_>, mut questions: Vec<CleanedAsked>) {
+        if context.now.time < self.next_question {
+            return;
+        }
+        let members = context.other_members();
+        self.answers.retain(|node, _| members.contains(node));
+        self.needed_by_others.retain(|key, _| context.group.log.partitions.slot(*key).is_some());
+        questions.truncate(SETTLED_QUESTION_ITEMS_MAX);
+        if questions.is_empty() {
+            return;
+        }
+        self.next_question = context.now.time + PAUSE;
+        for member in members {
+            let question = SettledQuestion::Cleaned(questions.clone());
+            context.peers.ask_settled(member, context.group.log.id, 0, question);
+        }
+    }
+
+    /// Answers another member. This member then compacts as far as that one has, whatever the dirty
+    /// ratio is here.
+    pub fn answer(&mut self, context: &mut Context<'_>, asked: &[CleanedAsked], reply: ReplyTo) {
+        let is_sure = context.allowed == Allowed::Compaction && context.group.is_current();
+        let mut answers = Vec::new();
+        for &CleanedAsked { key, until, age_ms } in asked.iter().filter(|_| is_sure) {
+            let log = &context.group.log;
+            let Some(partition) = log.partitions.by_key(key) else { continue };
+            if log.settled.missing(partition).is_empty() {
+                let ripe_before = ripe_before(context, partition, age_ms);
+                answers.push((key, ripe_before.max(partition.log_start())));
+            }
+            let needed = self.needed_by_others.entry(key).or_default();
+            *needed = until.max(*needed);
+            context.group.log.urge_settling(key, until);
+        }
+        context.peers.answer(reply, |out| SettledAnswer::Cleaned(answers).encode(out));
+    }
+
+    /// Another member has said before which offsets its tombstones are ripe.
+    pub fn on_answer(
+        &mut self,
+        context: &mut Context<'_>,
+        from: NodeId,
+        ripe_before: Vec<(PartitionKey, Offset)>,
+    ) {
+        let ripe_before = ripe_before.into_iter().collect();
+        self.answers.insert(from, Answer { heard_at: context.now.time, ripe_before });
+        context.group.log.settled.plan_now();
+    }
+}
+
+/// The offsets from a partition's first tombstone to the end of the ripe ones, if that one is ripe.
+pub(super) fn ripe_here(
+    context: &Context<'_>,
+    partition: &Partition,
+    rules: &Compaction,
+) -> Option<Range<Offset>> {
+    let first = context.group.log.settled.manifest.cleaned(partition.key)?.tombstone?;
+    let until = ripe_before(context, partition, rules.delete_retention_ms);
+    // A round keeps the last record, even if that is a tombstone.
+    let is_last_record = first.0 >= partition.stable_offset().0 - 1;
+    (first < until && !is_last_record).then_some(first..until)
+}
+
+/// The offset before which tombstones are ripe, `age_ms` after their compaction.
+///
+/// A deleted value must be gone for good first: no start can settle it from the journal again, and
+/// no older file has it that would be used again after the loss of a newer one.
+fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Offset {
+    let (key, settled) = (partition.key, &context.group.log.settled);
+    let until = cleaned_ago(context, key, age_ms).min(settled.saved_until(partition));
+    settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
+}
+
+/// How far a partition was compacted `age_ms` before the shard's evidence.
+pub(in crate::shard::settle) fn cleaned_ago(
+    context: &Context<'_>,
+    key: PartitionKey,
+    age_ms: i64,
+) -> Offset {
+    let then = context.evidence.and_then(|evidence| evidence.ago(Some(age_ms)));
+    let found = context.group.log.settled.manifest.cleaned(key).zip(then);
+    found.map_or(Offset(0), |(cleaned, then)| cleaned.until_at(Wallclock(then)))
+}
+
+/// Whether a new checkpoint would let more tombstones of the partitions in these slots go, here or
+/// on another member.
+pub(in crate::shard::settle) fn await_checkpoint(
+    context: &Context<'_>,
+    slots: Range<usize>,
+) -> bool {
+    let log = &context.group.log;
+    log.partitions.within(slots).any(|partition| {
+        let saved = log.settled.saved_until(partition);
+        let are_old_enough = |rules: Compaction| {
+            saved < cleaned_ago(context, partition.key, rules.delete_retention_ms)
+        };
+        saved < partition.journal_from()
+            && context.compaction(partition.key).is_some_and(are_old_enough)
+    })
+}
+
+/// The question to the other members about a partition, if its tombstones only wait for them.
+pub(in crate::shard::settle) fn question(
+    context: &Context<'_>,
+    key: PartitionKey,
+) -> Option<CleanedAsked> {
+    let log = &context.group.log;
+    // Most partitions have no tombstone, and this saves looking up their settings.
+    log.settled.manifest.cleaned(key)?.tombstone?;
+    let rules = context.compaction(key)?;
+    let ripe = ripe_here(context, log.partitions.by_key(key)?, &rules)?;
+    Some(CleanedAsked { key, until: ripe.end, age_ms: rules.delete_retention_ms })
+}

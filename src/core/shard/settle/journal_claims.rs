@@ -1,0 +1,60 @@
+//! Which part of the journal each partition still needs. A segment is removed once none needs it.
+
+use std::ops::Range;
+
+use crate::partition::Partition;
+use crate::partition::index::Landmark;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::settle::context::Context;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position};
+
+/// The first entry in which a partition may have records that aren't settled.
+pub(super) fn first_needed(context: &Context<'_>, partition: &Partition) -> Option<Position> {
+    Some(partition.oldest_position()?.max(context.group.log.journal.start()))
+}
+
+/// The first entry that a partition in these slots needs. Without one, the next entry to be
+/// applied.
+pub(super) fn oldest_needed(context: &Context<'_>, slots: Range<usize>) -> Position {
+    let log = &context.group.log;
+    let needed = log.partitions.within(slots).filter_map(|each| first_needed(context, each));
+    needed.fold(log.applied().end, Position::min)
+}
+
+/// Lets a partition go of the journal before `next`. That is only done if each of its records there
+/// is in a block, or among the `lost` offsets. Returns whether the partition has let go of
+/// anything.
+pub(super) fn release(
+    context: &mut Context<'_>,
+    key: PartitionKey,
+    next: Landmark,
+    lost: &[Range<Offset>],
+) -> bool {
+    let log = &mut context.group.log;
+    let Some(partition) = log.partitions.by_key_mut(key) else { return false };
+    let Some(oldest) = partition.oldest_position().filter(|oldest| *oldest < next.entry) else {
+        return false;
+    };
+    // If the first segments of the journal are missing, an operator can still put them back.
+    let lost = if oldest < log.journal.start() { &[] } else { lost };
+    let is_lost = |gap: &Range<Offset>| {
+        lost.iter().any(|lost| lost.start <= gap.start && gap.end <= lost.end)
+    };
+    let gaps = log.settled.unsettled(partition, next.offset);
+    if !gaps.iter().all(is_lost) {
+        return false;
+    }
+    log.settled.released(key, oldest, partition.journal_from());
+    partition.release(next);
+    for gap in &gaps {
+        context.group.log.settled.may_lack = true;
+        let line = format!(
+            "{} were in a damaged entry, and the journal goes on without them. Move their \
+             consumers past them, or restore a backup",
+            context.describe(key, gap)
+        );
+        context.log(LogLevel::Error, &line);
+    }
+    true
+}

@@ -1,0 +1,201 @@
+//! Decides whether the oldest segment is kept as it is, or its records are copied.
+//!
+//! A copy costs a read and a write, so it must pay: it saves padding, or makes reads cheaper.
+
+use std::time::Duration;
+
+use rustc_hash::FxHashMap;
+
+use crate::dense::jobs::Task;
+use crate::dense::jobs::keep::{Compacted, Keep};
+use crate::dense::jobs::settle::Stretch;
+use crate::dense::jobs::settler::Settler;
+use crate::dense::outline::{Outline, Run};
+use crate::dense::remains::Erasure;
+use crate::shard::boundary::log_limiter::LogLimiter;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::erasures::ERASING_FROM;
+use crate::shard::settle::context::Context;
+use crate::shard::settle::keeping::MustGo;
+use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::pauses::WARNING_PAUSE;
+use crate::shard::settle::tiering::leaves_disk_soon;
+use hutong_protocol::limits::{DENSE_BLOCK_BYTES, SMALL_RUN_BYTES};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::SegmentId;
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Time;
+
+/// The cluster level from which on segments are kept.
+const KEEPING_FROM: FeatureLevel = FeatureLevel(3);
+/// Once copies have fallen far behind, no segment is copied for this long.
+const NO_COPIES_FOR: Duration = Duration::from_secs(60);
+
+/// The earlier events that the choice depends on.
+#[derive(Debug, Default)]
+pub(super) struct Choice {
+    no_copies_until: Time,
+    /// The end of the last segment that couldn't be kept.
+    refused_until: Position,
+    warnings: LogLimiter,
+}
+
+/// The decision to keep the segment of a stretch.
+pub(super) struct Keeping {
+    pub stretch: Stretch,
+    /// The runs of the segment, if they are known without reading it.
+    runs: Option<Vec<Run>>,
+    /// The records of compacted topics are copied out of the segment if their erasure is at least
+    /// this pressing.
+    copied_from: Erasure,
+}
+
+impl Choice {
+    /// The journal is so long that the disk's spare time isn't enough for copies.
+    pub fn on_far_behind(&mut self, now: Time) {
+        self.no_copies_until = now + NO_COPIES_FOR;
+    }
+
+    /// Decides to keep the segment that ends the stretch, or returns `None` for a copy.
+    pub fn keep(
+        &self,
+        context: &mut Context<'_>,
+        stretch: Stretch,
+        must_go: MustGo,
+    ) -> Option<Keeping> {
+        // On a full disk, a copy gives back the padding and all deleted records. In a kept segment,
+        // a damaged entry would spoil the whole blocks to which it belongs.
+        let start = Position(stretch.until.0 - stretch.segment_bytes);
+        if context.catalog.level() < KEEPING_FROM
+            || context.is_disk_full()
+            || context.repairs.knows_damage(context.group.log.id, start..stretch.until)
+            || stretch.until == self.refused_until
+        {
+            return None;
+        }
+        let segment = SegmentId(start.0 / stretch.segment_bytes);
+        let settled = &mut context.group.log.settled;
+        // A deadline would make a copy urgent, while the small runs of a kept segment can wait for
+        // spare time. So with a deadline, small runs count in favour of keeping, too.
+        let all_runs = settled.outlines.runs(segment).filter(|_| settled.erasures.has_deadline());
+        let all_bytes = all_runs.map(|runs| runs.iter().map(|run| u64::from(run.bytes)).sum());
+        let outline = settled.outlines.take(segment);
+        let is_dense = match &outline {
+            Some(Outline { runs, large_bytes, .. }) => {
+                let leaving = || runs.as_deref().map_or(0, |runs| bytes_for_packs(context, runs));
+                2 * all_bytes.unwrap_or_else(|| large_bytes + leaving()) >= stretch.segment_bytes
+            }
+            None => is_mostly_records(context, stretch),
+        };
+        let has_time_to_copy = context.now.time >= self.no_copies_until;
+        // A segment that was closed early says nothing about the load.
+        if is_dense || stretch.until > must_go.erased_until {
+            context.group.log.settled.erasures.is_busy = is_dense && has_time_to_copy;
+        }
+        if !is_dense && has_time_to_copy {
+            return None;
+        }
+        Some(Keeping {
+            stretch,
+            runs: outline.and_then(|outline| outline.runs),
+            copied_from: if has_time_to_copy { Erasure::InSpareTime } else { Erasure::ByDeadline },
+        })
+    }
+
+    /// Decides to copy the partitions of an early pass out of its first segment, without reading
+    /// the runs between theirs. Returns `None` if the whole stretch must be read instead.
+    pub fn pick_out(
+        &self,
+        context: &Context<'_>,
+        stretch: Stretch,
+        settlers: &[Settler],
+    ) -> Option<Keeping> {
+        let settled = &context.group.log.settled;
+        let segment = SegmentId(stretch.from.0 / stretch.segment_bytes);
+        let until = Position((segment.0 + 1) * stretch.segment_bytes);
+        let has_deadline = |key| settled.erasures.part_of(key) == Erasure::ByDeadline;
+        let may_pick = settled.erasures.has_deadline()
+            && settlers.iter().all(|settler| has_deadline(settler.key))
+            && until < stretch.until
+            && until != self.refused_until;
+        let runs = settled.outlines.runs(segment).filter(|_| may_pick)?;
+        // The job is only told of runs that it copies. With no run to keep, it leaves the segment.
+        let runs = runs.iter().filter(|run| has_deadline(run.key)).cloned().collect();
+        Some(Keeping {
+            stretch: Stretch { until, ..stretch },
+            runs: Some(runs),
+            copied_from: Erasure::ByDeadline,
+        })
+    }
+
+    /// The segment that ends at `until` couldn't be kept, and must be copied after all.
+    pub fn on_unkept(
+        &mut self,
+        context: &mut Context<'_>,
+        until: Position,
+        failure: Option<IoFailure>,
+    ) {
+        self.refused_until = until;
+        if let Some(failure) = failure
+            && self.warnings.allows(context.now.time, WARNING_PAUSE)
+        {
+            let line = format!(
+                "a segment can't be kept, so its records are copied: {failure}. If this line \
+                 repeats, choose a file system that has hard links"
+            );
+            context.log(LogLevel::Warn, &line);
+        }
+    }
+}
+
+impl Keeping {
+    /// Proposes the job that carries the decision out for these partitions.
+    pub fn propose(
+        self,
+        context: &mut Context<'_>,
+        mut settlers: Vec<Settler>,
+        is_urgent: bool,
+    ) -> Proposal {
+        settlers.retain(|settler| settler.from < self.stretch.until);
+        let mut partitions = context.group.log.settled.erasures.partitions.clone();
+        // The catalog may lag behind this journal, so an unknown partition may have a deadline.
+        let unknown = settlers.iter().filter(|settler| context.settings(settler.key).is_none());
+        partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
+        let may_copy = context.catalog.level() >= ERASING_FROM && !partitions.is_empty();
+        let settled = &mut context.group.log.settled;
+        let copied = may_copy.then(|| (self.copied_from, settled.manifest.next_file()));
+        settled.is_keeping = true;
+        let file = settled.manifest.next_file();
+        let compacted = Compacted { partitions, copied };
+        let task = Keep::new(file, self.stretch, settlers, self.runs, compacted);
+        let is_urgent = is_urgent || task.is_brief();
+        Proposal::start(Task::Keep(task), is_urgent)
+    }
+}
+
+/// The size of the small runs that need no copy, since they soon go to the bucket. A pack also
+/// reads the runs between its own. So a copy does pay if the runs of many partitions alternate.
+fn bytes_for_packs(context: &Context<'_>, runs: &[Run]) -> u64 {
+    if context.bucket_owner().is_none() {
+        return 0;
+    }
+    let mut small_bytes = FxHashMap::<_, usize>::default();
+    for run in runs.iter().filter(|run| (run.bytes as usize) < SMALL_RUN_BYTES) {
+        *small_bytes.entry(run.key).or_default() += run.bytes as usize;
+    }
+    small_bytes.retain(|key, _| leaves_disk_soon(context, *key));
+    let sizes = context.config.memory.packs;
+    let first_blocks =
+        small_bytes.values().map(|bytes| DENSE_BLOCK_BYTES.min(*bytes).max(sizes.block));
+    let fit_in_two_packs = first_blocks.sum::<usize>() <= 2 * sizes.pack_max();
+    if fit_in_two_packs { small_bytes.values().sum::<usize>() as u64 } else { 0 }
+}
+
+/// Whether records fill half of the journal. That is the guess for a segment whose runs aren't
+/// known, since it was written before the node started.
+fn is_mostly_records(context: &Context<'_>, stretch: Stretch) -> bool {
+    let partitions = context.group.log.partitions.iter();
+    let record_bytes: u64 = partitions.map(|each| each.journal_bytes_from(Offset(0))).sum();
+    2 * record_bytes >= stretch.limit.0 - stretch.from.0
+}

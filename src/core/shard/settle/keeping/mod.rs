@@ -1,0 +1,336 @@
+//! Moves records out of the journal. A job that does so is a *pass*.
+//!
+//! Records are settled as late as possible, because a record that expires in the journal is never
+//! copied. So a pass normally takes the oldest segment, once the journal is longer than its size.
+//! An *early* pass takes single partitions that compaction or another member needs.
+//!
+//! - `choice`: whether the oldest segment is kept as it is, or its records are copied
+//! - `early`: which partitions need an early pass
+//! - `holes`: goes around entries that are damaged in a group's only replica
+
+mod choice;
+mod early;
+mod holes;
+
+use std::ops::Range;
+
+use crate::dense::Lane;
+use crate::dense::jobs::Task;
+use crate::dense::jobs::settle::{Pass, Settle, Stretch};
+use crate::dense::jobs::settler::Settler;
+use crate::partition::Partition;
+use crate::partition::index::Landmark;
+use crate::shard::boundary::log_limiter::LogLimiter;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::erasures::ERASING_FROM;
+use crate::shard::repair::FoundBy;
+use crate::shard::settle::context::Context;
+use crate::shard::settle::journal_claims::{first_needed, release};
+use crate::shard::settle::lanes::{Lanes, Proposal};
+use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
+use hutong_protocol::limits::JOURNAL_TIMES_MAX;
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Time;
+
+/// A pass is urgent once its journal has this many times its size. During a shorter burst,
+/// producers have the disk almost to themselves.
+const URGENT_TIMES: u64 = 4;
+
+/// Proposes the passes of one group.
+#[derive(Debug, Default)]
+pub(super) struct Keeper {
+    /// No pass begins before this time.
+    not_before: Time,
+    choice: choice::Choice,
+    early: early::EarlyPasses,
+    holes: holes::Holes,
+    last_pass: Option<LastPass>,
+    /// The journal's last entry, if a pass has ended at it. A pass can't settle that entry.
+    last_entry: Option<Range<Position>>,
+    /// Whether the pass whose report is being taken in has released a partition.
+    has_released: bool,
+    /// The bytes a second of the last copy, if it has released a partition.
+    copy_speed: Option<u64>,
+    slow_warnings: LogLimiter,
+}
+
+/// The pass that is running, or that ran last.
+#[derive(Clone, Copy, Debug)]
+struct LastPass {
+    stretch: Stretch,
+    is_early: bool,
+    /// When the pass began, if it copies records.
+    copy_began: Option<Time>,
+}
+
+/// The segments that other work needs removed, however short the journal is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MustGo {
+    /// The end of a segment with a lost entry. No member can catch up while that segment is there.
+    pub damaged_until: Position,
+    /// The end of the segments that may have values which compaction has removed.
+    pub erased_until: Position,
+}
+
+impl MustGo {
+    fn until(self) -> Position {
+        self.damaged_until.max(self.erased_until)
+    }
+}
+
+/// The facts about a group's partitions that the next pass goes by.
+#[derive(Debug, Default)]
+pub(super) struct PassNotes {
+    /// The first entry that a partition needs.
+    pub oldest: Position,
+    /// The journal was applied and on disk up to here when the notes were begun.
+    pub limit: Position,
+    /// Whether a checkpoint would let tombstones go.
+    pub tombstones_await_checkpoint: bool,
+    /// The partitions, if a review has listed them in steps. Otherwise they are listed on demand.
+    pub settlers: Option<Settlers>,
+}
+
+/// The partitions of either kind of pass.
+#[derive(Debug, Default)]
+pub(super) struct Settlers {
+    of_segment: Vec<Settler>,
+    early: Vec<Settler>,
+}
+
+impl Keeper {
+    /// The position at which the last pass was to end.
+    pub fn last_pass_until(&self) -> Position {
+        self.last_pass.map_or(Position(0), |pass| pass.stretch.until)
+    }
+
+    /// Whether the last pass was an early one.
+    pub fn was_last_pass_early(&self) -> bool {
+        self.last_pass.is_some_and(|pass| pass.is_early)
+    }
+
+    /// The next pass may begin at this time.
+    pub fn wait_until(&mut self, time: Time) {
+        self.not_before = time;
+    }
+
+    /// Adds the partitions in these slots to the lists of a review.
+    pub fn list(&mut self, context: &mut Context<'_>, slots: Range<usize>, lists: &mut Settlers) {
+        lists.of_segment.extend(all_settlers(context, slots.clone()));
+        lists.early.extend(self.early_settlers(context, slots));
+    }
+
+    fn early_settlers(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<Settler> {
+        let keys = self.early.due(context, slots);
+        let partitions = keys.iter().filter_map(|key| context.group.log.partitions.by_key(*key));
+        partitions.filter_map(|partition| settler(context, partition)).collect()
+    }
+
+    /// Proposes a pass if one is due, or hurries the running one if it is late.
+    pub fn propose(
+        &mut self,
+        context: &mut Context<'_>,
+        lanes: &Lanes,
+        must_go: MustGo,
+        notes: PassNotes,
+    ) -> Option<Proposal> {
+        checkpoint_if_it_frees(context, must_go, &notes);
+        let PassNotes { oldest, limit, settlers, .. } = notes;
+        let segment_bytes = context.config.segment_bytes;
+        let segment_end = Position((oldest.0 + 1).next_multiple_of(segment_bytes));
+        // The length of the journal without its oldest segment.
+        let later_bytes = limit.0.saturating_sub(segment_end.0);
+        let size = if context.is_disk_full() { 0 } else { context.journal_size() };
+        let is_far_behind = later_bytes / URGENT_TIMES > size;
+        if is_far_behind {
+            self.choice.on_far_behind(context.now.time);
+        }
+        let is_urgent = |context: &Context<'_>| {
+            let is_urged = !context.group.log.settled.urged.is_empty();
+            is_far_behind || oldest < must_go.erased_until || is_urged
+        };
+        if lanes.is_running(Lane::Settle) {
+            return is_urgent(context).then_some(Proposal::Hurry(Lane::Settle));
+        }
+        context.group.log.settled.write_throttle.set(None);
+        if !context.has_come(self.not_before) {
+            return None;
+        }
+
+        let segment_must_go = oldest < must_go.until();
+        let is_early = later_bytes <= size && !segment_must_go;
+        let settlers = match (settlers, is_early) {
+            (Some(listed), true) => listed.early,
+            (Some(listed), false) => listed.of_segment,
+            (None, true) => self.early_settlers(context, context.slots()),
+            (None, false) => all_settlers(context, context.slots()),
+        };
+        let until = if is_early { limit } else { segment_end };
+        let (stretch, settlers) = self.stretch(context, settlers, until, limit)?;
+        context.group.log.settled.reading = Some(stretch.from);
+        let is_urgent = is_urgent(context);
+
+        let must_copy = oldest < must_go.damaged_until
+            || (segment_must_go && context.catalog.level() < ERASING_FROM);
+        let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
+        let keeping = if is_early {
+            self.choice.pick_out(context, stretch, &settlers)
+        } else if is_whole_segment && !must_copy {
+            self.choice.keep(context, stretch, must_go)
+        } else {
+            None
+        };
+        if let Some(keeping) = keeping {
+            let stretch = keeping.stretch;
+            self.last_pass = Some(LastPass { stretch, is_early, copy_began: None });
+            return Some(keeping.propose(context, settlers, is_urgent));
+        }
+        self.last_pass = Some(LastPass { stretch, is_early, copy_began: Some(context.now.time) });
+        let is_overlong = later_bytes / JOURNAL_TIMES_MAX > context.journal_size();
+        if let Some(speed) = self.copy_speed.take().filter(|_| is_overlong) {
+            self.slow_producers(context, speed);
+        }
+        let files = [(); 3].map(|()| context.group.log.settled.manifest.next_file());
+        let mut copy = Settle::new(stretch, settlers, files);
+        copy.lasting_holes = self.holes.lasting(context);
+        Some(Proposal::start(Task::Settle(copy), is_urgent))
+    }
+
+    /// The part of the journal before `until` that a pass reads, and the partitions with records in
+    /// it. `None` if there are none.
+    fn stretch(
+        &self,
+        context: &Context<'_>,
+        mut settlers: Vec<Settler>,
+        until: Position,
+        limit: Position,
+    ) -> Option<(Stretch, Vec<Settler>)> {
+        let last_entry = self.last_entry.as_ref().filter(|entry| entry.end == limit);
+        let until = last_entry.map_or(until, |entry| entry.start.min(until)).min(limit);
+        settlers.retain(|settler| settler.from < until);
+        let stretch = Stretch {
+            from: settlers.iter().map(|settler| settler.from).min()?,
+            until,
+            limit,
+            term: context.group.log.applied().term,
+            segment_bytes: context.config.segment_bytes,
+            memory_bytes: context.config.memory.settle,
+        };
+        Some((stretch, settlers))
+    }
+
+    /// Keeps producers somewhat below the speed of settling, so that the journal gets shorter.
+    fn slow_producers(&mut self, context: &mut Context<'_>, speed: u64) {
+        context.group.log.settled.write_throttle.set(Some(speed / 4 * 3));
+        if context.group.log.replica.is_leader()
+            && self.slow_warnings.allows(context.now.time, WARNING_PAUSE)
+        {
+            let line = format!(
+                "the journal has over {JOURNAL_TIMES_MAX} times its size, so producers can't be \
+                 faster than settling, {} MB/s. A larger --journal-bytes takes longer bursts",
+                speed.div_ceil(1_000_000)
+            );
+            context.log(LogLevel::Warn, &line);
+        }
+    }
+
+    /// Lets the partitions of a pass go of the journal before `entry`. Returns false if a snapshot
+    /// has replaced the journal since the pass began.
+    pub fn release(
+        &mut self,
+        context: &mut Context<'_>,
+        settlers: &[Settler],
+        entry: Position,
+    ) -> bool {
+        if context.group.is_filling() || entry >= context.group.log.applied().end {
+            return false;
+        }
+        for settler in settlers {
+            let next = Landmark {
+                offset: settler.next,
+                entry,
+                bytes_before: settler.bytes_before,
+                max_timestamp_before: settler.max_timestamp,
+            };
+            self.has_released |= release(context, settler.key, next, &settler.lost);
+        }
+        true
+    }
+
+    /// The files of a pass are in the manifest. Returns the position of an entry at which the pass
+    /// has stopped, if the entry is damaged and no repair of it can begin.
+    pub fn on_pass(&mut self, context: &mut Context<'_>, pass: &Pass) -> Option<Position> {
+        let is_same_journal = self.release(context, &pass.settlers, pass.reached);
+        let has_released = std::mem::take(&mut self.has_released);
+        if !is_same_journal {
+            return None;
+        }
+        let now = context.now.time;
+        if has_released {
+            self.copy_speed = self.last_pass.and_then(|last| {
+                let bytes = pass.reached.0.saturating_sub(last.stretch.from.0);
+                (bytes * 1000).checked_div(now.since(last.copy_began?).as_millis() as u64)
+            });
+        } else {
+            self.not_before = now + PAUSE;
+        }
+        if let Some(pause) = self.holes.on_pass(pass) {
+            self.not_before = now + pause;
+        }
+        let Some((at, crc)) = pass.damage else {
+            let stretch = self.last_pass.map(|last| last.stretch);
+            let unmoved = stretch.filter(|stretch| stretch.from == pass.reached);
+            self.last_entry = unmoved.map(|stretch| stretch.from..stretch.limit);
+            return None;
+        };
+        let is_lost = at >= context.group.log.journal.start()
+            && !context.repairs.damaged(context.group, at, crc, FoundBy::Settling, context.outputs);
+        is_lost.then(|| context.group.log.journal.entry_start(at))
+    }
+
+    /// The last pass couldn't keep its segment, so the next one copies it.
+    pub fn on_unkept(&mut self, context: &mut Context<'_>, failure: Option<IoFailure>) {
+        self.choice.on_unkept(context, self.last_pass_until(), failure);
+    }
+}
+
+/// The partitions in these slots that have records in the journal.
+fn all_settlers(context: &Context<'_>, slots: Range<usize>) -> Vec<Settler> {
+    let partitions = context.group.log.partitions.within(slots);
+    partitions.filter_map(|partition| settler(context, partition)).collect()
+}
+
+/// A partition as a pass sees it, if it has records in the journal.
+fn settler(context: &Context<'_>, partition: &Partition) -> Option<Settler> {
+    let (key, log) = (partition.key, &context.group.log);
+    let entries = first_needed(context, partition)?..log.applied().end;
+    // After a crash, blocks may have records that the checkpoint looks for in the journal.
+    let missing = log.settled.manifest.missing(key, partition.journal_from()..Offset(i64::MAX));
+    Some(Settler::new(partition, context.class_of(key), entries, missing.first()?.start))
+}
+
+/// Takes a checkpoint if only the last checkpoint keeps a segment or a tombstone from going.
+fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &PassNotes) {
+    if context.group.log.checkpoint.is_writing() {
+        return;
+    }
+    let size = context.journal_size();
+    let log = &mut context.group.log;
+    let segment = |position| log.journal.locate(position).0;
+    let is_before_oldest_segment = |position| segment(position) < segment(notes.oldest);
+    let saved = log.checkpoint.position;
+    let frees_settled_segment = log.settled.unsaved().is_some_and(is_before_oldest_segment);
+    let frees_what_must_go = saved < must_go.until() && must_go.until() <= notes.oldest;
+    // A journal of offsets, or of records that expire in it, has nothing to settle.
+    let frees_long_journal = is_before_oldest_segment(saved)
+        && log.applied().end.0.saturating_sub(saved.0) > size
+        && !log.checkpoint.has_failed();
+    if frees_settled_segment
+        || frees_what_must_go
+        || frees_long_journal
+        || notes.tombstones_await_checkpoint
+    {
+        log.checkpoint.hurry(log.applied().end);
+    }
+}

@@ -1,0 +1,143 @@
+//! Gives settled records to a member that lacks them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::dense::jobs::Task;
+use crate::dense::jobs::copy::{Give, Given, Parcel};
+use crate::dense::manifest::Flaw;
+use crate::dense::{Block, Cleaned};
+use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
+use crate::shard::settle::context::Context;
+use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::repair::damage::on_rotten;
+use hutong_protocol::limits::{
+    SETTLED_ANSWER_BYTES, SETTLED_QUESTION_ITEMS_MAX, SETTLED_QUESTIONS_MAX,
+};
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// Answers the other members' questions for records, one at a time.
+#[derive(Debug, Default)]
+pub(in crate::shard::settle) struct Giver {
+    waiting: VecDeque<Question>,
+    /// The answer whose blocks are being read.
+    current: Option<PendingAnswer>,
+}
+
+#[derive(Debug)]
+struct Question {
+    from: NodeId,
+    wanted: Vec<Wanted>,
+    reply: ReplyTo,
+}
+
+#[derive(Debug)]
+struct PendingAnswer {
+    reply: ReplyTo,
+    /// How many of the wanted ranges the answer deals with in full.
+    done: u32,
+    /// The offset at which the answer ends in the next range.
+    next: Offset,
+}
+
+impl Giver {
+    /// Another member asks for records.
+    pub fn on_question(
+        &mut self,
+        context: &mut Context<'_>,
+        from: NodeId,
+        wanted: Vec<Wanted>,
+        reply: ReplyTo,
+    ) -> Option<Proposal> {
+        if self.waiting.len() >= SETTLED_QUESTIONS_MAX || context.group.following.is_closed() {
+            context.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
+            return None;
+        }
+        self.waiting.push_back(Question { from, wanted, reply });
+        if self.current.is_some() { None } else { self.read_next(context) }
+    }
+
+    /// A job has read the blocks of the current answer.
+    pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
+        if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
+            let answer = SettledAnswer::Records { parcels: given.parcels, done, next };
+            context.peers.answer(reply, |out| answer.encode(out));
+        }
+        for (key, block) in given.rotten {
+            on_rotten(context, key, &block);
+        }
+        self.read_next(context)
+    }
+
+    /// Proposes to read the blocks for the oldest question, as many as fit into one answer.
+    fn read_next(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
+        let Question { from, wanted, reply } = self.waiting.pop_front()?;
+        let mut answer = PendingAnswer { reply, done: 0, next: Offset(0) };
+        let mut parcels = Vec::new();
+        let mut bytes = 0;
+        'ranges: for (key, offsets) in wanted {
+            // Records that are still in the journal here are given when the member asks again.
+            context.group.log.urge_settling(key, offsets.end);
+            for (parcel, block) in empty_parcels(context, from, key, offsets) {
+                if bytes >= SETTLED_ANSWER_BYTES || parcels.len() == SETTLED_QUESTION_ITEMS_MAX {
+                    answer.next = parcel.offsets.start;
+                    break 'ranges;
+                }
+                bytes += block.map_or(0, |block| block.bytes as usize);
+                parcels.push((parcel, block));
+            }
+            answer.done += 1;
+        }
+        context.group.snapshots.gives_settled(from, bytes);
+        self.current = Some(answer);
+        Some(Proposal::start(Task::Give(Give::new(parcels)), true))
+    }
+}
+
+/// The parcels for all that this node knows of these offsets, in their order. A parcel that gets
+/// batches comes with the block from which a job fills it.
+fn empty_parcels(
+    context: &Context<'_>,
+    asker: NodeId,
+    key: PartitionKey,
+    offsets: Range<Offset>,
+) -> impl Iterator<Item = (Parcel, Option<Block>)> {
+    let log = &context.group.log;
+    let deleted_end = match log.partitions.by_key(key) {
+        _ if context.catalog.was_deleted(key) => offsets.end,
+        Some(partition) => partition.log_start().clamp(offsets.start, offsets.end),
+        None => offsets.start,
+    };
+    // The member will learn from its own journal that these records were deleted.
+    let deleted = Parcel {
+        key,
+        offsets: offsets.start..deleted_end,
+        max_timestamp: i64::MIN,
+        purged: Offset(i64::MAX),
+        dropped: Offset(0),
+        batches: Bytes::new(),
+    };
+    // The leader knows which records are in the bucket, and only asks for those if they are lost.
+    let is_rescue = log.replica.leader() == Some(asker);
+    let packed_end = if is_rescue { deleted_end } else { log.stores.packs.end(key) };
+    let packed = Parcel::packed(key, deleted_end..packed_end.clamp(deleted_end, offsets.end));
+
+    let rest = packed.offsets.end..offsets.end;
+    let manifest = &log.settled.manifest;
+    let purged = manifest.cleaned(key).map_or(Offset(0), Cleaned::purged);
+    let dropped = manifest.cleaned(key).map_or(Offset(0), |cleaned| cleaned.dropped);
+    let blocks = manifest.blocks_from(key, rest.start).iter();
+    let blocks = blocks.take_while(move |block| block.first < offsets.end);
+    let blocks = blocks.filter(|block| manifest.flaw(block) != Some(Flaw::Stale));
+    let with_batches = blocks.map(move |block| {
+        let block @ Block { first, next, max_timestamp, .. } = block.within(rest.clone());
+        let (offsets, batches) = (first..next, Bytes::new());
+        (Parcel { key, offsets, max_timestamp, purged, dropped, batches }, Some(block))
+    });
+    let all = [(deleted, None), (packed, None)].into_iter().chain(with_batches);
+    all.filter(|(parcel, _)| !parcel.offsets.is_empty())
+}

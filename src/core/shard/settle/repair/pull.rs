@@ -1,0 +1,371 @@
+//! Fetches settled records that this node lacks from the other members, by their offsets.
+//!
+//! It is the same work whether a block has rotted, a file is lost, a snapshot has left a gap, or a
+//! damaged entry is in no other journal any more. A visit asks one member for everything that is
+//! missing, and ends with one new file.
+//!
+//! If the member's block is damaged too, it gives the batches that look intact. This node tries to
+//! repair its own block with them (`wrecks`), and then has the records for the member.
+
+use std::time::Duration;
+
+use crate::dense::jobs::copy::{Parcel, Store};
+use crate::dense::jobs::{NewFile, Task};
+use crate::dense::{Block, Cleaned, Lane};
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
+use crate::shard::settle::context::{Allowed, Context};
+use crate::shard::settle::journal_claims::{first_needed, release};
+use crate::shard::settle::lanes::{Lanes, Proposal};
+use crate::shard::settle::pauses::{Backoff, PAUSE};
+use crate::shard::settle::repair::refetch;
+use crate::shard::settle::repair::visit::{Replacing, Visit};
+use crate::shard::settle::repair::wrecks::{self, Salvaged};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Time;
+
+/// How long a member may take for an answer. Its disk may have little time to spare, so each
+/// timeout doubles the next one, until an answer is quick again.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const DOUBLINGS_MAX: u32 = 2;
+/// The pause before another member is asked, or before a group that isn't ready is checked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+/// One group's search for missing records.
+#[derive(Debug, Default)]
+pub(in crate::shard::settle) struct Pull {
+    /// No visit begins before this time.
+    not_before: Time,
+    visit: Option<Visit>,
+    /// How often the timeout has been doubled.
+    doublings: u32,
+    /// Set while a job stores the parcels of a visit.
+    storing: Option<Purpose>,
+    /// The pause after parcels for a snapshot have found no room.
+    backoff: Backoff,
+    /// How many visits have brought nothing. The members take turns by this count.
+    vain_visits: usize,
+    /// Whether the last vain visit has ended a round over all members.
+    has_asked_all: bool,
+    /// A damaged entry that no other journal could replace.
+    lost_entry: Option<Position>,
+    /// The end of that entry's segment, which is to be settled and removed.
+    pub damaged_until: Position,
+    /// Set when a partition has let go of the journal up to the lost entry. The scheduler clears it.
+    pub has_bypassed_entry: bool,
+    replacing: Replacing,
+    salvaged: Salvaged,
+    /// Unreadable files whose records are all in other files. The scheduler removes them.
+    pub replaced_files: Vec<DenseId>,
+    /// Whether the log says that records are missing.
+    has_logged_loss: bool,
+}
+
+/// Why parcels are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Their records are missing here.
+    #[default]
+    Repair,
+    /// They replace a larger file.
+    Refetch,
+}
+
+impl Pull {
+    /// Whether a visit is under way.
+    pub fn is_asking(&self) -> bool {
+        self.visit.is_some()
+    }
+
+    /// Whether the running rewrite stores parcels.
+    pub fn is_storing(&self) -> bool {
+        self.storing.is_some()
+    }
+
+    /// The repair of a journal entry has succeeded or failed. After a failure, the entry's records
+    /// are fetched by their offsets: the other nodes may have settled and trimmed its segment.
+    pub fn on_journal_repair(
+        &mut self,
+        context: &mut Context<'_>,
+        at: Position,
+        is_repaired: bool,
+    ) {
+        let log = &context.group.log;
+        let segment = log.journal.locate(at).0;
+        if is_repaired {
+            if self.lost_entry.take_if(|lost| *lost == at).is_some() {
+                self.damaged_until = Position(0);
+            }
+        } else if !context.is_only_member() && segment < log.journal.locate(log.applied().end).0 {
+            self.lost_entry = self.lost_entry.max(Some(at));
+            let segment_end = Position((segment.0 + 1) * context.config.segment_bytes);
+            self.damaged_until = self.damaged_until.max(segment_end);
+            context.group.log.settled.plan_now();
+        }
+    }
+
+    /// Begins a visit if records are missing, and ends one whose answer is overdue.
+    pub fn propose(&mut self, context: &mut Context<'_>, lanes: &Lanes) -> Option<Proposal> {
+        if let Some(visit) = self.visit.take_if(|visit| context.has_come(visit.deadline)) {
+            self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
+            return self.end_visit(context, visit);
+        }
+        let settled = &context.group.log.settled;
+        let has_loss = settled.may_lack || !settled.manifest.unreadable.is_empty();
+        if self.is_asking() || !(has_loss || self.lost_entry.is_some()) {
+            return None;
+        }
+        let has_others = !context.is_only_member();
+        if lanes.is_running(Lane::Rewrite) {
+            // In the disk's spare time, that job could put the repair off for hours.
+            return has_others.then_some(Proposal::Hurry(Lane::Rewrite));
+        }
+        if !context.has_come(self.not_before) {
+            return None;
+        }
+        // Until the journal is applied, records that were deleted look like missing ones.
+        let is_ready = context.group.is_current() && context.allowed >= Allowed::Settling;
+        if !is_ready && context.group.snapshot().is_none() {
+            if has_loss {
+                context.group.log.settled.plan_by(context.now.time + RETRY_PAUSE);
+            }
+            return None;
+        }
+        let has_asked_all = std::mem::take(&mut self.has_asked_all);
+        let mut wanted = self.find_missing(context);
+        if !has_others || has_asked_all {
+            // The others may lack just those batches of a damaged block that are intact here.
+            let wrecks = self.salvaged.next_wrecks(context, &wanted);
+            if !wrecks.is_empty() {
+                return self.store(context, Vec::new(), Vec::new(), &wrecks, Purpose::Repair);
+            }
+        }
+        if !has_others {
+            return None;
+        }
+        wanted.extend(self.bypass_lost_entry(context));
+        self.visit(context, wanted, None)
+    }
+
+    /// Begins to ask a member for these records.
+    pub fn visit(
+        &mut self,
+        context: &mut Context<'_>,
+        mut wanted: Vec<Wanted>,
+        refetches: Option<DenseId>,
+    ) -> Option<Proposal> {
+        if wanted.is_empty() {
+            return None;
+        }
+        // The members that a snapshot names may all have been replaced since. Its sender is there.
+        let mut members = Vec::from_iter(context.group.snapshot_sender());
+        members.extend(context.other_members());
+        let member = members[self.vain_visits % members.len()];
+        wanted.sort_by_cached_key(|(key, offsets)| (context.class_of(*key), *key, offsets.start));
+        self.ask(context, Visit::new(member, wanted, refetches))
+    }
+
+    /// Lists the missing records, and logs when some begin to be missing and when none are.
+    fn find_missing(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
+        let mut wanted = Vec::new();
+        for partition in context.partitions().iter() {
+            if !context.catalog.was_deleted(partition.key) {
+                let missing = context.group.log.settled.missing(partition);
+                wanted.extend(missing.into_iter().map(|offsets| (partition.key, offsets)));
+            }
+        }
+        let settled = &mut context.group.log.settled;
+        settled.may_lack = !wanted.is_empty();
+        settled.metrics.missing = wanted.len() as u64;
+        let had_logged_loss = std::mem::replace(&mut self.has_logged_loss, !wanted.is_empty());
+        match wanted.first() {
+            None => {
+                let unreadable = std::mem::take(&mut settled.manifest.unreadable);
+                self.replaced_files.extend(unreadable.into_keys());
+                self.replacing.clear();
+                if had_logged_loss {
+                    context.log(LogLevel::Info, "no settled records are missing any more");
+                }
+            }
+            Some(first) if !had_logged_loss => log_loss(context, first),
+            Some(_) => {}
+        }
+        wanted
+    }
+
+    /// Lets the partitions go of the journal up to the lost entry. Returns the records that they
+    /// must get from another member before they can.
+    fn bypass_lost_entry(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
+        let lost = self.lost_entry.take().filter(|_| !context.group.is_filling());
+        let Some(lost) = lost else { return Vec::new() };
+        let mut wanted = Vec::new();
+        let mut releases = Vec::new();
+        for partition in context.group.log.partitions.iter() {
+            if first_needed(context, partition).is_some_and(|position| position <= lost) {
+                self.lost_entry = Some(lost);
+                let next = partition.index.landmark_behind(lost, partition.log_end());
+                let end = next.offset.min(partition.high_watermark());
+                let missing = context.group.log.settled.unsettled(partition, end);
+                wanted.extend(missing.into_iter().map(|offsets| (partition.key, offsets)));
+                releases.extend((end == next.offset).then_some((partition.key, next)));
+            }
+        }
+        for (key, next) in releases {
+            self.has_bypassed_entry |= release(context, key, next, &[]);
+        }
+        wanted
+    }
+
+    /// Sends the next question of a visit.
+    fn ask(&mut self, context: &mut Context<'_>, mut visit: Visit) -> Option<Proposal> {
+        let deadline = context.now.time + ANSWER_TIMEOUT * (1 << self.doublings);
+        if !visit.ask(context, deadline) {
+            return self.end_visit(context, visit);
+        }
+        self.visit = Some(visit);
+        None
+    }
+
+    /// A member has answered the question with this number.
+    pub fn on_answer(
+        &mut self,
+        context: &mut Context<'_>,
+        from: NodeId,
+        number: u64,
+        answer: SettledAnswer,
+    ) -> Option<Proposal> {
+        let mut visit =
+            self.visit.take_if(|visit| (visit.member, visit.number) == (from, number))?;
+        if context.now.time.since(Time(number)) < ANSWER_TIMEOUT / 2 {
+            self.doublings = 0;
+        }
+        match visit.on_answer(context, &mut self.replacing, answer) {
+            true => self.ask(context, visit),
+            false => self.end_visit(context, visit),
+        }
+    }
+
+    fn end_visit(&mut self, context: &mut Context<'_>, visit: Visit) -> Option<Proposal> {
+        let Visit { parcels, spares, wanted, refetches, .. } = visit;
+        let purpose = match refetches {
+            None => Purpose::Repair,
+            // Only a whole file is replaced. A part would take the disk's reserve, and free nothing.
+            Some(file) if wanted.is_empty() && refetch::pays(context, file, &parcels) => {
+                Purpose::Refetch
+            }
+            Some(_) => {
+                context.group.log.settled.plan_now();
+                return None;
+            }
+        };
+        let wrecks = wrecks::of_spares(context, &spares);
+        self.store(context, parcels, spares, &wrecks, purpose)
+    }
+
+    /// Proposes to write a file with these parcels, and with what can be saved of the wrecks.
+    fn store(
+        &mut self,
+        context: &mut Context<'_>,
+        mut parcels: Vec<Parcel>,
+        spares: Vec<Parcel>,
+        wrecks: &[(PartitionKey, Block)],
+        purpose: Purpose,
+    ) -> Option<Proposal> {
+        let wrecks = wrecks::add_parcels(context, &mut parcels, wrecks);
+        if parcels.is_empty() || context.group.following.is_closed() {
+            self.on_vain_visit(context);
+            return None;
+        }
+        let class = context.class_of(parcels[0].key);
+        let by_partition = parcels.chunk_by(|parcel, next| parcel.key == next.key);
+        let cleaned = by_partition.filter_map(|parcels| cleaned_with(context, parcels)).collect();
+        let output = NewFile { file: context.group.log.settled.manifest.next_file(), class };
+        let mut store = Store::new(output, parcels, cleaned);
+        store.frees_space = purpose == Purpose::Refetch;
+        store.wrecks = wrecks;
+        store.spares = spares;
+        self.storing = Some(purpose);
+        Some(Proposal::start(Task::Store(store), true))
+    }
+
+    /// A visit has brought no records, so the next one goes to another member.
+    pub fn on_vain_visit(&mut self, context: &mut Context<'_>) {
+        self.vain_visits += 1;
+        self.has_asked_all = self.vain_visits.is_multiple_of(context.other_members().len() + 1);
+        self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
+        // Other rewrites can use the pause.
+        context.group.log.settled.plan_now();
+    }
+
+    /// The disk may have room again, so the next visit doesn't wait for its whole backoff.
+    pub fn on_room(&mut self, now: Time) {
+        self.not_before = self.not_before.min(now + PAUSE);
+    }
+
+    /// Another job has failed to write a file, so the next visit waits as well.
+    pub fn on_other_failure(&mut self, now: Time) {
+        self.not_before = self.not_before.max(now + PAUSE);
+    }
+
+    /// The parcels of a visit are on disk, or have met this failure. Returns what they were for.
+    pub(super) fn on_stored(
+        &mut self,
+        context: &mut Context<'_>,
+        failure: Option<&IoFailure>,
+    ) -> Purpose {
+        let (now, purpose) = (context.now.time, self.storing.take().unwrap_or_default());
+        match failure {
+            _ if purpose == Purpose::Refetch => {}
+            None => {
+                self.backoff = Backoff::default();
+                context.group.log.space.refused = None;
+            }
+            Some(IoFailure::NoSpace) if context.group.is_filling() => {
+                context.group.log.space.refused = Some(now);
+                self.not_before = now + self.backoff.lengthen();
+            }
+            Some(_) => {
+                self.not_before = now + PAUSE;
+                // The batches that the job has saved from wrecks are in no file.
+                self.salvaged = Salvaged::default();
+            }
+        }
+        purpose
+    }
+}
+
+/// Logs the first missing records, and what is done about them.
+fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
+    let (level, then) = if context.group.is_filling() {
+        (LogLevel::Info, "They are fetched as a part of the snapshot")
+    } else if context.is_only_member() {
+        let cure = "Their consumers get KAFKA_STORAGE_ERROR; restore a backup, or delete the \
+                    records up to there";
+        (LogLevel::Error, cure)
+    } else {
+        (LogLevel::Error, "The other nodes are asked for them")
+    };
+    let first = context.describe(*key, offsets);
+    context.log(level, &format!("settled records are missing, first {first}. {then}"));
+}
+
+/// The state of a partition's compaction once it has these parcels. `None` if it was never
+/// compacted, here or on the member that gave them.
+fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionKey, Cleaned)> {
+    let key = parcels[0].key;
+    let own = context.group.log.settled.manifest.cleaned(key);
+    let mut cleaned = own.cloned().unwrap_or_default();
+    for Parcel { offsets, purged, dropped, .. } in parcels {
+        // Stale blocks behind this parcel must be noticed again after a restart.
+        let known_until = cleaned.purged().max(offsets.end);
+        cleaned.dropped = cleaned.dropped.max(known_until.min(*dropped));
+        if offsets.start < cleaned.until() {
+            cleaned.rounds = vec![(cleaned.until().min(*purged), context.now.wallclock)];
+            // The member may have kept tombstones that were gone here.
+            cleaned.tombstone = Some(Offset(0));
+        }
+    }
+    (own.is_some() || cleaned != Cleaned::default()).then_some((key, cleaned))
+}

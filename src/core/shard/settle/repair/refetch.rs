@@ -1,0 +1,72 @@
+//! Frees space for a snapshot that doesn't fit on the disk.
+//!
+//! A group that is being filled doesn't compact. But the other members may have compacted the
+//! records of one of its files since. So it *refetches* those records, and keeps them if they have
+//! become smaller. The old file only goes when its replacement is on this disk.
+
+use crate::dense::Block;
+use crate::dense::jobs::copy::Parcel;
+use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::settle::context::Context;
+use crate::shard::settle::pauses::Backoff;
+use hutong_protocol::model::ids::DenseId;
+use hutong_protocol::model::time::Time;
+
+/// Chooses the files to refetch. They take turns.
+#[derive(Debug, Default)]
+pub(super) struct Refetch {
+    /// This file is next, or the first one behind it.
+    next: DenseId,
+    not_before: Time,
+    backoff: Backoff,
+}
+
+impl Refetch {
+    /// The file that is to be refetched now, if any, and its records of compacted topics.
+    pub fn next_file(&mut self, context: &Context<'_>) -> Option<(DenseId, Vec<Wanted>)> {
+        if context.now.time < self.not_before {
+            return None;
+        }
+        self.not_before = context.now.time + self.backoff.lengthen();
+        let files = context.group.log.settled.manifest.files();
+        let in_turn = files.range(self.next..).chain(files.range(..self.next));
+        let mut candidates = in_turn.map(|(file, _)| (*file, compacted_in(context, *file)));
+        let (file, wanted) = candidates.find(|(_, wanted)| !wanted.is_empty())?;
+        self.next = DenseId(file.0 + 1);
+        Some((file, wanted))
+    }
+
+    /// A refetch has freed space, so the next one needn't wait.
+    pub fn on_stored(&mut self) {
+        *self = Refetch { next: self.next, ..Refetch::default() };
+    }
+}
+
+/// The offsets of a file's blocks of compacted topics. Blocks behind a flaw in another file are
+/// left out: a restart only finds stale blocks if they are replaced in the order of their offsets.
+fn compacted_in(context: &Context<'_>, file: DenseId) -> Vec<Wanted> {
+    let manifest = &context.group.log.settled.manifest;
+    let mut wanted = Vec::new();
+    for (key, blocks) in manifest.partitions().filter(|(key, _)| context.compaction(*key).is_some())
+    {
+        let before_flaw =
+            blocks.iter().take_while(|block| block.file == file || manifest.flaw(block).is_none());
+        let in_file = before_flaw.filter(|block| block.file == file);
+        wanted.extend(in_file.map(|block| (key, block.first..block.next)));
+    }
+    wanted
+}
+
+/// Whether these parcels are a quarter smaller than the blocks of the file that they would replace.
+pub(super) fn pays(context: &Context<'_>, file: DenseId, parcels: &[Parcel]) -> bool {
+    let mut old_bytes = 0;
+    let mut new_bytes = 0;
+    for Parcel { key, offsets, batches, .. } in parcels {
+        let blocks = context.group.log.settled.manifest.blocks_from(*key, offsets.start).iter();
+        let replaced = blocks.take_while(|block| block.next <= offsets.end);
+        let bytes = |block: &Block| u64::from(block.bytes);
+        old_bytes += replaced.filter(|block| block.file == file).map(bytes).sum::<u64>();
+        new_bytes += batches.len() as u64;
+    }
+    4 * new_bytes < 3 * old_bytes
+}

@@ -1,0 +1,75 @@
+//! Builds the jobs that read blocks and write them anew: merges and rounds of compaction.
+
+use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::outcomes::Outcomes;
+use crate::dense::jobs::rewrite::{Rewrite, Source};
+use crate::dense::jobs::{NewFile, Task};
+use crate::dense::{Block, Class};
+use crate::shard::settle::context::Context;
+use crate::shard::settle::lanes::{NewJob, Proposal};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// Retention deletes whole blocks. So a block that joins others spans at most an eighth of the time
+/// and of the size that its topic keeps.
+const BLOCKS_PER_RETENTION: i64 = 8;
+/// Compaction writes files of a quarter of a segment, which is what a full disk keeps in reserve.
+const PIECES_PER_SEGMENT: u64 = 4;
+
+/// The size of the files that compaction writes.
+pub(super) fn piece_bytes(context: &Context<'_>) -> u64 {
+    context.config.segment_bytes / PIECES_PER_SEGMENT
+}
+
+/// These blocks of a partition as the input of a job, with the limits on joining them.
+pub(super) fn source(context: &Context<'_>, key: PartitionKey, blocks: Vec<Block>) -> Source {
+    let topic = context.settings(key);
+    let cleaned = context.group.log.settled.manifest.cleaned(key).cloned();
+    let is_dirty = cleaned
+        .as_ref()
+        .is_none_or(|cleaned| blocks.first().is_some_and(|block| block.first >= cleaned.until()));
+    // A dirty block is only compacted once its newest record is as old as the minimum lag.
+    let min_lag_ms =
+        context.compaction(key).map(|rules| rules.min_lag_ms).filter(|ms| *ms > 0 && is_dirty);
+    let retention_ms = topic.and_then(|topic| topic.retention_ms);
+    let shortest_ms = retention_ms.into_iter().chain(min_lag_ms).min();
+    let retention_bytes = topic.and_then(|topic| topic.retention_bytes);
+    Source {
+        key,
+        blocks,
+        period_ms: shortest_ms.map_or(i64::MAX, |ms| ms / BLOCKS_PER_RETENTION),
+        joined_bytes_max: retention_bytes
+            .map_or(u64::MAX, |bytes| bytes / BLOCKS_PER_RETENTION as u64),
+        cleaned,
+        round: None,
+        outcomes: Outcomes::default(),
+    }
+}
+
+/// The task that writes these sources into a new file, unless there are none. A task that
+/// `frees_space` may use the reserve of a full disk.
+pub(super) fn task(
+    context: &mut Context<'_>,
+    class: Class,
+    sources: Vec<Source>,
+    frees_space: bool,
+) -> Option<Rewrite> {
+    if sources.is_empty() {
+        return None;
+    }
+    let output = NewFile { file: context.group.log.settled.manifest.next_file(), class };
+    let seed = context.config.seed ^ context.now.time.0;
+    let keys = KeyMap::new(seed, context.config.compaction_keys);
+    Some(Rewrite::new(output, sources, keys, frees_space))
+}
+
+/// Proposes a task that needs this much free disk space.
+pub(super) fn propose(context: &Context<'_>, task: Rewrite, needs_bytes: u64) -> Proposal {
+    let blocks = task.sources.iter().flat_map(|source| &source.blocks);
+    let reads = blocks.map(|block| block.file).collect();
+    Proposal::Start(Box::new(NewJob {
+        task: Task::Rewrite(task),
+        is_urgent: context.is_disk_full(),
+        reads,
+        needs_bytes: Some(needs_bytes),
+    }))
+}

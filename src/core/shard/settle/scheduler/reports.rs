@@ -1,0 +1,143 @@
+//! Takes in the reports of jobs, and hands each to the kind of work that has proposed the job.
+//!
+//! A report about many partitions takes several steps. Meanwhile its job counts as running, and
+//! nothing is planned.
+
+use std::mem::take;
+
+use crate::dense::jobs::{Done, Stop};
+use crate::dense::{Directory, Lane, Report};
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::settle::context::Context;
+use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
+use crate::shard::settle::repair::damage::on_rotten;
+use crate::shard::settle::scheduler::Scheduler;
+use hutong_protocol::model::failure::IoFailure;
+
+impl Scheduler {
+    /// A job is over, or a piece of it.
+    pub fn on_report(&mut self, context: &mut Context<'_>, report: Report) {
+        if matches!(report.lane, Lane::Answer | Lane::Pack) {
+            return self.finish(context, report);
+        }
+        // Any other outcome changes which records a pass must copy, so a review's notes are void.
+        if !matches!(report.outcome, Ok(Done::Compacted { .. } | Done::Merged | Done::Checked(_))) {
+            self.review = None;
+        }
+        self.reports.push_back(report);
+        self.take_in_report(context);
+    }
+
+    /// Takes in a step of the oldest report: first its files, and then the partitions of its pass.
+    pub(super) fn take_in_report(&mut self, context: &mut Context<'_>) {
+        let Some(mut report) = self.reports.pop_front() else { return };
+        let items = context.config.step_items;
+        if let Some(part) = report.files.iter_mut().find_map(|file| file.take_part(items)) {
+            list_in_manifest(context, part);
+        } else if let Ok(Done::Settled(pass)) = &mut report.outcome
+            && pass.settlers.len() > items
+        {
+            for file in &mut report.files {
+                let (blocks, cleaned) = (take(&mut file.blocks), take(&mut file.cleaned));
+                list_in_manifest(context, Directory { blocks, cleaned, ..file.clone() });
+            }
+            let part = pass.settlers.split_off(pass.settlers.len() - items);
+            self.keeper.release(context, &part, pass.reached);
+        } else {
+            return self.finish(context, report);
+        }
+        self.reports.push_front(report);
+    }
+
+    /// Takes in the rest of a report.
+    fn finish(&mut self, context: &mut Context<'_>, report: Report) {
+        if report.is_last() {
+            self.lanes.on_finished(report.lane);
+        }
+        let Report { lane, files, outcome, .. } = report;
+        let written_bytes: u64 = files.iter().map(|file| file.file_bytes).sum();
+        let kept = files.iter().find(|file| file.class.is_kept());
+        let kept_bytes = kept.map_or(0, |file| file.file_bytes);
+        for file in files {
+            list_in_manifest(context, file);
+        }
+        let settled = &mut context.group.log.settled;
+        match lane {
+            Lane::Settle => {
+                settled.reading = None;
+                settled.is_keeping = false;
+            }
+            Lane::Rewrite => self.merger.on_rewrite_report(),
+            Lane::Pack | Lane::Answer => {}
+        }
+        if lane != Lane::Answer {
+            settled.plan_now();
+        }
+        match outcome {
+            Ok(Done::Settled(pass)) => {
+                settled.metrics.settled_bytes += written_bytes;
+                settled.metrics.kept_bytes += kept_bytes;
+                if let Some(lost_entry) = self.keeper.on_pass(context, &pass) {
+                    self.repairer.pull.on_journal_repair(context, lost_entry, false);
+                }
+            }
+            Ok(Done::Unkept(failure)) => self.keeper.on_unkept(context, failure),
+            Ok(Done::Merged) => settled.metrics.merged_bytes += written_bytes,
+            Ok(Done::Compacted { read_bytes, still_reads }) => {
+                settled.metrics.compacted_bytes += read_bytes;
+                self.lanes.on_piece(still_reads);
+            }
+            Ok(Done::Stored) if written_bytes == 0 => {
+                self.repairer.on_stored(context, None);
+                self.repairer.pull.on_vain_visit(context);
+            }
+            Ok(Done::Stored) => {
+                settled.metrics.pulled_bytes += written_bytes;
+                self.eraser.on_early_blocks();
+                self.repairer.on_stored(context, None);
+            }
+            Ok(Done::Checked(checked)) => self.repairer.scrub.on_checked(context, &checked),
+            Ok(Done::Erased(erased)) => self.eraser.on_erased(context, erased),
+            Ok(Done::Given(given)) => {
+                let proposal = self.repairer.giver.on_given(context, given);
+                self.accept(context, proposal);
+            }
+            Ok(Done::Packed(directory, bytes)) => self.tiering.on_packed(context, directory, bytes),
+            Err(stop) if lane == Lane::Pack => self.tiering.on_pack_failed(context, stop),
+            Err(Stop::Rotten(key, block)) => on_rotten(context, key, &block),
+            Err(Stop::Io(failure)) => self.on_failure(context, lane, &failure),
+        }
+    }
+
+    /// A job couldn't make its file.
+    fn on_failure(&mut self, context: &mut Context<'_>, lane: Lane, failure: &IoFailure) {
+        let now = context.now.time;
+        if lane == Lane::Settle {
+            self.keeper.wait_until(now + PAUSE);
+        } else if lane == Lane::Rewrite && self.repairer.pull.is_storing() {
+            self.repairer.on_stored(context, Some(failure));
+        } else {
+            self.lanes.on_rewrite_failed(failure, now);
+            self.repairer.pull.on_other_failure(now);
+        }
+        if self.failure_warnings.allows(now, WARNING_PAUSE) {
+            let line = format!(
+                "a dense file can't be made: {failure}. The records stay where they are, and it is \
+                 tried again"
+            );
+            context.log(LogLevel::Warn, &line);
+        }
+    }
+}
+
+/// Adds the blocks of a new file to the manifest.
+fn list_in_manifest(context: &mut Context<'_>, file: Directory) {
+    let mut keys = Vec::from_iter(file.blocks.iter().map(|(key, _)| *key));
+    keys.dedup();
+    context.group.log.settled.manifest.add(file);
+    // The job may have begun before a snapshot arrived, which lists fewer aborted transactions.
+    for key in keys {
+        let forgotten = context.forgotten(key);
+        context.group.log.settled.distrust(key, forgotten);
+    }
+}

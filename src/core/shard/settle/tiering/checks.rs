@@ -1,0 +1,156 @@
+//! The evidence that a block needs before it leaves this disk: its packs are in the bucket.
+//!
+//! A *check* reads the last byte that the blocks of a pack need. That fails if the object is gone,
+//! too short, archived or locked away. Each member checks a pack when it hears of it, and again,
+//! thoroughly, just before it frees blocks. The first check is enough if the disk fills up during
+//! an outage of the bucket.
+//!
+//! The *local list* says which packs have the records that are also on this disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::packs::{PackList, Store};
+use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
+use crate::shard::log::packed::Packed;
+use crate::shard::settle::context::Context;
+use crate::shard::settle::pauses::PAUSE;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// How many checks a group has under way.
+const CHECKS_MAX: usize = 8;
+/// The pause before a pack that was missing is checked again.
+const MISSING_PAUSE: Duration = Duration::from_secs(30);
+/// While more checks are under way, blocks are freed this long after one has passed.
+const FREEING_DELAY: Duration = Duration::from_millis(300);
+/// The shortest time for which a local list is used, before it is built anew.
+const LIST_LIFE_MIN: Duration = Duration::from_secs(600);
+
+/// The checks of one member, by the number of their pack.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    /// The last check that each pack has passed.
+    passed: BTreeMap<u32, Passed>,
+    /// When each pack that has failed a check may be checked again.
+    failed: BTreeMap<u32, Time>,
+    /// The packs that are checked next.
+    wanted: BTreeSet<u32>,
+    /// The checks under way, and whether each is thorough.
+    asked: BTreeMap<u32, bool>,
+    /// Whether the local list lacks a packed block of this disk.
+    pub list_lacks_block: bool,
+    list_made_at: Time,
+}
+
+/// A check that a pack has passed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Passed {
+    pub at: Time,
+    pub was_thorough: bool,
+}
+
+impl Checks {
+    /// Whether these offsets are all in packs that have passed a check which `is_enough`. The packs
+    /// that haven't are checked next.
+    pub fn vouch_for(
+        &mut self,
+        packed: &Packed,
+        store: &Store,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        is_enough: impl Fn(Passed) -> bool,
+    ) -> bool {
+        let Some(list) = &packed.local else { return false };
+        let mut all_have_passed = true;
+        let unlisted = list.gaps(key, offsets, |number| {
+            let has_passed = self.passed.get(&number).is_some_and(|check| is_enough(*check));
+            if !has_passed {
+                self.wanted.insert(number);
+            }
+            all_have_passed &= has_passed && !packed.lost.contains_key(&number);
+            store.counts(number)
+        });
+        self.list_lacks_block |= !unlisted.is_empty();
+        all_have_passed && unlisted.is_empty()
+    }
+
+    /// An object is lost. If it `is_first_missing`, others may have gone with it, so all packs are
+    /// checked again.
+    pub fn on_lost(&mut self, number: u32, is_first_missing: bool) {
+        self.passed.remove(&number);
+        if is_first_missing {
+            self.passed.clear();
+        }
+    }
+
+    /// Keeps the local list up to date, and checks its packs that have passed no check yet.
+    pub fn plan(&mut self, context: &mut Context<'_>) {
+        if context.bucket_owner().is_none() || !context.group.is_current() {
+            return;
+        }
+        let (log, now) = (&mut context.group.log, context.now.time);
+        // Blocks may have come back to the disk after the list has forgotten them.
+        let is_outdated = self.list_lacks_block && now.since(self.list_made_at) >= LIST_LIFE_MIN;
+        log.settled.packed.local.take_if(|list| is_outdated && list.is_whole());
+        let Some(list) = &mut log.settled.packed.local else {
+            log.settled.packed.local = Some(PackList::new(&log.stores.packs));
+            self.list_made_at = now;
+            return log.settled.plan_now();
+        };
+        list.forget_unused();
+        self.passed.retain(|number, _| list.packs().contains_key(number));
+        self.failed.retain(|_, again| now < *again);
+        self.wanted.extend(list.packs().keys().filter(|number| !self.passed.contains_key(number)));
+        self.send(context);
+    }
+
+    /// Sends the wanted checks, as many as may be under way.
+    pub fn send(&mut self, context: &mut Context<'_>) {
+        while context.bucket_owner().is_some()
+            && self.asked.len() < CHECKS_MAX
+            && let Some(number) = self.wanted.pop_first()
+        {
+            let log = &context.group.log;
+            let packed = &log.settled.packed;
+            let listed = packed.local.as_ref().and_then(|list| list.packs().get(&number));
+            let length = listed.map_or(0, |pack| u64::from(pack.length));
+            if length > 0
+                && let Some(name) = log.stores.packs.name(log.id, number)
+                && !self.failed.contains_key(&number)
+                && !self.asked.contains_key(&number)
+            {
+                let is_thorough =
+                    self.passed.contains_key(&number) || packed.lost.contains_key(&number);
+                self.asked.insert(number, is_thorough);
+                context.ask_bucket(BucketRequest::Check { name, length, is_thorough });
+            }
+        }
+    }
+
+    /// A check is over. Returns false if it wasn't awaited, since it was sent to an earlier bucket.
+    pub fn on_checked(
+        &mut self,
+        context: &mut Context<'_>,
+        number: u32,
+        result: &Result<(), ObjectFailure>,
+    ) -> bool {
+        let Some(was_thorough) = self.asked.remove(&number) else { return false };
+        let now = context.now.time;
+        self.wanted.remove(&number);
+        match result {
+            Ok(()) => {
+                self.passed.insert(number, Passed { at: now, was_thorough });
+                let settled = &mut context.group.log.settled;
+                settled.packed.on_found(number);
+                let is_last = self.asked.is_empty() && self.wanted.is_empty();
+                settled.plan_by(if is_last { now } else { now + FREEING_DELAY });
+            }
+            Err(ObjectFailure::Missing) => _ = self.failed.insert(number, now + MISSING_PAUSE),
+            Err(ObjectFailure::Away(_)) => _ = self.failed.insert(number, now + PAUSE),
+        }
+        true
+    }
+}

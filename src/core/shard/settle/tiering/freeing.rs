@@ -1,0 +1,185 @@
+//! Takes the blocks off this disk whose records are in the bucket: when they pass
+//! `local.retention.*`, or earlier if the disk is *short*, which means 80 % full. Either needs
+//! `checks` of their packs.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use rustc_hash::FxHashMap;
+
+use crate::dense::Block;
+use crate::packs::End;
+use crate::partition::Partition;
+use crate::partition::index::Retention;
+use crate::queues::QueueId;
+use crate::shard::boundary::bucket::BucketState;
+use crate::shard::log::Log;
+use crate::shard::log::evidence::Evidence;
+use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::settle::ages::prune;
+use crate::shard::settle::context::{Allowed, Context};
+use crate::shard::settle::tiering::checks::{Checks, Passed};
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// How long the check of a pack is valid while the bucket answers.
+const CHECK_LIFE: Duration = Duration::from_secs(5);
+/// How long the disk counts as short after the runtime has said so.
+const SHORT_FOR: Duration = Duration::from_secs(10);
+/// Each time the runtime says so, another sixteenth of the files lose their packed blocks, oldest
+/// first.
+const SHORT_STEPS: usize = 16;
+/// A topic with at most this local retention, by time or by size, is about to leave the disk.
+const SOON_MS: i64 = 3_600_000;
+const SOON_BYTES: u64 = 1 << 30;
+
+/// Frees one member's disk.
+#[derive(Debug, Default)]
+pub(super) struct Freeing {
+    /// An earlier packed end of each partition. If the timestamps of the records before it lie in
+    /// the future, the time of their upload is used as their age.
+    earlier_ends: FxHashMap<PartitionKey, End>,
+    short_until: Time,
+    /// While the disk is short, the packed blocks in the files before this one go.
+    first_spared_file: DenseId,
+    next_checkpoint: Time,
+}
+
+/// Whether a partition's settled blocks leave the disk so soon that no copy for faster reads pays.
+pub(in crate::shard::settle) fn leaves_disk_soon(context: &Context<'_>, key: PartitionKey) -> bool {
+    context.settings(key).map(|topic| topic.tiering).is_some_and(|tiering| {
+        tiering.packs()
+            && (tiering.local_ms.is_some_and(|ms| ms <= SOON_MS)
+                || tiering.local_bytes.is_some_and(|bytes| bytes <= SOON_BYTES))
+    })
+}
+
+impl Freeing {
+    /// Whether the disk is short or full.
+    pub fn is_disk_short(&self, context: &Context<'_>) -> bool {
+        context.now.time < self.short_until || context.is_disk_full()
+    }
+
+    /// The runtime says that the disk is short.
+    pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
+        let files = context.group.log.settled.manifest.files();
+        let next = files.range(self.first_spared_file..).take(files.len().div_ceil(SHORT_STEPS));
+        if let Some((last, _)) = next.last() {
+            self.first_spared_file = DenseId(last.0 + 1);
+        }
+        self.short_until = context.now.time + SHORT_FOR;
+        context.group.log.settled.plan_now();
+    }
+
+    /// Takes a checkpoint if there are new packs. Records only leave the disk once a checkpoint
+    /// says that they are packed, so that a start doesn't miss them.
+    pub fn checkpoint_new_packs(&mut self, context: &mut Context<'_>) {
+        let log = &context.group.log;
+        if log.settled.packed.saved.next < log.stores.packs.next
+            && !log.checkpoint.is_writing()
+            && context.has_come(self.next_checkpoint)
+        {
+            self.next_checkpoint = context.now.time + context.config.retention_interval;
+            context.group.log.checkpoint.hurry(context.group.log.applied().end);
+        }
+    }
+
+    /// Frees the blocks of the partitions in these slots that are due, and whose packs have passed
+    /// their checks.
+    pub fn free_blocks(
+        &mut self,
+        context: &mut Context<'_>,
+        checks: &mut Checks,
+        slots: Range<usize>,
+    ) {
+        let is_outage = context.bucket_owner().is_none();
+        // In an outage of the bucket, consumers can only read the records on the disk. So those
+        // stay as long as there is room.
+        let must_free = self.is_disk_short(context) && context.config.bucket == BucketState::Away;
+        if context.allowed < Allowed::Compaction || (is_outage && !must_free) {
+            return;
+        }
+        let Some(evidence) = context.evidence else { return };
+        let now = context.now.time;
+        let is_enough =
+            |check: Passed| is_outage || (check.was_thorough && now.since(check.at) <= CHECK_LIFE);
+        let log = &context.group.log;
+        prune(&mut self.earlier_ends, &log.partitions);
+        let has_flaws = log.settled.manifest.files().values().any(|file| !file.flaws.is_empty());
+        for slot in slots.map(|slot| PartitionSlot(slot as u32)) {
+            let log = &mut context.group.log;
+            let Some(key) = log.partitions.get(slot).map(|partition| partition.key) else {
+                continue;
+            };
+            let Some(&packed_end) = log.settled.packed.saved.ends.get(&key) else { continue };
+            if has_flaws {
+                // Nobody repairs a packed block, and its flaw would keep its file as it is.
+                for flawed in log.settled.manifest.missing(key, Offset(0)..packed_end.next) {
+                    log.settled.manifest.forget(key, flawed);
+                }
+            }
+            let log = &context.group.log;
+            let partition = log.partitions.get(slot).expect("its key was just read");
+            let due = self.due_blocks(context, evidence, partition, packed_end);
+            let freed = due.iter().map(|block| block.first..block.next).filter(|offsets| {
+                let live = offsets.start.max(partition.log_start())..offsets.end;
+                checks.vouch_for(&log.settled.packed, &log.stores.packs, key, live, is_enough)
+            });
+            for adjacent in Vec::from_iter(freed).chunk_by(|one, next| one.end == next.start) {
+                let offsets = adjacent[0].start..adjacent[adjacent.len() - 1].end;
+                context.group.log.settled.manifest.forget(key, offsets);
+            }
+        }
+    }
+
+    /// The first blocks of a partition, as far as they are packed and needn't stay on the disk.
+    fn due_blocks<'a>(
+        &mut self,
+        context: &'a Context<'_>,
+        evidence: Evidence<'_>,
+        partition: &Partition,
+        packed_end: End,
+    ) -> &'a [Block] {
+        let (key, log) = (partition.key, &context.group.log);
+        let manifest = &log.settled.manifest;
+        let blocks = manifest.blocks_from(key, Offset(0));
+        let Some(oldest) = blocks.first().filter(|block| block.next <= packed_end.next) else {
+            return &[];
+        };
+        let Some(topic) = context.settings(key).filter(|topic| topic.tiering.is_on) else {
+            return &[];
+        };
+        let (is_short, is_full) = (self.is_disk_short(context), context.is_disk_full());
+        let timestamp = evidence.ago(topic.tiering.local_ms);
+        let local_retention = Retention { timestamp, bytes: topic.tiering.local_bytes };
+        let earlier_end = self.earlier_ends.entry(key).or_insert(packed_end);
+        if earlier_end.next < oldest.next {
+            *earlier_end = packed_end;
+        }
+        let may_expire_until = evidence.end(log, partition).min(first_unfinished(log, key));
+        let mut bytes_behind =
+            manifest.bytes(key) + partition.journal_bytes_from(manifest.end(key));
+        let due = blocks.iter().take_while(|block| {
+            bytes_behind -= u64::from(block.bytes);
+            let timestamp = match block.next <= earlier_end.next {
+                true => block.max_timestamp.min(earlier_end.added_at.0),
+                false => block.max_timestamp,
+            };
+            let has_expired = local_retention.drops(bytes_behind, timestamp) == Some(true)
+                && block.next <= may_expire_until;
+            let must_make_room = is_full || (is_short && block.file < self.first_spared_file);
+            block.next <= packed_end.next && (has_expired || must_make_room)
+        });
+        &blocks[..due.count()]
+    }
+}
+
+/// The first offset of a partition that a queue hasn't finished. A queue reads its delayed and
+/// failed records again and again, so they stay on the disk.
+fn first_unfinished(log: &Log, key: PartitionKey) -> Offset {
+    let queues = &log.stores.queues;
+    let ids = queues.ids_from(QueueId { partition: key, subscription: 0 });
+    let of_partition = ids.take_while(|id| id.partition == key).filter_map(|id| queues.get(id));
+    Offset(of_partition.map(|queue| queue.start()).min().unwrap_or(i64::MAX))
+}

@@ -1,0 +1,227 @@
+//! The objects that a leader has on their way to the bucket.
+//!
+//! Once an object is stored, the leader appends a record about it to the journal. These records
+//! keep the order of the objects' numbers, and are appended in the term of the upload. So a deposed
+//! leader leaves garbage in the bucket, and never a gap.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{Hash, Hasher};
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher;
+
+use crate::dense::jobs::{Task, pack};
+use crate::dense::{Block, Directory, Lane};
+use crate::packs::record::{NO_PACK, encode_index};
+use crate::packs::{Index, Name, Pack, Record};
+use crate::replicated::Batch;
+use crate::shard::boundary::bucket::BucketRequest;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::states::{Decided, StateKind};
+use crate::shard::settle::context::Context;
+use crate::shard::settle::lanes::{Lanes, NewJob, Proposal};
+use crate::shard::settle::pauses::Backoff;
+use crate::shard::settle::rewrites;
+use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// The blocks of one pack, by partition.
+pub(super) type PackBlocks = BTreeMap<PartitionKey, Vec<Block>>;
+
+/// The uploads of this term whose records aren't applied yet.
+#[derive(Debug, Default)]
+pub(super) struct Uploads {
+    /// In the order of their numbers.
+    uploads: VecDeque<Upload>,
+    /// The random part of their names. It changes after a failure, so that no name is sent twice.
+    token: Option<u64>,
+    /// Numbers aren't used again, not even in a later term. So the report of a job that was given
+    /// up fits no upload.
+    next_number: u32,
+    /// After a failure, no upload begins before this time.
+    pub not_before: Time,
+    backoff: Backoff,
+}
+
+#[derive(Debug)]
+struct Upload {
+    name: Name,
+    replaces: Option<u32>,
+    /// The offset up to which each partition is packed after it. It is empty unless the upload is a
+    /// pack of new records.
+    ends: BTreeMap<PartitionKey, Offset>,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// A job reads the pack's blocks.
+    Making,
+    /// The object is on its way. The record is appended once the bucket has stored it.
+    Sent(Record),
+    Stored(Record),
+    Appended,
+}
+
+/// Where the blocks of a pack come from.
+pub(super) enum PackOf {
+    /// They lie on this disk, and follow the records that are packed already.
+    NewRecords,
+    /// They lie on this disk, and were in packs that are lost.
+    LostRecords,
+    /// They lie in this pack, which the new one replaces.
+    OldPack { number: u32, bytes: Bytes },
+}
+
+impl Uploads {
+    pub fn is_empty(&self) -> bool {
+        self.uploads.is_empty()
+    }
+
+    /// Whether an upload is under way that brings no new records.
+    pub fn has_maintenance(&self) -> bool {
+        self.uploads.iter().any(|upload| upload.ends.is_empty())
+    }
+
+    /// The offset up to which the uploads pack a partition, or 0.
+    pub fn end(&self, key: PartitionKey) -> Offset {
+        let newest = self.uploads.iter().rev().find_map(|upload| upload.ends.get(&key));
+        newest.copied().unwrap_or_default()
+    }
+
+    /// Whether another upload may begin.
+    pub fn may_begin(&self, context: &Context<'_>, lanes: &Lanes) -> bool {
+        self.uploads.len() < PACKS_IN_FLIGHT_MAX
+            && context.bucket_owner().is_some()
+            && !lanes.is_running(Lane::Pack)
+    }
+
+    /// The term is over.
+    pub fn give_up_all(&mut self) {
+        *self = Uploads { next_number: self.next_number, ..Uploads::default() };
+    }
+
+    fn next_name(&mut self, context: &Context<'_>) -> Option<Name> {
+        let (owner, log) = (context.bucket_owner()?, &context.group.log);
+        let number = self.next_number.max(log.stores.packs.next);
+        self.next_number = number.checked_add(1)?;
+        let token = *self.token.get_or_insert_with(|| {
+            let mut random = SipHasher::new_with_keys(context.config.seed, context.now.time.0);
+            (context.config.node.0, number, context.now.wallclock.0).hash(&mut random);
+            random.finish()
+        });
+        Some(Name { owner, group: log.id, token, number })
+    }
+
+    /// Begins the upload of a pack of these blocks, and proposes the job that makes the pack.
+    pub fn make_pack(
+        &mut self,
+        context: &Context<'_>,
+        blocks: PackBlocks,
+        of: PackOf,
+        is_urgent: bool,
+    ) -> Option<Proposal> {
+        if blocks.is_empty() {
+            return None;
+        }
+        let name = self.next_name(context)?;
+        let (replaces, old_pack) = match of {
+            PackOf::NewRecords => (None, None),
+            PackOf::LostRecords => (Some(NO_PACK), None),
+            PackOf::OldPack { number, bytes } => (Some(number), Some(bytes)),
+        };
+        let ends = blocks.iter().filter_map(|(key, blocks)| Some((*key, blocks.last()?.next)));
+        let ends = if replaces.is_none() { ends.collect() } else { BTreeMap::new() };
+        self.uploads.push_back(Upload { name, replaces, ends, stage: Stage::Making });
+        let on_disk = blocks.values().flatten().filter(|_| old_pack.is_none());
+        let reads = on_disk.map(|block| block.file).collect();
+        let sources =
+            blocks.into_iter().map(|(key, blocks)| rewrites::source(context, key, blocks));
+        let pack_bytes = context.config.memory.packs.pack;
+        let pack = pack::Pack::new(DenseId(name.number), sources.collect(), old_pack, pack_bytes);
+        let job = NewJob { task: Task::Pack(pack), is_urgent, reads, needs_bytes: None };
+        Some(Proposal::Start(Box::new(job)))
+    }
+
+    /// Uploads an index of these packs.
+    pub fn put_index(&mut self, context: &mut Context<'_>, packs: &[Pack], replaces: Option<u32>) {
+        let Some(index) = Index::of(packs) else { return };
+        let Some(name) = self.next_name(context) else { return };
+        let stage = Stage::Sent(Record::Indexed { name, replaces, index });
+        self.uploads.push_back(Upload { name, replaces, ends: BTreeMap::new(), stage });
+        context.ask_bucket(BucketRequest::Put { name, bytes: encode_index(name, packs).into() });
+    }
+
+    /// A job has made a pack, which is sent now.
+    pub fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
+        let pack = Pack::new(file.file.0, file.blocks);
+        let upload = self.uploads.iter_mut().find(|upload| upload.name.number == pack.number);
+        let Some(upload) = upload else { return };
+        let Upload { name, replaces, .. } = *upload;
+        let at = context.now.wallclock;
+        upload.stage = Stage::Sent(Record::Added { name, replaces, at, pack });
+        context.ask_bucket(BucketRequest::Put { name, bytes });
+    }
+
+    /// A job couldn't make its pack. Returns the number of the pack that it was to replace.
+    pub fn on_pack_failed(&mut self, context: &mut Context<'_>) -> Option<u32> {
+        let failed = self.uploads.iter().find(|upload| matches!(upload.stage, Stage::Making))?;
+        let Upload { name, replaces, .. } = *failed;
+        self.give_up_from(context, name);
+        replaces
+    }
+
+    /// The bucket has stored an object, or has failed to. Returns whether the upload was awaited.
+    pub fn on_put(&mut self, context: &mut Context<'_>, name: Name, is_stored: bool) -> bool {
+        let Some(upload) = self.uploads.iter_mut().find(|upload| upload.name == name) else {
+            return false;
+        };
+        match std::mem::replace(&mut upload.stage, Stage::Making) {
+            Stage::Sent(record) if is_stored => {
+                upload.stage = Stage::Stored(record);
+                self.backoff = Backoff::default();
+                context.group.log.settled.plan_now();
+            }
+            _ => self.give_up_from(context, name),
+        }
+        true
+    }
+
+    /// Gives up this upload and all later ones, which would leave a gap without it. Their records
+    /// are uploaded again under new names.
+    fn give_up_from(&mut self, context: &mut Context<'_>, name: Name) {
+        self.uploads.retain(|upload| upload.name.number < name.number);
+        self.token = None;
+        self.not_before = context.now.time + self.backoff.lengthen();
+        context.group.log.settled.plan_by(self.not_before);
+    }
+
+    /// Appends the records of the stored objects, and forgets the uploads whose records are
+    /// applied.
+    pub fn record_stored(&mut self, context: &mut Context<'_>) {
+        let first_unapplied = context.group.log.stores.packs.next;
+        self.uploads.retain(|upload| upload.name.number >= first_unapplied);
+        while let Some(upload) =
+            self.uploads.iter_mut().find(|upload| !matches!(upload.stage, Stage::Appended))
+            && let Stage::Stored(record) = &upload.stage
+        {
+            // Tiering may have been switched off for a topic while its records were on their way.
+            let mut topics = upload.ends.keys().filter_map(|key| context.settings(*key));
+            if topics.any(|topic| !topic.tiering.is_on) {
+                let name = upload.name;
+                return self.give_up_from(context, name);
+            }
+            append(context, record);
+            upload.stage = Stage::Appended;
+        }
+    }
+}
+
+/// Appends a record about the bucket to the journal. This node must lead the group.
+pub(super) fn append(context: &mut Context<'_>, record: &Record) {
+    let mut batch = Batch::default();
+    record.encode(&mut batch.records);
+    context.group.log.control.push(ControlItem::State(Decided::new(StateKind::Packs, batch)));
+}
