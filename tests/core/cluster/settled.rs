@@ -308,3 +308,65 @@ fn a_copy_is_hurried_once_its_journal_is_far_behind() {
     let hanging = cluster.take_hanging(0);
     assert!(matches!(hanging[..], [Output::HurryJob { lane: Lane::Settle, .. }]), "{hanging:?}");
 }
+
+/// The leader deletes settled records while a follower is down, and restarts without a checkpoint
+/// of that. The other follower dies, and the first comes back and needs a snapshot. Returns the
+/// leader and that follower.
+fn forget_a_deletion(cluster: &mut Cluster, delete: impl Fn(&mut Cluster, usize)) -> [usize; 2] {
+    let leader = cluster.leader();
+    let [behind, dead] = [(leader + 1) % 3, (leader + 2) % 3];
+    cluster.kill(behind);
+    fill(cluster, 100);
+    cluster.run_ms(20_000);
+    assert!(!cluster.dense_files(leader).is_empty());
+    cluster.hang(leader, |output| matches!(output, Output::WriteCheckpoint { .. }));
+    delete(cluster, leader);
+    cluster.run_ms(2000);
+    assert!(cluster.dense_files(leader).is_empty());
+    cluster.kill(dead);
+    cluster.take_hanging(leader);
+    cluster.hang(leader, |_| false);
+    cluster.kill(leader);
+    cluster.restart(leader);
+    cluster.restart(behind);
+    [leader, behind]
+}
+
+#[test]
+fn a_snapshot_ends_without_the_records_whose_deletion_the_leader_must_commit_again() {
+    let mut cluster = cluster(3, &[]);
+    let delete = |cluster: &mut Cluster, leader| cluster.delete_records(leader, "t", 99);
+    let [_, filled] = forget_a_deletion(&mut cluster, delete);
+    cluster.run_ms(30_000);
+    cluster.assert_said(filled, "settled records are missing");
+    cluster.assert_said(filled, "no settled records are missing any more");
+    fill(&mut cluster, 1);
+    assert_eq!(offsets(&mut cluster), [99, 100]);
+}
+
+#[test]
+fn a_snapshot_ends_without_the_records_of_a_topic_whose_deletion_the_leader_must_commit_again() {
+    let mut cluster = cluster(3, &[]);
+    let delete = |cluster: &mut Cluster, leader| cluster.delete_topic(leader, "t");
+    let [_, filled] = forget_a_deletion(&mut cluster, delete);
+    cluster.run_ms(30_000);
+    cluster.assert_said(filled, "settled records are missing");
+    cluster.create_topic_at(cluster.leader(), "t", 1);
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
+}
+
+#[test]
+fn a_snapshot_waits_for_lost_records_that_no_entry_deletes() {
+    let mut cluster = cluster(3, &[]);
+    let lose_all_and_delete_some = |cluster: &mut Cluster, leader| {
+        cluster.delete_records(leader, "t", 10);
+        cluster.dense_files(leader).clear();
+    };
+    let [leader, filled] = forget_a_deletion(&mut cluster, lose_all_and_delete_some);
+    cluster.run_ms(30_000);
+    assert!(cluster.is_marked(filled), "{:#?}", cluster.log_of(filled));
+    cluster.restart(3 - leader - filled);
+    cluster.run_ms(30_000);
+    assert!(!cluster.is_marked(filled));
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(10..100));
+}

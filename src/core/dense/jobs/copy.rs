@@ -45,7 +45,25 @@ impl Parcel {
 
     /// Whether it has such batches.
     pub fn has_spares(&self) -> bool {
-        self.offsets.start < Offset(0)
+        self.offsets.start == Offset(-1)
+    }
+
+    /// Says that the leader lacks these offsets, and that an entry which it has yet to commit
+    /// deletes them. A release that doesn't know such a parcel drops it, as it drops spares.
+    pub fn being_deleted(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
+        Parcel {
+            key,
+            offsets: Offset(-2)..offsets.end,
+            max_timestamp: i64::MIN,
+            purged: Offset(-1),
+            dropped: offsets.start,
+            batches: Bytes::new(),
+        }
+    }
+
+    /// The offsets that are being deleted, if the parcel says that.
+    pub fn offsets_being_deleted(&self) -> Option<Range<Offset>> {
+        (self.offsets.start == Offset(-2)).then_some(self.dropped..self.offsets.end)
     }
 }
 

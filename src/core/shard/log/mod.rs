@@ -300,18 +300,23 @@ impl Log {
 
     /// Whether a change of members was begun and isn't applied yet.
     pub(crate) fn changes_members(&self) -> bool {
-        let appended = self.entries.iter().flat_map(|entry| &entry.control);
-        appended.chain(&self.control).any(|item| matches!(item, ControlItem::Members(_)))
+        self.unapplied_items()
+            .chain(&self.control)
+            .any(|item| matches!(item, ControlItem::Members(_)))
     }
 
     /// The latest level that the cluster is raised to by an entry that isn't applied yet.
     pub(crate) fn level_appended(&self) -> Option<FeatureLevel> {
-        let appended = self.entries.iter().flat_map(|entry| &entry.control);
-        let levels = appended.filter_map(|item| match item {
+        let levels = self.unapplied_items().filter_map(|item| match item {
             ControlItem::Command { command: Command::RaiseLevel { to, .. }, .. } => Some(*to),
             _ => None,
         });
         levels.max()
+    }
+
+    /// The items of the entries that were appended but not applied.
+    pub(crate) fn unapplied_items(&self) -> impl Iterator<Item = &ControlItem> {
+        self.entries.iter().flat_map(|entry| &entry.control)
     }
 
     /// The end of a partition after all entries that were appended but not applied.

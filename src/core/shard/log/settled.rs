@@ -33,6 +33,8 @@ pub struct Settled {
     pub due: Option<Time>,
     /// Whether records may be missing or flawed. It saves a search through all blocks.
     pub may_lack: bool,
+    /// Whether the leader has said that an entry of its journal deletes all missing records.
+    lacks_only_deleted: bool,
     /// A job reads the journal from here on.
     pub reading: Option<Position>,
     /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
@@ -139,6 +141,7 @@ impl Settled {
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
     pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::Store) {
         self.packed = Packed::new(packs);
+        self.lacks_only_deleted = false;
         self.trim(partitions);
         (self.unsaved, self.saving, self.outlines) = Default::default();
         partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
@@ -146,6 +149,18 @@ impl Settled {
         if self.may_lack || !self.manifest.unreadable.is_empty() {
             self.plan_now();
         }
+    }
+
+    /// A search has found this many ranges of missing records.
+    pub(crate) fn on_search(&mut self, missing_ranges: usize, are_being_deleted: bool) {
+        self.may_lack = missing_ranges > 0;
+        self.metrics.missing = missing_ranges as u64;
+        self.lacks_only_deleted = are_being_deleted;
+    }
+
+    /// Whether a snapshot must wait for settled records before it ends.
+    pub(crate) fn holds_up_snapshot(&self) -> bool {
+        self.may_lack && !self.lacks_only_deleted
     }
 
     /// Forgets the blocks that none of these partitions needs.

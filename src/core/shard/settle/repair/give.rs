@@ -14,6 +14,7 @@ use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
 use crate::shard::settle::context::Context;
 use crate::shard::settle::lanes::Proposal;
 use crate::shard::settle::repair::damage::on_rotten;
+use crate::shard::settle::repair::pending_deletions::PendingDeletions;
 use hutong_protocol::limits::{
     SETTLED_ANSWER_BYTES, SETTLED_QUESTION_ITEMS_MAX, SETTLED_QUESTIONS_MAX,
 };
@@ -79,10 +80,11 @@ impl Giver {
         let mut answer = PendingAnswer { reply, done: 0, next: Offset(0) };
         let mut parcels = Vec::new();
         let mut bytes = 0;
+        let deletions = PendingDeletions::for_member(context, from);
         'ranges: for (key, offsets) in wanted {
             // Records that are still in the journal here are given when the member asks again.
             context.group.log.urge_settling(key, offsets.end);
-            for (parcel, block) in empty_parcels(context, from, key, offsets) {
+            for (parcel, block) in empty_parcels(context, from, key, offsets.clone()) {
                 if bytes >= SETTLED_ANSWER_BYTES || parcels.len() == SETTLED_QUESTION_ITEMS_MAX {
                     answer.next = parcel.offsets.start;
                     break 'ranges;
@@ -91,6 +93,10 @@ impl Giver {
                 parcels.push((parcel, block));
             }
             answer.done += 1;
+            // If these don't fit, they come with a later visit, which asks for less.
+            let room = SETTLED_QUESTION_ITEMS_MAX - parcels.len();
+            let being_deleted = deletions.parcels(context, key, offsets).into_iter().take(room);
+            parcels.extend(being_deleted.map(|parcel| (parcel, None)));
         }
         context.group.snapshots.gives_settled(from, bytes);
         self.current = Some(answer);

@@ -7,9 +7,11 @@
 //! - `wrecks`: saves the intact batches of damaged blocks
 //! - `refetch`: frees space for a snapshot that doesn't fit on the disk
 //! - `give`: answers the questions of a member that lacks records
+//! - `pending_deletions`: lets a snapshot end without records that the leader has deleted
 
 pub(super) mod damage;
 mod give;
+mod pending_deletions;
 mod pull;
 mod refetch;
 mod scrub;

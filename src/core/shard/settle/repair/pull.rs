@@ -18,9 +18,9 @@ use crate::shard::settle::context::{Allowed, Context};
 use crate::shard::settle::journal_claims::{first_needed, release};
 use crate::shard::settle::lanes::{Lanes, Proposal};
 use crate::shard::settle::pauses::{Backoff, PAUSE};
-use crate::shard::settle::repair::refetch;
 use crate::shard::settle::repair::visit::{Replacing, Visit};
 use crate::shard::settle::repair::wrecks::{self, Salvaged};
+use crate::shard::settle::repair::{pending_deletions, refetch};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
@@ -53,9 +53,12 @@ pub(in crate::shard::settle) struct Pull {
     lost_entry: Option<Position>,
     /// The end of that entry's segment, which is to be settled and removed.
     pub damaged_until: Position,
-    /// Set when a partition has let go of the journal up to the lost entry. The scheduler clears it.
+    /// Set when a partition has let go of the journal up to the lost entry. The scheduler clears
+    /// it.
     pub has_bypassed_entry: bool,
     replacing: Replacing,
+    /// The records that the leader is about to delete, as the last visit has heard.
+    being_deleted: Vec<Wanted>,
     salvaged: Salvaged,
     /// Unreadable files whose records are all in other files. The scheduler removes them.
     pub replaced_files: Vec<DenseId>,
@@ -177,8 +180,8 @@ impl Pull {
             }
         }
         let settled = &mut context.group.log.settled;
-        settled.may_lack = !wanted.is_empty();
-        settled.metrics.missing = wanted.len() as u64;
+        let being_deleted = std::mem::take(&mut self.being_deleted);
+        settled.on_search(wanted.len(), pending_deletions::cover(&being_deleted, &wanted));
         let had_logged_loss = std::mem::replace(&mut self.has_logged_loss, !wanted.is_empty());
         match wanted.first() {
             None => {
@@ -248,10 +251,11 @@ impl Pull {
     }
 
     fn end_visit(&mut self, context: &mut Context<'_>, visit: Visit) -> Option<Proposal> {
-        let Visit { parcels, spares, wanted, refetches, .. } = visit;
+        let Visit { parcels, spares, wanted, being_deleted, refetches, .. } = visit;
+        self.being_deleted = being_deleted;
         let purpose = match refetches {
             None => Purpose::Repair,
-            // Only a whole file is replaced. A part would take the disk's reserve, and free nothing.
+            // A part of a file would take the disk's reserve, and free nothing.
             Some(file) if wanted.is_empty() && refetch::pays(context, file, &parcels) => {
                 Purpose::Refetch
             }

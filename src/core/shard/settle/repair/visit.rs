@@ -31,6 +31,8 @@ pub(super) struct Visit {
     /// Batches from the member's damaged blocks.
     pub spares: Vec<Parcel>,
     spare_bytes: usize,
+    /// The records that the member lacks too, and is about to delete.
+    pub being_deleted: Vec<Wanted>,
     /// The file that the parcels should replace, if the visit is a refetch.
     pub refetches: Option<DenseId>,
 }
@@ -46,6 +48,7 @@ impl Visit {
             parcel_bytes: 0,
             spares: Vec::new(),
             spare_bytes: 0,
+            being_deleted: Vec::new(),
             refetches,
         }
     }
@@ -86,6 +89,11 @@ impl Visit {
     ) -> bool {
         let key = parcel.key;
         let bytes = parcel.batches.len() + size_of::<Parcel>();
+        if let Some(offsets) = parcel.offsets_being_deleted() {
+            self.parcel_bytes += bytes;
+            self.being_deleted.push((key, offsets));
+            return true;
+        }
         if parcel.has_spares() {
             // Spares have a limit of their own, so that useless ones keep no records from coming.
             if self.spare_bytes < memory_bytes(context) && self.refetches.is_none() {

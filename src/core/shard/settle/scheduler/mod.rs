@@ -3,7 +3,7 @@
 //! | lane | its jobs, by priority |
 //! |---|---|
 //! | settle | the keeper's passes |
-//! | rewrite | storing fetched records. Then the scrub, compaction, merges and erasures take turns |
+//! | rewrite | fetched records, then the scrub, compaction, merges and erasures in turn |
 //! | pack | lost records, then the maintenance of old packs, then new packs |
 //! | answer | reading the blocks that another member has asked for |
 //!

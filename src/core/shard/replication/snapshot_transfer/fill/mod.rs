@@ -415,7 +415,7 @@ impl RaftGroup {
         }
         let flushed = self.log.journal.flush_position();
         let until = self.filling_mut().offer().map_or(Position(0), |offer| offer.until.end);
-        let lacks_settled = self.log.settled.may_lack;
+        let lacks_settled = self.log.settled.holds_up_snapshot();
         let filling = self.filling_mut();
         // The last part is answered once the group is open, unless that may take long.
         while let Some((end, reply)) = filling.unanswered.front().copied()

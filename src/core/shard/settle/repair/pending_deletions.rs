@@ -1,0 +1,80 @@
+//! Lets a snapshot end without records whose deletion the leader has yet to commit again.
+//!
+//! A node removes dense files as soon as it applies the entry that deletes their records. After a
+//! restart it only knows the commit of its last checkpoint, which may be older. Its snapshot is as
+//! of that checkpoint, so the receiver asks for the removed records. If the leader needs that
+//! receiver for a majority, each would wait for the other.
+//!
+//! So the leader names the records that it lacks and that its journal deletes. The receiver goes on
+//! without them, but still counts them as missing. If the entry is never committed, they are
+//! fetched like any lost records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::dense::jobs::copy::Parcel;
+use crate::metadata::Command;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::settle::context::Context;
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// On the leader: the offset up to which its unapplied entries delete each partition.
+pub(super) struct PendingDeletions(BTreeMap<PartitionKey, Offset>);
+
+impl PendingDeletions {
+    /// The deletions that `asker` may be told of. There are only any if this node leads, has
+    /// committed nothing in its term, and may need the asker's vote for that.
+    pub fn for_member(context: &Context<'_>, asker: NodeId) -> PendingDeletions {
+        let log = &context.group.log;
+        let mut deleted_until = BTreeMap::new();
+        let is_voter = log.replica.group_members().voters.contains(&asker);
+        if !log.replica.is_leader() || log.is_serving() || !is_voter {
+            return PendingDeletions(deleted_until);
+        }
+        for item in log.unapplied_items() {
+            match item {
+                ControlItem::LogStart { partition, offset, .. } => {
+                    let until = deleted_until.entry(*partition).or_insert(*offset);
+                    *until = (*offset).max(*until);
+                }
+                // Only group 0 has commands. Other groups hear of them once group 0 works again.
+                ControlItem::Command { command: Command::DeleteTopic { id, .. }, .. } => {
+                    let topic = context.catalog.topic_by_id(id);
+                    let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
+                    deleted_until.extend(partitions.map(|each| (each.key, Offset(i64::MAX))));
+                }
+                _ => {}
+            }
+        }
+        PendingDeletions(deleted_until)
+    }
+
+    /// A parcel for each part of these offsets that this node lacks and is about to delete.
+    pub fn parcels(
+        &self,
+        context: &Context<'_>,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Vec<Parcel> {
+        let log = &context.group.log;
+        let Some((until, partition)) = self.0.get(&key).zip(log.partitions.by_key(key)) else {
+            return Vec::new();
+        };
+        let gaps = log.settled.missing(partition).into_iter();
+        let gaps =
+            gaps.map(|gap| gap.start.max(offsets.start)..gap.end.min(offsets.end).min(*until));
+        gaps.filter(|gap| !gap.is_empty()).map(|gap| Parcel::being_deleted(key, gap)).collect()
+    }
+}
+
+/// On the receiver: whether the leader has `named` all the `missing` records.
+pub(super) fn cover(named: &[Wanted], missing: &[Wanted]) -> bool {
+    let by_start = named.iter().map(|(key, offsets)| ((*key, offsets.start), offsets.end));
+    let by_start = BTreeMap::from_iter(by_start);
+    missing.iter().all(|(key, offsets)| {
+        let nearest = by_start.range((*key, Offset(0))..=(*key, offsets.start)).next_back();
+        nearest.is_some_and(|(_, end)| offsets.end <= *end)
+    })
+}
