@@ -360,6 +360,7 @@ fn a_snapshot_waits_for_lost_records_that_no_entry_deletes() {
     let mut cluster = cluster(3, &[]);
     let lose_all_and_delete_some = |cluster: &mut Cluster, leader| {
         cluster.delete_records(leader, "t", 10);
+        cluster.run_ms(20_000);
         cluster.dense_files(leader).clear();
     };
     let [leader, filled] = forget_a_deletion(&mut cluster, lose_all_and_delete_some);
