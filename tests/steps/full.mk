@@ -76,6 +76,7 @@ $(call step,chaos-transactions,$(both),tests/transactions_under_faults)
 $(call step,chaos-queue,$(both),tests/transactions_under_faults --queue)
 $(call step,chaos-ordered-queue,$(both),tests/transactions_under_faults --ordered)
 $(call step,soak,$(both),tests/soak)
+$(call step,leak-judge,,python3 tests/soak.d/test_growth.py)
 $(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
 
 # --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.
@@ -118,3 +119,5 @@ $(call script,quiet-zones,tests/interop/zones)
 $(call script,quiet-pauses,tests/interop/pauses)
 $(call script,quiet-mirror-costs,tests/interop/mirror --only mirror-costs)
 $(call script,quiet-alerts,tests/alerts)
+# The one step of more than 15 minutes. A leak only shows once retention, backups and the bucket have levelled off.
+$(call step,quiet-leaks,$(both) leak-judge,tests/soak --leaks)
