@@ -60,7 +60,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Returns when topics can be made. A rented disk has room for `bytes`.
+    /// Returns when topics can be made. A cloud volume has room for `bytes`.
     ///
     /// # Errors
     /// A sentence with its last words.

@@ -1,5 +1,6 @@
 //! The conclusions that rows allow. Rounds that differ by more than a claim allow none.
 
+use crate::load;
 use crate::results::{Figure, Measured, Results, Row};
 use crate::system::System;
 
@@ -30,9 +31,21 @@ pub fn beside(results: &Results, theirs: &Row, figure: Figure) -> Option<f64> {
     ratio.filter(|_| !ours.missed_rate && !theirs.missed_rate)
 }
 
-/// The row, figure and ratio with which Hutong does worst beside the Kafka that doesn't flush.
+/// Whether the README may show this load. Both systems must have held its rate, or the tables say
+/// "no claim". It must also be no *burst*: a load at full speed that ends before it has filled the
+/// journal. The rate of a burst doesn't last.
+pub fn may_headline(results: &Results, load: &str) -> bool {
+    let Some(ours) = results.row(load, System::Hutong) else { return false };
+    let has_kafka_missed = results.row(load, System::Kafka).is_some_and(|row| row.missed_rate);
+    let fills_journal = load::named(load).is_some_and(|known| known.begins_empty);
+    !ours.missed_rate && !has_kafka_missed && (ours.is_paced || fills_journal)
+}
+
+/// The row, figure and ratio with which Hutong does worst beside the Kafka that doesn't flush,
+/// among the loads that the README may show.
 pub fn worst(results: &Results) -> Option<(&Row, Figure, f64)> {
     let rows = results.rows.iter().filter(|row| row.system == System::Kafka);
+    let rows = rows.filter(|row| may_headline(results, &row.load));
     let all = rows.flat_map(|row| {
         let latencies = [Figure::P50, Figure::P99, Figure::ConsumerP99];
         let figures = if row.is_paced { &latencies[..] } else { &[Figure::Rate] };
@@ -145,7 +158,6 @@ impl Aim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load;
 
     fn measured(rounds: &[f64]) -> Measured {
         Measured::new(rounds[0], rounds.to_vec())
@@ -154,7 +166,7 @@ mod tests {
     fn results(rows: &[(&str, System, Figure, &[f64])]) -> Results {
         let mut results = Results::default();
         for (name, system, figure, rounds) in rows {
-            let load = load::ALL.iter().find(|load| load.name == *name).unwrap();
+            let load = load::named(name).unwrap();
             let mut row = Row::new("today", load, *system);
             row.figures.insert(*figure, measured(rounds));
             results.put(row);
@@ -192,8 +204,8 @@ mod tests {
     #[test]
     fn the_worst_figure_is_a_low_rate_or_a_high_latency_at_a_rate_that_was_held() {
         let mut results = results(&[
-            ("one", System::Hutong, Figure::Rate, &[10.0, 10.0]),
-            ("one", System::Kafka, Figure::Rate, &[20.0, 20.0]),
+            ("full", System::Hutong, Figure::Rate, &[10.0, 10.0]),
+            ("full", System::Kafka, Figure::Rate, &[20.0, 20.0]),
             ("single", System::Hutong, Figure::Rate, &[900.0, 900.0]),
             ("single", System::Kafka, Figure::Rate, &[9.0, 9.0]),
             ("steady", System::Hutong, Figure::P99, &[3.0, 3.0]),
@@ -201,7 +213,33 @@ mod tests {
         ]);
         let found = |results: &Results| worst(results).map(|it| (it.0.load.clone(), it.2));
         assert_eq!(found(&results), Some(("steady".into(), 3.0)));
-        results.rows[1].missed_rate = true;
-        assert_eq!(found(&results), Some(("one".into(), 0.5)));
+        let steady = results.rows.iter_mut().find(|row| row.load == "steady").unwrap();
+        steady.missed_rate = true;
+        assert_eq!(found(&results), Some(("full".into(), 0.5)));
+    }
+
+    #[test]
+    fn no_burst_and_no_load_whose_rate_was_missed_becomes_a_headline() {
+        let with_miss = |missed_by: Option<System>| {
+            let mut results = results(&[
+                ("single", System::Hutong, Figure::Rate, &[1.0, 1.0]),
+                ("single", System::Kafka, Figure::Rate, &[9.0, 9.0]),
+                ("lasting", System::Hutong, Figure::Rate, &[1.0, 1.0]),
+                ("replay", System::Hutong, Figure::P99, &[1.0, 1.0]),
+                ("replay", System::Kafka, Figure::P99, &[9.0, 9.0]),
+            ]);
+            for row in results.rows.iter_mut().filter(|row| row.load == "replay") {
+                row.missed_rate = Some(row.system) == missed_by;
+            }
+            results
+        };
+        let held = with_miss(None);
+        assert!(may_headline(&held, "lasting") && may_headline(&held, "replay"));
+        assert!(!may_headline(&held, "single"), "it is a burst");
+        assert!(!may_headline(&held, "full"), "it wasn't measured");
+        assert_eq!(worst(&held).unwrap().0.load, "replay");
+        for system in [System::Hutong, System::Kafka] {
+            assert!(!may_headline(&with_miss(Some(system)), "replay"));
+        }
     }
 }

@@ -13,7 +13,7 @@ use nix::sys::stat::{major, minor};
 use crate::child::{Scratch, output_of};
 use crate::volume::Volume;
 
-/// Bytes that a rented disk reads and writes in a second.
+/// Bytes that a cloud volume reads and writes in a second.
 pub const LIMIT: u64 = 125_000_000;
 /// Without a bound for dirty pages, a large page cache would hide the limit for a whole run.
 const DIRTY_BYTES_MAX: u64 = 256 << 20;
@@ -39,7 +39,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes it below `folder`. A rented disk runs on `cpu`, with `bytes` and no limit yet.
+    /// Makes it below `folder`. A cloud volume runs on `cpu`, with `bytes` and no limit yet.
     ///
     /// # Errors
     /// A sentence on what is missing.
@@ -62,11 +62,11 @@ impl Disk {
         };
         if kind != Kind::Own {
             disk.volume = Some(Volume::start(&image, bytes, cpu)?);
-            disk.mount(&image, mkfs).context("a rented disk needs root and a loop device")?;
+            disk.mount(&image, mkfs).context("a cloud volume needs root and a loop device")?;
         }
         disk.number = device_of(&disk.path)?;
         if kind != Kind::Own {
-            disk.bound_caches().context("a rented disk needs Linux 6.2")?;
+            disk.bound_caches().context("a cloud volume needs Linux 6.2")?;
         }
         Ok(disk)
     }
@@ -91,7 +91,7 @@ impl Disk {
     /// Sets or lifts the limit. The machine's own disk has none.
     ///
     /// # Errors
-    /// The rented disk has ended.
+    /// The cloud volume has ended.
     pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
         self.volume.as_ref().map_or(Ok(()), |volume| volume.limit(is_on))
     }

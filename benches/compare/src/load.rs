@@ -102,7 +102,7 @@ const JAVA: Load = Load {
 
 const FULL: Load = Load {
     name: "full",
-    title: "as fast as it goes, rented ext4",
+    title: "as fast as it goes, cloud volume with ext4",
     options: "batch.size=131072 linger.ms=5",
     disk: Kind::RentedExt4,
     lead: 16.0,
@@ -113,7 +113,7 @@ const FULL: Load = Load {
 
 const STEADY: Load = Load {
     name: "steady",
-    title: "70,000 records/s, rented ext4",
+    title: "70,000 records/s, cloud volume with ext4",
     rate: 70_000,
     lead: 24.0,
     round: 6.0,
@@ -264,7 +264,7 @@ pub const ALL: &[Load] = &[
     STEADY,
     Load {
         name: "backlog",
-        title: "30,000 records/s while a backlog is read, rented ext4",
+        title: "30,000 records/s while a backlog is read, cloud volume with ext4",
         table: Table::Sustained,
         options: "enable.idempotence=true",
         reader: Reader::Backlog,
@@ -338,7 +338,7 @@ pub const ALL: &[Load] = &[
     },
     Load {
         name: "full-xfs",
-        title: "as fast as it goes, rented XFS",
+        title: "as fast as it goes, cloud volume with XFS",
         disk: Kind::RentedXfs,
         systems: TWO,
         lead: 15.0,
@@ -347,7 +347,7 @@ pub const ALL: &[Load] = &[
     },
     Load {
         name: "steady-xfs",
-        title: "70,000 records/s, rented XFS",
+        title: "70,000 records/s, cloud volume with XFS",
         disk: Kind::RentedXfs,
         systems: TWO,
         lead: 25.0,
@@ -409,6 +409,11 @@ pub const ALL: &[Load] = &[
         ..TXN_MANY
     },
 ];
+
+/// The load with this name. Saved results may have loads that are gone.
+pub fn named(name: &str) -> Option<&'static Load> {
+    ALL.iter().find(|load| load.name == name)
+}
 
 /// The seconds of a load.
 #[derive(Clone, Copy, Debug, PartialEq)]

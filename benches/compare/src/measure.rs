@@ -17,7 +17,7 @@ use crate::system::System;
 
 /// Hutong settles once its journals have 1 GiB and a segment or two more.
 const JOURNAL_BYTES: f64 = 1.6e9;
-/// A rented disk needs longer to read this than the load with a backlog lasts.
+/// A cloud volume needs longer to read this than the load with a backlog lasts.
 const BACKLOG_BYTES: f64 = 2e9;
 /// The names of Hutong's settled files begin so.
 const SETTLED: &str = "dense-";

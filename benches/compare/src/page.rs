@@ -98,8 +98,12 @@ fn table(results: &Results, table: Table) -> String {
         Table::Transactions => ("transactions/s", Figure::Rate),
     };
     let mut columns = vec![rate, ("p50", Figure::P50), ("p99", Figure::P99)];
-    columns.extend([("p99 to the consumer", Figure::ConsumerP99), ("written", Figure::Written)]);
-    columns.extend([("read", Figure::Read), ("CPU s/GB", Figure::Cpu)]);
+    columns.extend([
+        ("p99 to the consumer", Figure::ConsumerP99),
+        ("write amplification", Figure::Written),
+        ("read amplification", Figure::Read),
+        ("CPU s/GB", Figure::Cpu),
+    ]);
     columns.retain(|(_, figure)| rows.iter().any(|row| row.figures.contains_key(figure)));
     let names = ["load", "system"].into_iter().chain(columns.iter().map(|column| column.0));
     let mut text = head(&names.chain(["Hutong has"]).collect::<Vec<_>>());
@@ -166,31 +170,45 @@ fn remarks(rows: &[&Row]) -> String {
     if list.is_empty() { list } else { format!("\n{list}") }
 }
 
-/// The figures of the README.
+/// A line of the README's table.
+struct Headline<'a> {
+    title: String,
+    load: &'a str,
+    figure: Figure,
+}
+
+/// The figures of the README. A line is left out unless [`claims::may_headline`] allows its load.
 fn headlines(results: &Results) -> String {
-    let fixed = [
-        ("MB/s on a disk of 125 MB/s", "full", Figure::Megabytes),
-        ("CPU seconds a GB, at 70 MB/s on that disk", "steady", Figure::Cpu),
-        ("p99 to the consumer at that rate, during a replay", "replay", Figure::ConsumerP99),
-        ("requests/s with one small record each, 4,096 in flight", "single", Figure::Rate),
+    let chosen = [
+        ("MB/s on a cloud volume of 125 MB/s", "full", Figure::Megabytes),
+        ("CPU seconds a GB, at 70 MB/s on that volume", "steady", Figure::Cpu),
+        ("p99 from producer to consumer, at 30 MB/s on that volume", "rented", Figure::ConsumerP99),
+        ("write amplification of that load", "rented", Figure::Written),
+        ("write amplification at 10 MB/s, spread over 48 journals", "journals", Figure::Written),
+        ("requests/s of one small record each, after 40 s at full speed", "lasting", Figure::Rate),
     ];
-    let mut figures = fixed.map(|(what, load, figure)| (what.to_owned(), load, figure)).to_vec();
-    figures.extend(claims::worst(results).map(|(row, figure, _)| {
-        let what = format!("Kafka wins most: the {} with {}", name(figure), row.title);
-        (what, &row.load[..], figure)
-    }));
-    figures.push(("bytes written for one, at 1 MB/s".into(), "rate-1000", Figure::Written));
-    figures.retain(|(_, load, _)| results.row(load, System::Hutong).is_some());
+    let chosen = chosen.map(|(title, load, figure)| Headline { title: title.into(), load, figure });
+    let worst = claims::worst(results).map(|(row, figure, _)| Headline {
+        title: format!("Kafka's largest lead: the {} with {}", name(figure), row.title),
+        load: &row.load,
+        figure,
+    });
     let mut text = head(&["", "client", "Hutong, on disk", "Kafka, in memory"]);
-    for (what, load, figure) in figures {
-        let of = |system| Some(shown(figure, results.row(load, system)?.figures.get(&figure)?.all));
-        let [ours, theirs] = [System::Hutong, System::Kafka].map(|it| of(it).unwrap_or_default());
-        let client = match load::ALL.iter().find(|it| it.name == load).map(|it| it.client) {
+    for Headline { title, load, figure } in chosen.into_iter().chain(worst) {
+        if !claims::may_headline(results, load) {
+            continue;
+        }
+        let cell = |system| match results.row(load, system).and_then(|row| row.figures.get(&figure))
+        {
+            Some(measured) => shown(figure, measured.all),
+            None => "not measured".into(),
+        };
+        let client = match load::named(load).map(|known| known.client) {
             Some(Client::Java) => "Java",
             Some(Client::Librdkafka) => "librdkafka",
             _ => "`hutong-load`",
         };
-        text += &line(&[what, client.into(), ours, theirs]);
+        text += &line(&[title, client.into(), cell(System::Hutong), cell(System::Kafka)]);
     }
     text
 }

@@ -118,7 +118,7 @@ impl<'a> Place<'a> {
         let written = |load: &Load| {
             let times = load.times(self.args.seconds, self.args.rounds as usize);
             let offered = f64::from(load.rate * load.record_bytes);
-            // A rented disk takes memory, so it gets little to spare.
+            // A cloud volume takes memory, so it gets little to spare.
             let rate = if load.rate > 0 { 1.1 * offered } else { most };
             times.interval() * times.intervals() as f64 * rate
         };

@@ -32,14 +32,14 @@ impl Volume {
         put(&source, include_str!("../rented-disk.c"))?;
         let build = r#"cc -O2 -o "$0" "$1" -lm $(pkg-config --cflags --libs fuse3)"#;
         output_of(Command::new("sh").args(["-c", build]).args([&program, &source]))
-            .context("a rented disk needs a C compiler, pkg-config and libfuse3-dev")?;
+            .context("a cloud volume needs a C compiler, pkg-config and libfuse3-dev")?;
         put(file, "")?;
         // A disk doesn't wait for a CPU.
         let mut serve = Command::new("chrt");
         serve.args(["--fifo", "10"]).arg(program).arg(file);
         let numbers = [bytes.next_multiple_of(1 << 20), LIMIT, OPERATIONS, MICROSECONDS];
         let mut serve = pinned(&cpu.to_string(), serve.args(numbers.map(|it| it.to_string())));
-        let mut process = Process::start("the rented disk", &mut serve, &log)?;
+        let mut process = Process::start("the cloud volume", &mut serve, &log)?;
         while fs::metadata(file).is_ok_and(|it| it.len() == 0) {
             if let Some(why) = process.ended() {
                 bail!(why);
@@ -56,7 +56,7 @@ impl Volume {
     /// The program is gone.
     pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
         kill(self.process.pid(), if is_on { Signal::SIGUSR1 } else { Signal::SIGUSR2 })
-            .context("the rented disk has ended")
+            .context("the cloud volume has ended")
     }
 }
 
