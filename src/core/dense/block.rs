@@ -1,7 +1,9 @@
 //! A block: consecutive batches of one partition, followed by their checksum.
 //!
-//! In a kept segment a block is *scattered*: its batches lie where the journal has written them. A
-//! list of these places stands in for them, and `gather` reads them.
+//! A *run* is the batches of one partition in one journal entry. In a kept segment a block is
+//! *scattered*: its runs lie where the journal has written them. The block is then stored as a list
+//! of its runs, and `gather` reads them. A block's *seal* is its checksum, and its *extent* is the
+//! aligned part of the file that must be read for it.
 
 use std::ops::Range;
 
@@ -21,15 +23,16 @@ const BYTE_BITS: u32 = 44;
 /// The place of a block, and the offsets that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The block counts for the batches whose last offset is in `first..next`. It may have more, if
-    /// a newer block has replaced a part of it.
+    /// The block is live for the batches whose last offset is in `first..next`. It may hold more
+    /// batches, if a newer block has replaced a part of it.
     pub first: Offset,
     pub next: Offset,
-    /// The largest timestamp of its records, or `i64::MIN` if it has none.
+    /// The largest timestamp of the block's records, or `i64::MIN` if it has none.
     pub max_timestamp: i64,
-    /// Its first byte in the file. A scattered block has the number of its runs in the high bits.
+    /// The block's first byte in the file. A scattered block has the number of its runs in the high
+    /// bits.
     pub at: u64,
-    /// The size of its batches.
+    /// The size of the block's batches.
     pub bytes: u32,
     pub file: DenseId,
 }
@@ -43,28 +46,30 @@ impl Block {
         (self.file, self.at)
     }
 
-    /// The `at` of a scattered block whose list begins at this byte.
+    /// The value of [`Block::at`] for a scattered block whose list of runs begins at `first_byte`.
     pub(crate) fn list_at(first_byte: u64, runs: u32) -> u64 {
         first_byte | u64::from(runs) << BYTE_BITS
     }
 
-    /// Where its batches begin in the file, or their list.
+    /// Where the block's batches begin in the file. For a scattered block, where its list of runs
+    /// begins.
     pub fn first_byte(&self) -> u64 {
         self.at % (1 << BYTE_BITS)
     }
 
-    /// The number of its runs if it is scattered, or else 0.
+    /// The number of runs of a scattered block, and 0 for any other block.
     pub fn runs(&self) -> u32 {
         (self.at >> BYTE_BITS) as u32
     }
 
-    /// Whether it lies in a kept segment.
+    /// Whether the block lies in pieces in a journal segment that was kept as a dense file.
     pub fn is_scattered(&self) -> bool {
         self.runs() > 0
     }
 
-    /// Whether a read of it costs far more than its bytes. The bound is half of that for keeping a
-    /// segment. Otherwise a load near it would have every second block of its kept segments copied.
+    /// Whether the block is scattered in such small runs that reading it costs far more than its
+    /// size suggests. The limit is half the run size at which a segment is kept. With equal limits,
+    /// a load near that size would have every second block of its kept segments copied.
     pub(crate) fn has_small_runs(&self) -> bool {
         (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES / 2
     }
@@ -75,7 +80,8 @@ impl Block {
         (self.first_byte() - stored.start as u64, align_up(stored.end + SEAL_BYTES))
     }
 
-    /// Where its batches lie in its extent, or their list.
+    /// The range within [`Block::extent`] that holds the block's batches, or the list of runs of a
+    /// scattered block.
     pub fn stored(&self) -> Range<usize> {
         let skip = (self.at % ENTRY_ALIGN_BYTES as u64) as usize;
         match self.runs() {
@@ -84,12 +90,13 @@ impl Block {
         }
     }
 
-    /// The memory that it takes once it is read.
+    /// The bytes of memory that the block takes once it is read.
     pub fn read_bytes(&self) -> usize {
         if self.is_scattered() { align_up(self.bytes as usize) } else { self.extent().1 }
     }
 
-    /// The checksum. It includes the block's place, so that a block in a wrong place is noticed.
+    /// The block's checksum. It also covers the partition, the file and the position in the file,
+    /// so that a block in a wrong place is noticed.
     pub fn seal(&self, key: PartitionKey, batches: &[u8]) -> [u8; SEAL_BYTES] {
         let place = u128::from(key.0) | u128::from(self.file.0) << 32 | u128::from(self.at) << 64;
         (checksum(batches) ^ checksum(&place.to_le_bytes())).to_le_bytes()
@@ -102,7 +109,8 @@ impl Block {
         seal.is_some_and(|seal| seal == self.seal(key, &extent[stored]))
     }
 
-    /// Where the batches that count lie in an intact `extent`, or in a block that was gathered.
+    /// Where the block's live batches lie in its intact `extent`. For a scattered block, `extent`
+    /// is the bytes that were gathered from its runs.
     pub fn batches(&self, extent: &[u8]) -> Range<usize> {
         let skip = if self.is_scattered() { 0 } else { self.stored().start };
         let mut found = skip..skip;

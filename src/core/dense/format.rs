@@ -1,7 +1,8 @@
 //! The end of a dense file: its directory and its footer. `docs/dev/journal-format.md` has the
 //! drawing.
 //!
-//! Both are written twice, because one flipped bit there would otherwise cost the whole file.
+//! The directory and the footer are both written twice, because one flipped bit in them would
+//! otherwise cost the whole file.
 
 use crate::dense::block::{Block, SEAL_BYTES};
 use crate::dense::cleaned::Cleaned;
@@ -26,7 +27,7 @@ pub enum Class {
     Passing = 1,
     Lasting = 2,
     Compacted = 3,
-    /// A kept segment, which has records of any class.
+    /// A journal segment that was kept as a dense file. It has records of any class.
     Segment = 4,
     /// A kept segment with values that compaction removes, so it is rewritten in spare time.
     SegmentWithCompacted = 5,
@@ -47,23 +48,25 @@ impl Class {
     }
 }
 
-/// What a dense file holds.
+/// The table of contents of a dense file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
     pub file: DenseId,
     pub class: Class,
     /// The file's length.
     pub file_bytes: u64,
-    /// In the order in which they lie in the file.
+    /// The file's blocks, in the order in which they lie in it.
     pub blocks: Vec<(PartitionKey, Block)>,
     pub cleaned: Vec<(PartitionKey, Cleaned)>,
-    /// Only a kept segment may have them, from level 4 on.
+    /// The parts of the file that must be erased. Only a kept segment has any, and only from
+    /// feature level 4 on.
     pub remains: Option<Remains>,
     /// Whether one copy of the directory or of the footer is damaged.
     pub is_frail: bool,
 }
 
-/// Fills a buffer from a byte of a file. Both are aligned.
+/// A function that fills a buffer from a given byte of a file on. The byte and the buffer's length
+/// are multiples of 4096.
 pub(crate) type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), String>;
 
 #[derive(Clone, Copy)]
@@ -77,27 +80,44 @@ struct Footer {
 impl Directory {
     /// The directory of a file that has no length yet.
     pub fn new(file: DenseId, class: Class, blocks: Vec<(PartitionKey, Block)>) -> Directory {
-        let (cleaned, remains) = (Vec::new(), None);
-        Directory { file, class, file_bytes: 0, blocks, cleaned, remains, is_frail: false }
+        Directory {
+            file,
+            class,
+            file_bytes: 0,
+            blocks,
+            cleaned: Vec::new(),
+            remains: None,
+            is_frail: false,
+        }
     }
 
-    /// Takes out the first partitions, with about this many blocks. `None` if there are no more
-    /// than that, or if the partitions aren't in order.
+    /// Splits off the first partitions, with about `blocks` blocks in all. Returns `None` if the
+    /// directory has no more blocks than that, or if its partitions aren't in order.
     pub(crate) fn take_part(&mut self, blocks: usize) -> Option<Directory> {
-        let is_ordered =
-            self.blocks.is_sorted_by_key(|it| it.0) && self.cleaned.is_sorted_by_key(|it| it.0);
-        let last = (is_ordered && self.blocks.len() > blocks).then(|| self.blocks[blocks - 1].0)?;
-        let blocks = self.blocks.drain(..self.blocks.partition_point(|it| it.0 <= last)).collect();
-        let cleaned = self.cleaned.drain(..self.cleaned.partition_point(|it| it.0 <= last));
-        let (cleaned, remains) = (cleaned.collect(), self.remains.clone());
-        Some(Directory { blocks, cleaned, remains, ..*self })
+        let is_ordered = self.blocks.is_sorted_by_key(|(key, _)| *key)
+            && self.cleaned.is_sorted_by_key(|(key, _)| *key);
+        if !is_ordered || self.blocks.len() <= blocks {
+            return None;
+        }
+        let (last_key, _) = self.blocks[blocks - 1];
+        let block_count = self.blocks.partition_point(|(key, _)| *key <= last_key);
+        let cleaned_count = self.cleaned.partition_point(|(key, _)| *key <= last_key);
+        Some(Directory {
+            blocks: self.blocks.drain(..block_count).collect(),
+            cleaned: self.cleaned.drain(..cleaned_count).collect(),
+            remains: self.remains.clone(),
+            ..*self
+        })
     }
 
-    /// The bytes that follow the blocks, from an aligned place on.
+    /// Encodes the end of the file: two copies of the directory, and two of the footer. They are
+    /// written at an aligned place behind the blocks.
     pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
         let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
         if is_kept {
-            lines.extend(self.blocks.first().map_or(0, |it| it.1.first_byte()).to_le_bytes());
+            lines.extend(
+                self.blocks.first().map_or(0, |(_, block)| block.first_byte()).to_le_bytes(),
+            );
         }
         lines.extend((self.blocks.len() as u32).to_le_bytes());
         for (key, block) in &self.blocks {
@@ -115,7 +135,9 @@ impl Directory {
             lines.extend(key.0.to_le_bytes());
             cleaned.encode(&mut lines);
         }
-        self.remains.iter().for_each(|remains| remains.encode(&mut lines));
+        if let Some(remains) = &self.remains {
+            remains.encode(&mut lines);
+        }
         let has_remains = self.remains.is_some().into();
         lines.resize(align_up(lines.len()), 0);
         let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, has_remains, 0]].concat();
@@ -132,7 +154,7 @@ impl Directory {
     /// Reads the directory of a file of this length.
     ///
     /// # Errors
-    /// What is wrong with the file, as the end of a sentence.
+    /// The file's fault, worded as the end of a sentence.
     pub fn read(
         group: RaftGroupId,
         file: DenseId,
@@ -189,7 +211,8 @@ impl Directory {
     }
 }
 
-/// Decodes one of the two copies that lie before `end`. Also returns whether the other is damaged.
+/// Decodes either of two copies of `bytes` bytes that lie just before byte `end` of a file. Also
+/// returns whether one of the copies is damaged.
 fn either_copy<T>(
     end: u64,
     bytes: u64,

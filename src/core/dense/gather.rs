@@ -1,7 +1,8 @@
 //! Puts the blocks of a kept segment together from their runs, and checks them.
 //!
-//! Such a block is stored as a list of its runs. No checksum of its batches was computed for it.
-//! Each batch has its own, and the list has a [`mark`] for the bytes that this one leaves out.
+//! A scattered block is stored as a list of its runs, and has no checksum over its batches. Each
+//! batch has its own CRC, and the list has a [`mark`] for the header fields that this CRC leaves
+//! out. A *sweep* reads the runs of several blocks in the order of the file.
 
 use std::ops::Range;
 
@@ -13,11 +14,14 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::PartitionKey;
 
-/// The size of a run's line in a list: its first byte, its size and its mark.
+/// The size of one run's line in a scattered block's list. A line has the run's first byte, its
+/// size and its mark.
 pub const LINE_BYTES: usize = 12;
-/// Runs that are at most this far apart are read together. A rented disk counts its reads, too.
+/// Runs that are at most this far apart are fetched by one read, because a cloud volume also limits
+/// the number of reads per second.
 const GAP_BYTES_MAX: u64 = 16 << 10;
-/// The base offset, the length, the leader epoch and the checksum lie in these bytes of a batch.
+/// A batch's base offset, length, leader epoch and checksum lie within this many bytes of its
+/// start.
 const MARKED_BYTES: usize = 24;
 
 /// A number that changes with any bit in the head of a run's first batch.
@@ -26,8 +30,8 @@ pub fn mark(batches: &[u8]) -> u32 {
     words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
 }
 
-/// The mark of a run that may have gaps. The base offset of a batch behind one doesn't follow from
-/// the batch before, so it goes into the mark.
+/// The mark of a run whose offsets may have gaps. The base offset of a batch behind a gap can't be
+/// derived from the batch before it, so that offset is mixed into the mark.
 pub fn mark_with_gaps(batches: &[u8]) -> u32 {
     let (mut sum, mut next) = (mark(batches), None);
     for (_, batch) in record_batch::batches(batches) {
@@ -61,7 +65,7 @@ impl Memory for Vec<u8> {
     }
 }
 
-/// Consumers get their batches from the same page, without another copy.
+/// A block for consumers is gathered in a page, so that its batches are sent without another copy.
 impl Memory for Page {
     fn with_bytes(bytes: usize) -> Self {
         Page::build(align_up(bytes), |into| into[bytes..].fill(0))
@@ -76,9 +80,9 @@ impl Memory for Page {
 #[derive(Debug)]
 pub(crate) struct Gather<M = Vec<u8>> {
     blocks: Vec<Gathered<M>>,
-    /// Once a read was given out, they are in the order of the file.
+    /// The runs of all blocks. From the first read on, they are sorted in the order of the file.
     pieces: Vec<Piece>,
-    /// How many pieces have their reads.
+    /// How many of `pieces` are covered by the reads that were handed out so far.
     asked: usize,
 }
 
@@ -86,14 +90,31 @@ pub(crate) struct Gather<M = Vec<u8>> {
 struct Gathered<M> {
     key: PartitionKey,
     block: Block,
-    /// The size and the mark of each run.
-    runs: Vec<(u32, u32)>,
+    /// The block's runs, in the order of their offsets.
+    runs: Vec<RunCheck>,
     batches: M,
-    /// How many of its bytes were read. The others may be anything.
+    /// How many bytes of `batches` were read. The other bytes may be anything.
     filled: u32,
 }
 
-/// A run, and where it goes.
+/// The size and the mark that a run must have to be intact.
+#[derive(Clone, Copy, Debug)]
+struct RunCheck {
+    bytes: u32,
+    mark: u32,
+}
+
+/// A scattered block after all its runs were read.
+#[derive(Debug)]
+pub(crate) struct SweptBlock<M = Vec<u8>> {
+    pub key: PartitionKey,
+    pub block: Block,
+    /// The block's batches, or `None` if they are damaged.
+    pub batches: Option<M>,
+}
+
+/// A run that is copied from byte `at` of the file to byte `to` of the sweep's block number
+/// `block`.
 #[derive(Clone, Copy, Debug)]
 struct Piece {
     at: u32,
@@ -117,7 +138,8 @@ impl<M> Default for Gather<M> {
 }
 
 impl<M: Memory> Gather<M> {
-    /// Adds a block, before the first read. `extent` has its list, which must be intact.
+    /// Adds a block to the sweep, before its first read. `extent` holds the block's list of runs,
+    /// which must be intact.
     pub fn add(&mut self, key: PartitionKey, block: Block, extent: &[u8]) {
         let (mut runs, mut to) = (Vec::new(), 0);
         for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {
@@ -125,14 +147,14 @@ impl<M: Memory> Gather<M> {
                 [0, 1, 2].map(|nth| u32::from_le_bytes(line.as_chunks().0[nth]));
             let bytes = bytes.min(block.bytes - to);
             self.pieces.push(Piece { at, bytes, block: self.blocks.len() as u32, to });
-            runs.push((bytes, mark));
+            runs.push(RunCheck { bytes, mark });
             to += bytes;
         }
         let batches = M::with_bytes(block.bytes as usize);
         self.blocks.push(Gathered { key, block, runs, batches, filled: 0 });
     }
 
-    /// The next read, if there is one. Several may be under way.
+    /// The next read that the sweep needs, if any. Several reads may be under way at once.
     pub fn next_read(&mut self) -> Option<Read> {
         if self.asked == 0 {
             self.pieces.sort_unstable_by_key(|piece| piece.at);
@@ -148,12 +170,14 @@ impl<M: Memory> Gather<M> {
             && from <= end + GAP_BYTES_MAX
             && until <= end.max(at + READ_CHUNK_BYTES as u64)
         {
-            (end, self.asked) = (end.max(until), self.asked + 1);
+            end = end.max(until);
+            self.asked += 1;
         }
         Some(Read { at, bytes: (end - at) as usize, pieces: first..self.asked })
     }
 
-    /// Takes the bytes of a read. A read that has failed is left out, and spoils its blocks.
+    /// Copies the result of a read into the blocks. The caller skips this for a failed read, whose
+    /// blocks then come out as damaged.
     pub fn fill(&mut self, read: &Read, bytes: &[u8]) {
         for piece in &self.pieces[read.pieces.clone()] {
             let run = &bytes[(u64::from(piece.at) - read.at) as usize..][..piece.bytes as usize];
@@ -163,16 +187,18 @@ impl<M: Memory> Gather<M> {
         }
     }
 
-    /// The batches of the last block as they were read.
+    /// The batches of the block that was added last, without any check that they are intact.
     pub fn into_unchecked(mut self) -> Option<M> {
         self.blocks.pop().map(|block| block.batches)
     }
 
     /// The blocks in the order in which they were added, each with its batches if they are intact.
-    pub fn finish(self) -> impl Iterator<Item = (PartitionKey, Block, Option<M>)> {
-        self.blocks
-            .into_iter()
-            .map(|mut it| (it.key, it.block, it.is_intact().then_some(it.batches)))
+    pub fn finish(self) -> impl Iterator<Item = SweptBlock<M>> {
+        self.blocks.into_iter().map(|mut gathered| SweptBlock {
+            key: gathered.key,
+            block: gathered.block,
+            batches: gathered.is_intact().then_some(gathered.batches),
+        })
     }
 }
 
@@ -182,14 +208,15 @@ impl<M: Memory> Gathered<M> {
             return false;
         }
         let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
-        let is_intact = |&(bytes, mark): &(u32, u32)| {
+        let is_intact = |&RunCheck { bytes, mark }: &RunCheck| {
             rest.split_off(..bytes as usize).is_some_and(|run| is_intact_run(run, mark, &mut next))
         };
         self.runs.iter().all(is_intact) && rest.is_empty()
     }
 }
 
-/// The offsets of a block rise from `next` on, and the batches of a run have one leader epoch.
+/// Whether a run has the `expected` mark, intact batches of one leader epoch, and offsets that rise
+/// from `next` on. Moves `next` behind the run's last offset.
 #[inline]
 fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
     let (mut found, mut epoch, mut end) = (mark(run), None, 0);
@@ -224,8 +251,8 @@ pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<R
     intact
 }
 
-/// A block that a tool has read: the bytes in which [`Block::batches`] finds its batches, or what
-/// is wrong with it, as the end of a sentence.
+/// The result of reading a block for a tool: the bytes to pass to [`Block::batches`], or the
+/// block's fault, worded as the end of a sentence.
 pub type Found = Result<Vec<u8>, String>;
 
 /// Reads blocks of one file for a tool, and shows them to `visit` in their order.
@@ -244,7 +271,9 @@ pub fn read_blocks(
             let mut extent = vec![0; length];
             let found = read(at, &mut extent)
                 .and_then(|()| block.is_intact(key, &extent).then_some(extent).ok_or_else(wrong));
-            if let Some(list) = found.as_ref().ok().filter(|_| block.is_scattered()) {
+            if let Ok(list) = &found
+                && block.is_scattered()
+            {
                 gather.add(key, block, list);
             }
             extents.push((key, block, found));
@@ -258,10 +287,9 @@ pub fn read_blocks(
                 Err(failure) => why = failure,
             }
         }
-        let mut gathered =
-            gather.finish().map(|(_, _, batches)| batches.ok_or_else(|| why.clone()));
+        let mut gathered = gather.finish().map(|swept| swept.batches.ok_or_else(|| why.clone()));
         for (key, block, found) in extents {
-            let whole = (block.is_scattered() && found.is_ok()).then(|| gathered.next()).flatten();
+            let whole = if block.is_scattered() && found.is_ok() { gathered.next() } else { None };
             visit(key, block, whole.unwrap_or(found));
         }
     }

@@ -1,7 +1,8 @@
-//! The dense files of one group, and which of their blocks count.
+//! The dense files of one group, and which of their blocks are live.
 //!
-//! Where two files cover an offset, the one with the higher number counts. So a job replaces blocks
-//! just by writing its file, and a start finds the same state again from the directories alone.
+//! Where two files cover an offset, the block in the file with the higher number is *live*. So a
+//! job replaces blocks just by writing its file, and a restart finds the same state again from the
+//! files' directories alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,7 +20,8 @@ use hutong_protocol::model::position::Offset;
 /// The blocks of all partitions of a group.
 #[derive(Clone, Debug, Default)]
 pub struct Manifest {
-    /// Sorted by key. A plan looks up each partition several times, which a tree makes too slow.
+    /// The partitions, sorted by key. Planning a job looks up each partition several times, which a
+    /// tree would make too slow.
     rows: IndexMap<PartitionKey, Row, FxBuildHasher>,
     files: BTreeMap<DenseId, File>,
     /// Files whose directory can't be read, with the reason.
@@ -33,32 +35,34 @@ struct Row {
     blocks: Vec<Block>,
     bytes: u64,
     cleaned: Option<Cleaned>,
-    /// The files that still have blocks which compaction has replaced. A tombstone from this offset
-    /// on may have deleted one of their values.
+    /// The files that still hold blocks which compaction has replaced. Each has the first offset at
+    /// which a tombstone may have deleted one of that file's values.
     outdated: BTreeMap<DenseId, Offset>,
     /// The places of the blocks of which a newer file has replaced only a part.
     split: BTreeSet<(DenseId, u64)>,
 }
 
-/// How much of a file still counts.
+/// A dense file, and how much of it is still live.
 #[derive(Clone, Debug)]
 pub struct File {
     pub class: Class,
-    /// Its length.
+    /// The file's length.
     pub bytes: u64,
-    /// The size of all batches that were written to it.
+    /// The size of all batches that were written to the file.
     pub batch_bytes: u64,
     pub live_bytes: u64,
     pub live_blocks: u64,
     /// The part of `live_bytes` that is scattered in small runs.
     pub small_run_bytes: u64,
-    /// Whether its directory or footer is damaged, so that it should be written anew.
+    /// Whether a part of the file is damaged, such as a copy of its directory, so that the file
+    /// should be written anew.
     pub is_frail: bool,
-    /// The segment that it was, as long as it has remains to erase.
+    /// The journal segment that this file was made from, as long as the file has old values to
+    /// erase.
     pub unerased: Option<SegmentId>,
-    /// The blocks that another node must replace, by their `at`.
+    /// The blocks that must be replaced by another node's copy, by their [`Block::at`].
     pub flaws: BTreeMap<u64, Flaw>,
-    /// How far its own blocks of each partition are compacted.
+    /// For each partition, the offset up to which this file's blocks are compacted.
     compacted: BTreeMap<PartitionKey, Offset>,
 }
 
@@ -71,9 +75,9 @@ impl File {
 /// The reason why a block must be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flaw {
-    /// It couldn't be read, or its checksum was wrong.
+    /// The block couldn't be read, or its checksum was wrong.
     Rotten,
-    /// It may have records whose tombstones or abort markers are gone.
+    /// The block may have records whose tombstones or abort markers are gone.
     Stale,
 }
 
@@ -83,7 +87,7 @@ impl Manifest {
         Manifest::open_with(files, source, |_| ())
     }
 
-    /// Does the same, and shows each directory to `visit`.
+    /// Reads the directories of a group's dense files, and shows each of them to `visit`.
     pub fn open_with(
         files: &GroupFiles,
         source: &mut dyn SegmentSource,
@@ -95,7 +99,9 @@ impl Manifest {
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
             match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
                 Ok(mut directory) => {
-                    directory.remains.take_if(|_| Remains::are_erased(&mut read));
+                    if directory.remains.is_some() && Remains::are_erased(&mut read) {
+                        directory.remains = None;
+                    }
                     manifest.add(directory);
                 }
                 Err(why) => drop(manifest.unreadable.insert(file, why)),
@@ -130,17 +136,21 @@ impl Manifest {
             live_blocks: 0,
             small_run_bytes: 0,
             is_frail,
-            unerased: remains.map(|it| it.segment),
+            unerased: remains.map(|remains| remains.segment),
             flaws: BTreeMap::new(),
             compacted: BTreeMap::new(),
         };
         let listed = self.files.entry(file).or_insert(empty);
         listed.batch_bytes += bytes_of(blocks.iter().map(|(_, block)| block));
-        listed.compacted.extend(cleaned.iter().map(|(key, it)| (*key, it.reached())));
+        listed.compacted.extend(cleaned.iter().map(|(key, cleaned)| (*key, cleaned.reached())));
         let mut doubted: BTreeSet<PartitionKey> = cleaned.iter().map(|(key, _)| *key).collect();
-        for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
+        let are_adjacent = |(key, block): &(PartitionKey, Block),
+                            (next_key, next): &(PartitionKey, Block)| {
+            key == next_key && block.next == next.first
+        };
+        for stretch in blocks.chunk_by(are_adjacent) {
             let (key, Block { first, .. }) = stretch[0];
-            let next = stretch[stretch.len() - 1].1.next;
+            let (_, Block { next, .. }) = stretch[stretch.len() - 1];
             if self.files[&file].compacted.contains_key(&key) {
                 self.note_outdated(key, first..next, file);
             }
@@ -148,13 +158,17 @@ impl Manifest {
                 let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
                 self.rows.entry(key).or_default().replace(free.clone(), parts, &mut self.files);
             }
-            doubted.extend(self.cleaned(key).is_some_and(|it| first < it.until()).then_some(key));
+            if self.cleaned(key).is_some_and(|cleaned| first < cleaned.until()) {
+                doubted.insert(key);
+            }
         }
-        // Only one lane writes states, so they do arrive in order.
+        // Only the jobs of one lane write compaction states, so these states arrive in order.
         for (key, cleaned) in cleaned {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
-        doubted.into_iter().for_each(|key| self.correct_cleaned(key));
+        for key in doubted {
+            self.correct_cleaned(key);
+        }
         if !self.rows[known_rows.saturating_sub(1)..].keys().is_sorted() {
             self.rows.sort_keys();
         }
@@ -168,7 +182,10 @@ impl Manifest {
         for block in near.filter(|block| block.file < by && block.bytes > 0) {
             let file = self.files.get_mut(&block.file).expect("a file stays while it has blocks");
             let from = file.compacted_until(key).max(block.first);
-            outdated.entry(block.file).and_modify(|it| *it = from.min(*it)).or_insert(from);
+            outdated
+                .entry(block.file)
+                .and_modify(|known| *known = from.min(*known))
+                .or_insert(from);
             // A topic may have become a compacted one after its segments were kept.
             if block.is_scattered() {
                 file.class = Class::SegmentWithCompacted;
@@ -182,18 +199,19 @@ impl Manifest {
         self.rows.get(&key).into_iter().flat_map(|row| &row.outdated).map(|(id, at)| (*id, *at))
     }
 
-    /// The partitions that have such files.
+    /// The partitions whose removed values still lie in some file.
     pub(crate) fn with_outdated(&self) -> impl Iterator<Item = PartitionKey> {
         self.rows.iter().filter(|(_, row)| !row.outdated.is_empty()).map(|(key, _)| *key)
     }
 
-    /// A state knows nothing of blocks that its round hasn't got to, that another job has written
-    /// meanwhile, or that a lost file had replaced.
+    /// Lowers a partition's compaction state to match its live blocks. The stored state knows
+    /// nothing of blocks that its round hasn't reached, that another job has written meanwhile, or
+    /// that a lost file had replaced.
     fn correct_cleaned(&mut self, key: PartitionKey) {
         let Some(Row { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
             return;
         };
-        for stretch in blocks.chunk_by(|a, b| a.file == b.file) {
+        for stretch in blocks.chunk_by(|block, next| block.file == next.file) {
             let Block { first, file, .. } = stretch[0];
             if first >= cleaned.until() {
                 break;
@@ -217,7 +235,7 @@ impl Manifest {
         key: PartitionKey,
         Range { start, end }: Range<Offset>,
     ) -> impl Iterator<Item = Block> {
-        let blocks = self.blocks_from(key, start).iter().take_while(move |it| it.first < end);
+        let blocks = self.blocks_from(key, start).iter().take_while(move |block| block.first < end);
         let parts = blocks.map(move |block| {
             block.within(self.files[&block.file].compacted_until(key).max(start)..end)
         });
@@ -230,7 +248,8 @@ impl Manifest {
         self.drop_empty_rows();
     }
 
-    /// Does that for the partitions at these places of its list, as far as there are any.
+    /// Forgets the blocks before the log start, for the partitions at these indexes of the
+    /// manifest's list. Indexes behind the end of the list are ignored.
     pub(crate) fn trim_rows(
         &mut self,
         places: Range<usize>,
@@ -254,12 +273,12 @@ impl Manifest {
         }
     }
 
-    /// How many partitions it lists.
+    /// How many partitions the manifest lists.
     pub(crate) fn row_count(&self) -> usize {
         self.rows.len()
     }
 
-    /// Takes the partitions without blocks off its list.
+    /// Takes the partitions without blocks off the manifest's list.
     pub(crate) fn drop_empty_rows(&mut self) {
         self.rows.retain(|_, row| !row.blocks.is_empty());
         if self.rows.capacity() > 4 * self.rows.len() + 64 {
@@ -267,7 +286,7 @@ impl Manifest {
         }
     }
 
-    /// Forgets the files of which nothing counts, and returns them.
+    /// Forgets the files that have no live block, and returns their numbers.
     pub(crate) fn take_dead(&mut self) -> Vec<DenseId> {
         let dead = self.files.extract_if(.., |_, file| file.live_blocks == 0);
         let dead: Vec<DenseId> = dead.map(|(id, _)| id).collect();
@@ -299,7 +318,7 @@ impl Manifest {
 
     /// The end of a partition's last block, or 0.
     pub fn end(&self, key: PartitionKey) -> Offset {
-        self.rows.get(&key).and_then(|row| row.blocks.last()).map_or(Offset(0), |it| it.next)
+        self.rows.get(&key).and_then(|row| row.blocks.last()).map_or(Offset(0), |block| block.next)
     }
 
     /// The size of a partition's blocks.
@@ -307,7 +326,7 @@ impl Manifest {
         self.rows.get(&key).map_or(0, |row| row.bytes)
     }
 
-    /// The places of a partition's blocks that count for less than their size, if there are any.
+    /// The places of a partition's blocks that are only partly live, if there are any.
     pub(crate) fn split(&self, key: PartitionKey) -> Option<&BTreeSet<(DenseId, u64)>> {
         self.rows.get(&key).map(|row| &row.split).filter(|split| !split.is_empty())
     }
@@ -317,14 +336,16 @@ impl Manifest {
         self.rows.get(&key)?.cleaned.as_ref()
     }
 
-    /// Whether a round would find neither a dirty block nor a tombstone in a partition.
+    /// Whether compaction would find neither an uncompacted block nor a tombstone in a partition.
     pub(crate) fn is_clean(&self, key: PartitionKey) -> bool {
         let Some(Row { blocks, cleaned, .. }) = self.rows.get(&key) else { return true };
         let end = blocks.last().map_or(Offset(0), |block| block.next);
-        cleaned.as_ref().is_some_and(|it| it.tombstone.is_none() && it.until() >= end)
+        cleaned
+            .as_ref()
+            .is_some_and(|cleaned| cleaned.tombstone.is_none() && cleaned.until() >= end)
     }
 
-    /// The parts of these offsets that no block without a flaw covers.
+    /// The parts of these offsets that have no block, or only a flawed one.
     pub fn missing(&self, key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
         self.uncovered(key, offsets, |block| self.flaw(block).is_none())
     }
@@ -336,12 +357,17 @@ impl Manifest {
         covers: impl Fn(&Block) -> bool,
     ) -> Vec<Range<Offset>> {
         let (mut missing, mut next) = (Vec::new(), offsets.start);
-        let blocks = self.blocks_from(key, next).iter().take_while(|it| it.first < offsets.end);
+        let blocks =
+            self.blocks_from(key, next).iter().take_while(|block| block.first < offsets.end);
         for block in blocks.filter(|block| covers(block)) {
-            missing.extend((next < block.first).then_some(next..block.first));
+            if next < block.first {
+                missing.push(next..block.first);
+            }
             next = block.next;
         }
-        missing.extend((next < offsets.end).then_some(next..offsets.end));
+        if next < offsets.end {
+            missing.push(next..offsets.end);
+        }
         missing
     }
 
@@ -350,16 +376,17 @@ impl Manifest {
         self.files.get(&block.file)?.flaws.get(&block.at).copied()
     }
 
-    /// The parts of a block that still count.
+    /// The parts of a block that are still live.
     pub fn parts_of(&self, key: PartitionKey, block: &Block) -> impl Iterator<Item = &Block> {
-        let near = self.blocks_from(key, block.first).iter().take_while(|it| it.first < block.next);
-        near.filter(|it| it.place() == block.place())
+        let near =
+            self.blocks_from(key, block.first).iter().take_while(|part| part.first < block.next);
+        near.filter(|part| part.place() == block.place())
     }
 
-    /// Notes a flaw. Returns whether that is news about a block that still counts.
+    /// Notes a block's flaw. Returns whether the block is still live and the flaw wasn't known.
     pub fn set_flaw(&mut self, key: PartitionKey, block: &Block, flaw: Flaw) -> bool {
         let is_news = self.parts_of(key, block).next().is_some() && self.flaw(block) < Some(flaw);
-        if let Some(file) = self.files.get_mut(&block.file).filter(|_| is_news) {
+        if is_news && let Some(file) = self.files.get_mut(&block.file) {
             file.flaws.insert(block.at, flaw);
         }
         is_news
@@ -370,7 +397,7 @@ impl Manifest {
         &self.files
     }
 
-    /// One file, to note what a check has found.
+    /// The entry of one file, so that a job's findings can be noted in it.
     pub(crate) fn file_mut(&mut self, file: DenseId) -> Option<&mut File> {
         self.files.get_mut(&file)
     }
@@ -399,7 +426,8 @@ impl Row {
         let old = &self.blocks[from..until];
         let before = old.first().map(|block| Block { next: offsets.start, ..*block });
         let after = old.last().map(|block| Block { first: offsets.end, ..*block });
-        // A trim needn't be noted: only the size of the blocks behind the first one matters.
+        // A block that is cut at the log start isn't noted as split, because only the sizes of the
+        // blocks behind the first one matter.
         let rests = before.iter().chain(&after).filter(|rest| rest.first < rest.next);
         if offsets.start > Offset(i64::MIN) {
             self.split.extend(rests.map(Block::place));
@@ -427,10 +455,11 @@ impl Row {
             file.small_run_bytes -= if block.has_small_runs() { block.bytes.into() } else { 0 };
             self.bytes -= u64::from(block.bytes);
             if file.flaws.contains_key(&block.at)
-                && self.blocks.iter().all(|it| it.place() != block.place())
+                && self.blocks.iter().all(|live| live.place() != block.place())
             {
                 file.flaws.remove(&block.at);
-                // Tools would report the damage for as long as the file exists.
+                // The file is written anew, since tools would report its damaged block for as long
+                // as the file exists.
                 file.is_frail = true;
             }
         }

@@ -17,7 +17,7 @@
 //! - `reader`, `writer`: read and write blocks for jobs
 //! - `outline`: the runs of each segment, noted while its entries are applied
 //! - `gather`: reads and checks scattered blocks
-//! - `mend`: puts a damaged block together from the intact batches of two nodes
+//! - `repair`: puts a damaged block together from the intact batches of two nodes
 //! - `jobs/walk`, `jobs/settler`: a job's way through the journal, and that of each partition
 //! - `jobs/keep`: makes a dense file of a segment, without a copy
 //! - `remains`, `jobs/erase`: erase the records of compacted topics in a kept segment
@@ -33,10 +33,10 @@ pub mod format;
 pub mod gather;
 pub mod jobs;
 pub mod manifest;
-mod mend;
 pub mod outline;
 mod reader;
 pub mod remains;
+mod repair;
 pub mod storage;
 pub mod writer;
 

@@ -1,5 +1,5 @@
-//! The runs of records in a segment, noted while its entries pass through memory. With them, a
-//! segment can be kept without being read.
+//! The runs of records in a segment, noted while its entries pass through memory. This list is the
+//! segment's *outline*. With it, a segment can be kept as a dense file without being read.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,12 +19,14 @@ const FIRST_RUNS: u64 = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     pub key: PartitionKey,
-    /// Its first byte in the segment.
+    /// The run's first byte in the segment.
     pub at: u32,
     pub bytes: u32,
+    /// A check value for the header fields that the batches' own checksums leave out.
     pub mark: u32,
     pub offsets: Range<Offset>,
-    /// The largest timestamp of its records. If none has one, the time of its entry.
+    /// The largest timestamp of the run's records. If none has one, the time at which its entry was
+    /// appended.
     pub timestamp: i64,
 }
 
@@ -48,13 +50,15 @@ impl Run {
 #[derive(Debug)]
 pub struct Outline {
     segment: SegmentId,
-    /// In the order of the journal. `None` if there were too many.
+    /// The segment's runs in the order of the journal, or `None` if there were too many to list.
     pub runs: Option<Vec<Run>>,
-    /// The size of the runs that aren't small. It is a guess if they aren't listed.
+    /// The total size of the runs that have at least `SMALL_RUN_BYTES`. It is an estimate if the
+    /// runs aren't listed.
     pub large_bytes: u64,
 }
 
-/// The outlines of a journal's segments. A start begins without any.
+/// The lists of runs of a journal's segments. They are only in memory, so a restart begins without
+/// any.
 #[derive(Debug, Default)]
 pub struct Outlines {
     /// The segments whose entries were all seen, oldest first.
@@ -79,7 +83,9 @@ impl Outlines {
         let (count, bytes) = (entry.header.run_count as usize, entry.used_bytes());
         let fit = (memory_bytes / size_of::<Run>()).saturating_sub(self.whole_runs);
         let runs_max = fit.min((FIRST_RUNS + (at + bytes as u64) / BYTES_PER_RUN_MIN) as usize);
-        open.runs.take_if(|runs| runs.len() + count > runs_max);
+        if open.runs.as_ref().is_some_and(|runs| runs.len() + count > runs_max) {
+            open.runs = None;
+        }
         let Some(runs) = &mut open.runs else {
             open.large_bytes += if bytes >= count * SMALL_RUN_BYTES { bytes as u64 } else { 0 };
             return;
@@ -93,28 +99,30 @@ impl Outlines {
     fn begin(&mut self, segment: SegmentId) {
         let next = Outline { segment, runs: Some(Vec::new()), large_bytes: 0 };
         let Some(mut whole) = self.open.replace(next) else { return };
-        whole.runs.iter_mut().for_each(Vec::shrink_to_fit);
+        if let Some(runs) = &mut whole.runs {
+            runs.shrink_to_fit();
+        }
         self.whole_runs += whole.runs.as_ref().map_or(0, Vec::len);
         self.whole.push_back(whole);
     }
 
     /// Forgets the segments before this one.
     pub fn trim(&mut self, first: SegmentId) {
-        while self.whole.front().is_some_and(|it| it.segment < first) {
+        while self.whole.front().is_some_and(|outline| outline.segment < first) {
             self.pop();
         }
     }
 
     /// The runs of a segment, if all are known.
     pub(crate) fn runs(&self, segment: SegmentId) -> Option<&[Run]> {
-        self.whole.iter().find(|it| it.segment == segment)?.runs.as_deref()
+        self.whole.iter().find(|outline| outline.segment == segment)?.runs.as_deref()
     }
 
     /// Gives a segment's outline away, and forgets the earlier ones.
     pub fn take(&mut self, segment: SegmentId) -> Option<Outline> {
         self.trim(segment);
-        self.whole.front().filter(|it| it.segment == segment)?;
-        self.pop()
+        let is_known = self.whole.front().is_some_and(|outline| outline.segment == segment);
+        if is_known { self.pop() } else { None }
     }
 
     fn pop(&mut self) -> Option<Outline> {

@@ -14,16 +14,26 @@ use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 /// blocks that follow, too.
 const WINDOW_BYTES: usize = 128 << 10;
 
+/// The bytes of the last read of a file.
+#[derive(Debug)]
+struct Window {
+    file: DenseId,
+    /// The byte of the file at which `bytes` begin.
+    start: u64,
+    bytes: Vec<u8>,
+}
+
 /// Keeps the last read of a few files, and the scattered blocks that were gathered last.
 #[derive(Debug, Default)]
 pub(crate) struct BlockReader {
-    /// The file, the first byte and the bytes of each read. The newest is the last.
-    windows: Vec<(DenseId, u64, Vec<u8>)>,
-    /// The most that one sweep gathers, unless a single block is larger.
+    /// The last read of each of a few files. The newest read is the last.
+    windows: Vec<Window>,
+    /// The most bytes of scattered blocks that are gathered at once, unless a single block is
+    /// larger.
     memory_bytes: usize,
     sweep: Option<Gather>,
     buffer: Vec<u8>,
-    /// The blocks of the last sweep. Those without batches are damaged.
+    /// The scattered blocks that were gathered last, by their place. A damaged block has `None`.
     gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
     /// Whether a sweep has read around a bad sector.
     pub met_bad_sector: bool,
@@ -48,11 +58,12 @@ impl BlockReader {
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
             None if self.gathered.contains_key(&first.place()) => return None,
-            None => self.begin(storage, group, next.take_while(|(_, it)| it.file == first.file)),
+            None => {
+                self.begin(storage, group, next.take_while(|(_, block)| block.file == first.file))
+            }
         };
         let Some(read) = sweep.next_read() else {
-            self.gathered
-                .extend(sweep.finish().map(|(_, block, batches)| (block.place(), batches)));
+            self.gathered.extend(sweep.finish().map(|swept| (swept.block.place(), swept.batches)));
             return Some(0);
         };
         self.buffer.resize(read.bytes, 0);
@@ -68,7 +79,8 @@ impl BlockReader {
         Some(read.bytes)
     }
 
-    /// Reads the lists of as many blocks as fit into the memory.
+    /// Begins to gather scattered blocks: reads the lists of runs of as many blocks as fit into
+    /// memory.
     fn begin(
         &mut self,
         storage: &mut dyn Storage,
@@ -91,7 +103,8 @@ impl BlockReader {
         sweep
     }
 
-    /// The batches of a block that count. A scattered one must be prepared.
+    /// The live batches of a block. For a scattered block, [`BlockReader::prepare`] must have
+    /// returned `None` first.
     pub fn read(
         &mut self,
         storage: &mut dyn Storage,
@@ -107,7 +120,8 @@ impl BlockReader {
         bytes.map(|bytes| &bytes[block.batches(bytes)]).ok_or(Stop::Rotten(key, block))
     }
 
-    /// The same, in memory of their own. A scattered block needs no copy for that.
+    /// Like [`BlockReader::read`], but returns owned bytes. A scattered block is handed over
+    /// without a copy.
     pub fn take(
         &mut self,
         storage: &mut dyn Storage,
@@ -134,21 +148,26 @@ impl BlockReader {
         block: Block,
     ) -> Option<&[u8]> {
         let (at, bytes) = block.extent();
-        let known = self.windows.iter().position(|(file, ..)| *file == block.file);
-        let reused = known.or((self.windows.len() >= DENSE_MERGE_FILES).then_some(0));
-        let (_, mut start, mut window) =
-            reused.map_or((block.file, 0, Vec::new()), |it| self.windows.remove(it));
-        if known.is_none() || at < start || at + bytes as u64 > start + window.len() as u64 {
-            start = at;
-            window.resize(bytes.max(WINDOW_BYTES), 0);
-            if storage.read(group, block.file, at, &mut window).is_err() {
-                // The bad sector may lie behind this block.
-                window.truncate(bytes);
-                storage.read(group, block.file, at, &mut window).ok()?;
+        let known = self.windows.iter().position(|window| window.file == block.file);
+        let mut window = match known {
+            Some(index) => self.windows.remove(index),
+            None if self.windows.len() >= DENSE_MERGE_FILES => self.windows.remove(0),
+            None => Window { file: block.file, start: 0, bytes: Vec::new() },
+        };
+        let window_end = window.start + window.bytes.len() as u64;
+        if known.is_none() || at < window.start || at + bytes as u64 > window_end {
+            window.file = block.file;
+            window.start = at;
+            window.bytes.resize(bytes.max(WINDOW_BYTES), 0);
+            if storage.read(group, block.file, at, &mut window.bytes).is_err() {
+                // The read may have failed on a bad sector behind this block.
+                window.bytes.truncate(bytes);
+                storage.read(group, block.file, at, &mut window.bytes).ok()?;
             }
         }
-        self.windows.push((block.file, start, window));
-        let extent = &self.windows[self.windows.len() - 1].2[(at - start) as usize..];
+        self.windows.push(window);
+        let window = &self.windows[self.windows.len() - 1];
+        let extent = &window.bytes[(at - window.start) as usize..];
         block.is_intact(key, extent).then_some(extent)
     }
 }

@@ -1,8 +1,9 @@
-//! The *remains* in a kept segment: disk blocks that may have values of compacted topics, and
-//! nothing that counts.
+//! The *remains* in a kept segment: disk blocks that may have values of compacted topics, and no
+//! live data.
 //!
-//! These records are copied before the segment is kept, and its directory never lists them. So no
-//! reader, scrub or repair looks at the remains, and a torn write into them harms nothing.
+//! The records of compacted topics are copied elsewhere before the segment is kept, and its
+//! directory never lists them. So no reader, scrub or repair reads the remains, and a torn write
+//! into them harms nothing.
 
 use std::ops::Range;
 
@@ -18,47 +19,56 @@ const OPERATION_BYTES: u64 = 16 << 10;
 /// The segment's header. It is erased last, so zeros there prove that the remains are gone.
 pub const HEADER: Range<u64> = 0..SEGMENT_HEADER_BYTES;
 
-/// How soon the old values of a partition must leave the disk. Runs that differ in this share
-/// no disk block, if their entry was padded.
+/// How soon the old values of a partition must leave the disk. In a padded journal entry,
+/// partitions that differ in this share no disk block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Erasure {
-    /// Its topic isn't compacted.
+    /// The partition's topic isn't compacted.
     #[default]
     Never,
     InSpareTime,
-    /// Its topic has `max.compaction.lag.ms`.
+    /// The partition's topic has `max.compaction.lag.ms`.
     ByDeadline,
 }
 
 /// The bytes to erase in a kept segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remains {
-    /// The journal must have let go of this segment first.
+    /// The journal segment that the file was made from. The journal must have removed it before
+    /// anything is erased.
     pub segment: SegmentId,
-    /// Whole disk blocks, in the order of the file.
+    /// The ranges of bytes to erase. They are whole disk blocks, in the order of the file.
     pub extents: Vec<Range<u64>>,
 }
 
+/// Where a run lies in a segment, and whether it is copied out before the segment is kept.
+pub(crate) struct RunSpan {
+    pub at: u32,
+    pub bytes: u32,
+    pub leaves: bool,
+}
+
 impl Remains {
-    /// The disk blocks of the runs that leave, and all behind the last run. That end may have
-    /// entries which were cut off, or those of the file's former use.
+    /// Finds the bytes to erase in a segment: the disk blocks of the runs that are copied out, and
+    /// everything behind the last run. That tail may hold entries that were cut off, or entries
+    /// from before the file was recycled.
     ///
-    /// Returns `None` if one of these blocks has a run that stays, or if a copy of the whole
-    /// segment costs less. `runs` has each run's first byte, its size, and whether it leaves, in
-    /// the order of the segment.
+    /// Returns `None` if one of these disk blocks also has a run that stays, or if a copy of the
+    /// whole segment costs less. `runs` must be in the order of the segment.
     pub(crate) fn of(
         segment: SegmentId,
         segment_bytes: u64,
-        runs: impl Iterator<Item = (u32, u32, bool)>,
+        runs: impl Iterator<Item = RunSpan>,
     ) -> Option<Remains> {
         let mut remains = Remains { segment, extents: Vec::new() };
         let (mut end, mut last_leaves) = (HEADER.end, false);
-        for (at, bytes, leaves) in runs {
+        for RunSpan { at, bytes, leaves } in runs {
             let at = u64::from(at);
             if at < end && leaves != last_leaves {
                 return None;
             }
-            (end, last_leaves) = ((at + u64::from(bytes)).next_multiple_of(DISK_BLOCK), leaves);
+            end = (at + u64::from(bytes)).next_multiple_of(DISK_BLOCK);
+            last_leaves = leaves;
             if leaves {
                 remains.add(at - at % DISK_BLOCK..end);
             }
@@ -76,17 +86,18 @@ impl Remains {
         }
     }
 
-    /// Erases them in a copy of the file's bytes from `at` on.
+    /// Zeroes the remains and the segment's header in `bytes`, which is a copy of the file from
+    /// byte `at` on.
     pub fn erase_in(&self, at: u64, bytes: &mut [u8]) {
         let end = at + bytes.len() as u64;
-        let near = &self.extents[self.extents.partition_point(|it| it.end <= at)..];
+        let near = &self.extents[self.extents.partition_point(|extent| extent.end <= at)..];
         let within = |byte: u64| (byte.clamp(at, end) - at) as usize;
-        for extent in near.iter().take_while(|it| it.start < end).chain([&HEADER]) {
+        for extent in near.iter().take_while(|extent| extent.start < end).chain([&HEADER]) {
             bytes[within(extent.start)..within(extent.end)].fill(0);
         }
     }
 
-    /// Whether a file is sure to have lost its remains.
+    /// Whether a file's remains are certainly erased. Zeros in its header prove that.
     pub(crate) fn are_erased(read: impl FnOnce(u64, &mut [u8]) -> Result<(), String>) -> bool {
         let mut header = [0; HEADER.end as usize];
         read(0, &mut header).is_ok() && header.iter().all(|byte| *byte == 0)
@@ -105,7 +116,8 @@ impl Remains {
     ) -> Result<Remains, DecodeError> {
         let (segment, mut extents) = (SegmentId(reader.u64()?), Vec::new());
         for _ in 0..reader.u32()? {
-            let [start, end] = [reader.u32()?, reader.u32()?].map(|it| u64::from(it) * DISK_BLOCK);
+            let [start, end] =
+                [reader.u32()?, reader.u32()?].map(|blocks| u64::from(blocks) * DISK_BLOCK);
             if ![extents.last().unwrap_or(&HEADER).end, start, end, segment_bytes].is_sorted() {
                 return Err(DecodeError::Inconsistent("it names remains that can't be".into()));
             }

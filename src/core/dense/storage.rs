@@ -46,8 +46,9 @@ pub trait Storage {
     /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
     fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure>;
 
-    /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name.
-    /// After a crash the file exists wholly or not at all. The segment is never used again.
+    /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name (a
+    /// hard link). After a crash the file exists wholly or not at all. The journal never recycles
+    /// the segment.
     fn keep(
         &mut self,
         group: RaftGroupId,
@@ -56,9 +57,9 @@ pub trait Storage {
         end: &[u8],
     ) -> Result<(), IoFailure>;
 
-    /// Turns these bytes of a kept segment into zeros, and puts that on disk. A crash may leave
-    /// anything in them. Returns false and changes nothing while the segment has its first name,
-    /// or could get it back by a crash. Fails if the file has any other name.
+    /// Overwrites these bytes of a kept segment with zeros, and syncs them. A crash may leave
+    /// anything in them. Returns false and changes nothing while the file still has its name in the
+    /// journal, or could get it back by a crash. Fails if the file has any other hard link.
     fn erase(
         &mut self,
         group: RaftGroupId,
@@ -67,10 +68,10 @@ pub trait Storage {
         extents: &[Range<u64>],
     ) -> Result<bool, IoFailure>;
 
-    /// Removes what there is of a file whose job has failed.
+    /// Removes the partly written file of a job that has failed.
     fn discard(&mut self, group: RaftGroupId, file: DenseId);
 
-    /// Lets others have the CPU, if it is their time. A job calls this often while it computes.
+    /// Yields the CPU to other threads if they are due. A job calls this often while it computes.
     fn give_way(&mut self) {}
 
     /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory

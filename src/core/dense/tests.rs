@@ -188,7 +188,7 @@ fn transactional(offset: usize, producer_id: i64, key: u8, commit: Option<bool>)
 fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
     let (file, first, next) = (DenseId(number), Offset(offsets.start), Offset(offsets.end));
     let blocks = vec![(KEY, Block { first, next, max_timestamp: 1, at: 0, bytes: 100, file })];
-    let rounds = vec![(Offset(50), Wallclock(1))];
+    let rounds = vec![cleaned::FinishedRound { until: Offset(50), ended_at: Wallclock(1) }];
     let cleaned = vec![(KEY, Cleaned { rounds, ..Cleaned::default() })];
     Directory { cleaned, ..Directory::new(file, Class::Compacted, blocks) }
 }
@@ -214,14 +214,14 @@ fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
     }
     for length in [4 * 4096, 4 * 4096 - 1, 4096, 0] {
         node.files.get_mut(&file).unwrap().truncate(length);
-        assert!(!node.directory(file).is_ok_and(|it| !it.is_frail), "{length} bytes");
+        assert!(!node.directory(file).is_ok_and(|directory| !directory.is_frail), "{length} bytes");
     }
 }
 
 #[test]
 fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
     let mut old = compacted_file(1, 0..20);
-    old.cleaned[0].1.rounds[0].0 = Offset(20);
+    old.cleaned[0].1.rounds[0].until = Offset(20);
     let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
     let until = |manifest: &Manifest| manifest.cleaned(KEY).unwrap().until();
     let mut manifest = manifest_of(&[old.clone(), first, second.clone()]);
@@ -233,7 +233,7 @@ fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
 
 proptest! {
     #[test]
-    fn the_newest_file_counts_for_each_offset(
+    fn the_newest_file_is_live_for_each_offset(
         ranges in vec((0..30usize, 1..12usize), 1..12),
     ) {
         let (mut node, mut model) = (Node::default(), BTreeMap::new());
@@ -244,9 +244,10 @@ proptest! {
             node.store(offsets, batches.collect());
         }
         let missing = node.manifest.missing(KEY, Offset(0)..Offset(50));
-        let missing = missing.iter().flat_map(|it| it.start.0 as usize..it.end.0 as usize);
+        let missing = missing.iter().flat_map(|gap| gap.start.0 as usize..gap.end.0 as usize);
         prop_assert!(missing.eq((0..50).filter(|offset| !model.contains_key(offset))));
-        prop_assert!(node.files.keys().all(|file| model.values().any(|it| *it == file.0 as u8)));
+        let is_live = |file: &DenseId| model.values().any(|live| *live == file.0 as u8);
+        prop_assert!(node.files.keys().all(is_live));
         prop_assert_eq!(node.records().unwrap(), Vec::from_iter(model));
     }
 
@@ -297,7 +298,7 @@ proptest! {
         let until = Offset(steps.len() as i64);
         while node.compact(until) < until {
             let dropped = node.manifest.cleaned(KEY).unwrap().dropped;
-            node.aborted.retain(|it| it.marker >= dropped);
+            node.aborted.retain(|aborted| aborted.marker >= dropped);
         }
         node.compact(until);
         let mut expected = BTreeMap::from([(steps.len() - 1, MARKER)]);
@@ -336,7 +337,8 @@ proptest! {
         node.compact(until);
         let all = batches.concat();
         let stays = |at: &usize| {
-            (all[*at].1 || *at == end - 1) && all[at + 1..].iter().all(|it| it.0 != all[*at].0)
+            let (key, has_value) = all[*at];
+            (has_value || *at == end - 1) && all[at + 1..].iter().all(|(later, _)| *later != key)
         };
         let expected: Vec<_> = (0..end).filter(stays).map(|at| (at, all[at].0)).collect();
         prop_assert_eq!(node.records().unwrap(), expected);

@@ -14,7 +14,7 @@ use hutong_protocol::model::position::Offset;
 #[derive(Debug)]
 pub struct Writer {
     group: RaftGroupId,
-    /// Its `file_bytes` are those that were written so far.
+    /// The directory so far. Its `file_bytes` counts the bytes that have left `buffer`.
     directory: Directory,
     /// The block that more batches may join. It is the end of `buffer`.
     open: Option<(PartitionKey, Block)>,
@@ -30,7 +30,7 @@ impl Writer {
         Writer { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
     }
 
-    /// Writes about this many bytes to memory instead.
+    /// Makes the writer keep the whole file in memory, with room for about this many bytes.
     pub fn in_memory(self, bytes: usize) -> Writer {
         Writer { buffer: Vec::with_capacity(bytes), is_in_memory: true, ..self }
     }
@@ -44,7 +44,8 @@ impl Writer {
         self.directory.file_bytes + self.buffer.len() as u64
     }
 
-    /// Adds all batches that exist of these offsets. `undated` is the time of batches without one.
+    /// Adds all batches that exist of these offsets. `undated` is used as the timestamp of batches
+    /// that have none.
     pub fn add(
         &mut self,
         storage: &mut dyn Storage,
@@ -61,7 +62,8 @@ impl Writer {
             storage.give_way();
             let block = self.block(key, first);
             if block.bytes > 0 && block.bytes as usize + range.len() > DENSE_BLOCK_BYTES {
-                // Only a base offset is a border between batches on every node.
+                // The block ends at the next batch's base offset, because only that offset is a
+                // border between batches on every node.
                 first = Offset(batch.base_offset);
                 block.next = first;
                 self.cut(storage)?;
@@ -79,7 +81,8 @@ impl Writer {
     fn block(&mut self, key: PartitionKey, first: Offset) -> &mut Block {
         let (file, at) = (self.file(), self.bytes());
         let empty = Block { first, next: first, max_timestamp: i64::MIN, at, bytes: 0, file };
-        &mut self.open.get_or_insert((key, empty)).1
+        let (_, block) = self.open.get_or_insert((key, empty));
+        block
     }
 
     /// The open block, if it has batches.
@@ -124,7 +127,8 @@ impl Writer {
         self.buffer.extend(self.directory.encode(self.group));
     }
 
-    /// Takes the front of a file in memory, so that it needn't all stay there.
+    /// Removes and returns the aligned bytes written so far to a file in memory, so that the whole
+    /// file needn't stay there.
     pub fn take_front(&mut self) -> Vec<u8> {
         self.seal();
         let bytes = self.buffer.len() - self.buffer.len() % ENTRY_ALIGN_BYTES;

@@ -4,7 +4,7 @@ use crate::dense::jobs::{Done, JobFiles, Progress};
 use crate::dense::{Block, Directory, Storage};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
-/// The task.
+/// The task that searches one dense file for damage.
 #[derive(Debug)]
 pub struct Check {
     file: DenseId,
@@ -13,14 +13,15 @@ pub struct Check {
     rotten: Vec<(PartitionKey, Block)>,
 }
 
-/// What is damaged in a file.
+/// The damage that a check has found in a dense file.
 #[derive(Debug)]
 pub struct Checked {
     pub file: DenseId,
     pub rotten: Vec<(PartitionKey, Block)>,
     /// Whether a directory or a footer is damaged.
     pub is_frail: bool,
-    /// Whether a bad sector lies in or between the runs of a block. A consumer's read spans both.
+    /// Whether a bad sector lies in or between the runs of a block. Either fails a consumer's read,
+    /// which covers the gaps between runs too.
     pub has_bad_sector: bool,
 }
 
@@ -45,8 +46,8 @@ impl Check {
             storage.read(group, file, at, into).map_err(|failure| failure.to_string())
         });
         let is_frail = !directory.is_ok_and(|directory| !directory.is_frail);
-        let (rotten, has_bad_sector) =
-            (std::mem::take(&mut self.rotten), files.reader.met_bad_sector);
+        let rotten = std::mem::take(&mut self.rotten);
+        let has_bad_sector = files.reader.met_bad_sector;
         Progress::Done(Done::Checked(Checked { file, rotten, is_frail, has_bad_sector }))
     }
 }

@@ -1,4 +1,7 @@
 //! Copies blocks between nodes: one node gives them, and the other stores them in its own file.
+//!
+//! Batches travel in *parcels*. A parcel with special values in its fields is a notice instead.
+//! *Spares* are the batches of a damaged block that look intact (`repair`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,49 +10,56 @@ use bytes::Bytes;
 
 use super::NewFile;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
-use crate::dense::mend::Wreck;
+use crate::dense::repair::Wreck;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// All batches that a node has of some offsets.
+/// All batches that a node has for a range of one partition's offsets, as sent to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parcel {
     pub key: PartitionKey,
     pub offsets: Range<Offset>,
     pub max_timestamp: i64,
-    /// The giver's `Cleaned::purged` and [`Cleaned::dropped`].
+    /// The values of `Cleaned::purged` and [`Cleaned::dropped`] on the node that sends the parcel.
     pub purged: Offset,
     pub dropped: Offset,
     pub batches: Bytes,
 }
 
 impl Parcel {
-    /// Says that these offsets are in the bucket, and so are all before them that still exist.
+    /// A parcel which says that these offsets are in the bucket, as are all earlier ones that still
+    /// exist.
     pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
         let (purged, dropped) = (Offset(i64::MAX), Offset(0));
         Parcel { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
     }
 
-    /// Whether it says that.
+    /// Whether the parcel only says that its offsets are in the bucket.
     pub fn is_packed(&self) -> bool {
         *self == Parcel::packed(self.key, self.offsets.clone())
     }
 
-    /// The batches of a damaged block that look intact (`mend`). The parcel claims that the giver
-    /// hasn't purged what lies before offset 0. So a release that knows no spares drops it.
+    /// A parcel with the batches of a damaged block that look intact. Its `purged` is -1, which
+    /// makes a release that doesn't know such parcels ignore it.
     fn of_spares(key: PartitionKey, batches: Bytes) -> Parcel {
-        let (offsets, purged, dropped) = (Offset(-1)..Offset(i64::MAX), Offset(-1), Offset(0));
-        Parcel { key, offsets, max_timestamp: i64::MIN, purged, dropped, batches }
+        Parcel {
+            key,
+            offsets: Offset(-1)..Offset(i64::MAX),
+            max_timestamp: i64::MIN,
+            purged: Offset(-1),
+            dropped: Offset(0),
+            batches,
+        }
     }
 
-    /// Whether it has such batches.
+    /// Whether the parcel's batches come from a damaged block, and only look intact.
     pub fn has_spares(&self) -> bool {
         self.offsets.start == Offset(-1)
     }
 
-    /// Says that the leader lacks these offsets, and that an entry which it has yet to commit
-    /// deletes them. A release that doesn't know such a parcel drops it, as it drops spares.
+    /// A parcel which says that the leader lacks these offsets, and that an entry which it has yet
+    /// to commit deletes them. A release that doesn't know such parcels ignores it.
     pub fn being_deleted(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
         Parcel {
             key,
@@ -67,14 +77,14 @@ impl Parcel {
     }
 }
 
-/// The task that fills parcels.
+/// The task that reads blocks into parcels for another node.
 #[derive(Debug)]
 pub struct Give {
     parcels: std::vec::IntoIter<(Parcel, Option<Block>)>,
     given: Given,
 }
 
-/// The parcels that could be filled, and the blocks of the others.
+/// The parcels that could be filled, and the damaged blocks that left the other parcels unfilled.
 #[derive(Debug, Default)]
 pub struct Given {
     pub parcels: Vec<Parcel>,
@@ -88,8 +98,11 @@ impl Give {
     }
 
     pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
-        let next =
-            self.parcels.as_slice().iter().map_while(|(it, block)| Some((it.key, (*block)?)));
+        let next = self
+            .parcels
+            .as_slice()
+            .iter()
+            .map_while(|(parcel, block)| Some((parcel.key, (*block)?)));
         if let Some(progress) = files.prepare(storage, next) {
             return progress;
         }
@@ -117,8 +130,9 @@ pub struct Store {
     pub parcels: Vec<Parcel>,
     /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
-    /// The own damaged blocks from which parcels must be filled first, by the parcels' places. Such
-    /// a parcel shrinks to what can be saved with the other ones and the `spares`.
+    /// This node's damaged blocks from which parcels must first be filled, by the parcel's index in
+    /// `parcels`. Such a parcel shrinks to the batches that can be saved with the help of the other
+    /// parcels and the `spares`.
     pub wrecks: BTreeMap<usize, Block>,
     pub spares: Vec<Parcel>,
     output: NewFile,
@@ -133,8 +147,15 @@ impl Store {
         parcels: Vec<Parcel>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Store {
-        let (wrecks, spares) = Default::default();
-        Store { parcels, frees_space: false, wrecks, spares, output, cleaned, stored: 0 }
+        Store {
+            parcels,
+            frees_space: false,
+            wrecks: BTreeMap::new(),
+            spares: Vec::new(),
+            output,
+            cleaned,
+            stored: 0,
+        }
     }
 
     fn fill_from(&mut self, at: usize, wreck: Option<Wreck>) {
@@ -173,7 +194,8 @@ impl Store {
         self.stored += 1;
         let offsets = parcel.offsets.clone();
         writer.add(storage, parcel.key, offsets, &parcel.batches, parcel.max_timestamp)?;
-        // The giver may have kept these blocks apart because of their age.
+        // Parcels aren't joined, since the sending node may have kept their blocks apart because of
+        // their age.
         writer.cut(storage)?;
         Ok(Progress::Bytes(parcel.batches.len()))
     }

@@ -1,7 +1,8 @@
-//! Erases the remains of kept segments.
+//! Erases the remains of kept segments: the disk blocks that may hold old values of compacted
+//! topics.
 //!
-//! A file's own directory says which bytes these are. Its header goes last, when all the others are
-//! on disk. So a job that is cut short is simply done again.
+//! A file's own directory says which bytes to erase. The segment's header is erased last, once the
+//! other zeros are on disk. So a job that is cut short is simply done again.
 
 use crate::dense::jobs::{Done, Progress, STEP_BYTES};
 use crate::dense::remains::{HEADER, Remains, cost_of};
@@ -9,17 +10,18 @@ use crate::dense::{Directory, Storage};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
-/// The task.
+/// The task that overwrites old values of compacted topics in kept segments with zeros.
 #[derive(Debug)]
 pub struct Erase {
     /// The files with their lengths. The last one is being erased.
     files: Vec<(DenseId, u64)>,
-    /// The rest of that file's remains, once its directory is read.
+    /// The bytes that are still to be erased in the current file, once its directory is read.
     left: Option<Remains>,
     erased: Erased,
 }
 
-/// For each file, whether its remains are gone. They stay while it has its name as a segment.
+/// For each file, whether its old values were erased. They aren't while the file still has its name
+/// as a segment of the journal.
 pub type Erased = Vec<(DenseId, Result<bool, IoFailure>)>;
 
 impl Erase {
@@ -44,6 +46,8 @@ impl Erase {
         Progress::Bytes(STEP_BYTES)
     }
 
+    /// Erases one step's share of the `left` extents, or the header once none is left. Returns
+    /// whether the file is completely erased.
     fn erase_some(
         &mut self,
         group: RaftGroupId,
@@ -74,6 +78,7 @@ fn read_remains(
     let directory = Directory::read(group, file, bytes, &mut |at, into| {
         storage.read(group, file, at, into).map_err(|failure| failure.to_string())
     });
-    let remains = directory.and_then(|it| it.remains.ok_or("its directory has changed".into()));
+    let remains =
+        directory.and_then(|directory| directory.remains.ok_or("its directory has changed".into()));
     remains.map_err(IoFailure::Failed)
 }

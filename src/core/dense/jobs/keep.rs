@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use crate::dense::block::{SEAL_BYTES, bytes_of};
-use crate::dense::gather::Gather;
+use crate::dense::gather::{Gather, SweptBlock};
 use crate::dense::jobs::settle::{Pass, Stretch};
 use crate::dense::jobs::settler::Settler;
 use crate::dense::jobs::walk::{Met, Visited, Walk};
 use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::outline::Run;
-use crate::dense::remains::{Erasure, Remains};
+use crate::dense::remains::{Erasure, Remains, RunSpan};
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::page::align_up;
@@ -20,30 +20,49 @@ use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
-/// The task. Its stretch must end with a segment, and an entry must follow that.
+/// The task that turns a journal segment into a dense file without copying it. Its `stretch` must
+/// end at the end of that segment, and a journal entry must follow.
 #[derive(Debug)]
 pub struct Keep {
     pub stretch: Stretch,
     pub settlers: Vec<Settler>,
-    /// All runs of the segment, in its order.
+    /// All runs of the segment, in the order in which they lie in it.
     pub runs: Vec<Run>,
     compacted: Compacted,
     file: DenseId,
-    /// Whether the runs must still be read from the disk, and how far that has come.
+    /// Whether the segment must still be read from the disk to find its runs.
     is_reading: bool,
     walk: Option<Walk>,
-    /// Once the runs are divided: the lists and the directory of those that stay.
-    staying: Option<(Vec<u8>, Directory)>,
-    /// The blocks of the others while they are read, and then until they are written.
+    /// The end of the new file. It is set once the task has decided which runs stay in the segment.
+    staying: Option<FileEnd>,
+    /// Reads the blocks that are copied out of the segment.
     sweep: Option<Gather>,
-    leaving: std::vec::IntoIter<(PartitionKey, Block, Vec<u8>)>,
+    /// The blocks that were read from the segment, and are still to be written to their own file.
+    leaving: std::vec::IntoIter<LeavingBlock>,
+}
+
+/// The data that is written behind a segment to make it a dense file.
+#[derive(Debug)]
+struct FileEnd {
+    /// For each block that stays in the segment, the list of its runs.
+    lists: Vec<u8>,
+    directory: Directory,
+}
+
+/// A block of a compacted topic that is copied out of the segment.
+#[derive(Debug)]
+struct LeavingBlock {
+    key: PartitionKey,
+    block: Block,
+    batches: Vec<u8>,
 }
 
 /// The group's compacted partitions, and how they are treated.
 #[derive(Debug)]
 pub struct Compacted {
     pub partitions: BTreeMap<PartitionKey, Erasure>,
-    /// The least erasure for which records are copied out, and their file. `None` below level 4.
+    /// The records of partitions with at least this urgency of erasure are copied out of the
+    /// segment, into this file. `None` below feature level 4.
     pub copied: Option<(Erasure, DenseId)>,
 }
 
@@ -62,12 +81,22 @@ impl Keep {
         runs: Option<Vec<Run>>,
         compacted: Compacted,
     ) -> Keep {
-        let (is_reading, walk) = (runs.is_none(), None);
-        let (runs, (staying, sweep, leaving)) = (runs.unwrap_or_default(), Default::default());
-        Keep { stretch, settlers, runs, compacted, file, is_reading, walk, staying, sweep, leaving }
+        Keep {
+            stretch,
+            settlers,
+            is_reading: runs.is_none(),
+            runs: runs.unwrap_or_default(),
+            compacted,
+            file,
+            walk: None,
+            staying: None,
+            sweep: None,
+            leaving: Default::default(),
+        }
     }
 
-    /// Whether it has next to nothing to read and to write.
+    /// Whether the task needs almost no I/O, because it neither reads the segment nor copies
+    /// records out of it.
     pub fn is_brief(&self) -> bool {
         let copies = |(from, _)| self.runs.iter().any(|run| self.compacted.erasure(run) >= from);
         !self.is_reading && !self.compacted.copied.is_some_and(copies)
@@ -88,13 +117,15 @@ impl Keep {
         if let Some(sweep) = self.sweep.take() {
             return self.gather(sweep, job_files, storage);
         }
-        if let Some((writer, (key, block, batches))) =
+        if let Some((writer, LeavingBlock { key, block, batches })) =
             job_files.writer.as_mut().zip(self.leaving.next())
         {
             writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
             return Ok(Progress::Bytes(batches.len()));
         }
-        let Some((mut end, mut directory)) = self.staying.take() else { return Ok(self.divide()) };
+        let Some(FileEnd { lists: mut end, mut directory }) = self.staying.take() else {
+            return Ok(self.divide());
+        };
         job_files.finish(storage, Vec::new())?;
         let (group, Stretch { until, segment_bytes, .. }) = (job_files.group, self.stretch);
         if !directory.blocks.is_empty() {
@@ -111,19 +142,26 @@ impl Keep {
         Ok(Progress::Done(Done::Settled(Pass { reached, settlers, ..Pass::default() })))
     }
 
-    /// Decides which runs stay, and which are copied out.
+    /// Decides which runs stay in the segment, and which are copied to a file of their own.
     fn divide(&mut self) -> Progress {
         let Stretch { segment_bytes, memory_bytes, .. } = self.stretch;
         let (mut runs, compacted) = (std::mem::take(&mut self.runs), &self.compacted);
         runs.sort_unstable_by_key(|run| run.at);
-        let has_deadline = compacted.partitions.values().any(|it| *it == Erasure::ByDeadline);
-        // An entry may be from before its topics had their settings, and lack the padding.
-        let mut choices = compacted.copied.iter().flat_map(|it| [it.0, Erasure::ByDeadline]);
+        let has_deadline =
+            compacted.partitions.values().any(|erasure| *erasure == Erasure::ByDeadline);
+        // An entry may be older than its topics' settings, and so lack the padding that separates
+        // their runs. The second choice is then to copy only the runs that have a deadline.
+        let mut choices =
+            compacted.copied.iter().flat_map(|(least, _)| [*least, Erasure::ByDeadline]);
         let chosen = choices.find_map(|from| {
             let leaves = |run: &Run| compacted.erasure(run) >= from;
             let bytes: usize =
-                runs.iter().filter(|it| leaves(it)).map(|it| it.bytes as usize).sum();
-            let places = runs.iter().map(|run| (run.at, run.bytes, leaves(run)));
+                runs.iter().filter(|run| leaves(run)).map(|run| run.bytes as usize).sum();
+            let places = runs.iter().map(|run| RunSpan {
+                at: run.at,
+                bytes: run.bytes,
+                leaves: leaves(run),
+            });
             let remains = Remains::of(self.segment(), segment_bytes, places)?;
             ((bytes > 0 || has_deadline) && bytes <= memory_bytes).then_some((from, remains))
         });
@@ -138,16 +176,18 @@ impl Keep {
         };
         let (lists, blocks) = self.list_blocks(leaving);
         for (key, block) in blocks {
-            let extent = &lists[(block.extent().0 - segment_bytes) as usize..];
+            let (extent_start, _) = block.extent();
+            let extent = &lists[(extent_start - segment_bytes) as usize..];
             self.sweep.get_or_insert_default().add(key, block, extent);
         }
         let (lists, blocks) = self.list_blocks(runs);
-        self.staying =
-            Some((lists, Directory { remains, ..Directory::new(self.file, class, blocks) }));
+        let directory = Directory { remains, ..Directory::new(self.file, class, blocks) };
+        self.staying = Some(FileEnd { lists, directory });
         Progress::Bytes(0)
     }
 
-    /// Does the next read of the runs that are copied out. Begins their file after the last one.
+    /// Does the next read of the runs that are copied out of the segment. After the last read,
+    /// creates the file for them.
     fn gather(
         &mut self,
         mut sweep: Gather,
@@ -162,14 +202,16 @@ impl Keep {
             self.sweep = Some(sweep);
             return Ok(Progress::Bytes(read.bytes));
         }
-        let blocks = sweep.finish().map(|(key, block, batches)| Some((key, block, batches?)));
-        // A copy of the whole segment reports the damage, so that it is repaired.
-        let Some((blocks, (_, file))) =
-            blocks.collect::<Option<Vec<_>>>().zip(self.compacted.copied)
-        else {
+        let blocks = sweep.finish().map(|SweptBlock { key, block, batches }| {
+            Some(LeavingBlock { key, block, batches: batches? })
+        });
+        let blocks: Option<Vec<LeavingBlock>> = blocks.collect();
+        let (Some(blocks), Some((_, file))) = (blocks, self.compacted.copied) else {
+            // A run is damaged. The job that then copies the whole segment reports the damage, so
+            // that it is repaired.
             return Ok(Progress::Done(Done::Unkept(None)));
         };
-        let bytes = bytes_of(blocks.iter().map(|(_, block, _)| block));
+        let bytes = bytes_of(blocks.iter().map(|leaving| &leaving.block));
         self.leaving = blocks.into_iter();
         job_files.create(storage, NewFile { file, class: Class::Compacted }, bytes, true)
     }
@@ -183,7 +225,8 @@ impl Keep {
         let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
         let begin = || Walk::new(group, segment_bytes, first..limit, term, &self.settlers);
         let walk = self.walk.get_or_insert_with(begin);
-        // A copy reports damage, and needs no more memory for a larger segment.
+        // A segment that is damaged or has too many runs is copied instead. The copying job reports
+        // damage, and its memory doesn't grow with the segment.
         let fits = size_of_val(&self.runs[..]) < memory_bytes;
         let (Met::Entry(Visited { entry, is_proven, .. }), true) =
             (walk.step(storage, &self.settlers)?, fits)
@@ -194,12 +237,14 @@ impl Keep {
         if position < until {
             self.runs.extend(Run::all_of(&entry, position.0 % segment_bytes).map(|(run, _)| run));
         } else if is_proven {
-            (self.is_reading, self.walk) = (false, None);
+            self.is_reading = false;
+            self.walk = None;
         }
         Ok(Progress::Bytes((end.0 - position.0) as usize))
     }
 
-    /// Moves the settlers past these runs. Returns the lists of their blocks, and the blocks.
+    /// Groups these runs into scattered blocks, and moves each partition's settler past them.
+    /// Returns the encoded lists of runs, and the blocks.
     fn list_blocks(&mut self, mut runs: Vec<Run>) -> (Vec<u8>, Vec<(PartitionKey, Block)>) {
         let Stretch { until, segment_bytes, .. } = self.stretch;
         runs.sort_unstable_by_key(|run| (run.key, run.at));
@@ -210,7 +255,8 @@ impl Keep {
             found.is_ok_and(|at| self.settlers[at].passes(position, run))
         });
         let (mut lists, mut blocks) = (Vec::new(), Vec::new());
-        let stretches = runs.chunk_by(|a, b| a.key == b.key && a.offsets.end == b.offsets.start);
+        let stretches =
+            runs.chunk_by(|run, next| run.key == next.key && run.offsets.end == next.offsets.start);
         for runs in stretches.flat_map(split_evenly) {
             let (key, start) = (runs[0].key, lists.len());
             let block = Block {
@@ -231,7 +277,7 @@ impl Keep {
     }
 }
 
-/// Divides a partition's runs into blocks of about one size, so that the last one is no small rest.
+/// Divides a partition's runs into blocks of about equal size, so that the last block isn't tiny.
 fn split_evenly(mut runs: &[Run]) -> impl Iterator<Item = &[Run]> {
     let mut left: usize = runs.iter().map(|run| run.bytes as usize).sum();
     std::iter::from_fn(move || {
@@ -241,7 +287,8 @@ fn split_evenly(mut runs: &[Run]) -> impl Iterator<Item = &[Run]> {
             && bytes < wanted
             && more <= DENSE_BLOCK_BYTES
         {
-            (bytes, count) = (more, count + 1);
+            bytes = more;
+            count += 1;
         }
         left -= bytes;
         runs.split_off(..count)

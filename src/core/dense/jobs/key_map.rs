@@ -7,6 +7,8 @@ use siphasher::sip128::SipHasher13;
 #[derive(Debug)]
 pub struct KeyMap {
     hasher: SipHasher13,
+    /// The last offset by the two halves of a key's hash. A `u128` would pad each entry to 32
+    /// bytes.
     last: FxHashMap<(u64, u64), i64>,
     keys_max: usize,
 }
@@ -37,7 +39,7 @@ impl KeyMap {
         self.last.get_mut(&hash).map(|last| *last = offset).is_some()
     }
 
-    /// Whether the key has a later record than this.
+    /// Whether the key has a record behind this offset.
     pub(crate) fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
         self.last.get(&self.hasher.hash(key).as_u64()).is_some_and(|last| *last > offset)
     }

@@ -31,7 +31,7 @@ pub struct NewFile {
 
 /// A step ends once it has gone through this many bytes.
 const STEP_BYTES: usize = READ_CHUNK_BYTES / 2;
-/// Each block or run counts as at least this many bytes of a step.
+/// Each block or run is charged to a job's step with at least this many bytes.
 const ITEM_BYTES_MIN: usize = 256;
 
 /// Jobs of different lanes run side by side, so that a long merge doesn't hold up the others.
@@ -47,7 +47,7 @@ pub enum Lane {
 #[derive(Debug)]
 pub struct Job {
     pub group: RaftGroupId,
-    /// Whether it gets a large share of the disk, even if producers notice.
+    /// Whether the job gets a large share of the disk, even if that slows producers down.
     pub is_urgent: bool,
     pub task: Task,
     job_files: JobFiles,
@@ -66,18 +66,18 @@ pub enum Task {
     Pack(pack::Pack),
 }
 
-/// The result of a job, or of one of its pieces.
+/// The result of a job, or of one file of a compaction that writes several.
 #[derive(Debug)]
 pub struct Report {
     pub group: RaftGroupId,
     pub lane: Lane,
-    /// The new files. They are on disk, even if the job has failed afterwards.
+    /// The files that the job has written. They are on disk, even if the job has failed afterwards.
     pub files: Vec<Directory>,
     pub outcome: Result<Done, Stop>,
 }
 
 impl Report {
-    /// Whether the job is over. Otherwise its next step begins the next piece.
+    /// Whether the job is over. Otherwise it is a compaction that goes on with its next file.
     pub fn is_last(&self) -> bool {
         !matches!(&self.outcome, Ok(Done::Compacted { still_reads, .. }) if !still_reads.is_empty())
     }
@@ -87,21 +87,22 @@ impl Report {
 #[derive(Debug)]
 pub enum Done {
     Settled(settle::Pass),
-    /// The segment must be copied. There is a failure if the disk was the reason.
+    /// The segment can't be kept as a dense file, and must be copied. Has the disk's failure, if
+    /// that was the reason.
     Unkept(Option<IoFailure>),
     Merged,
-    /// A piece of a round.
+    /// A round of compaction has finished one of its files.
     Compacted {
-        /// The size of its blocks before.
+        /// The size of the file's blocks before compaction.
         read_bytes: u64,
-        /// The files from which the next pieces are made.
+        /// The old files that the round of compaction has yet to read.
         still_reads: BTreeSet<DenseId>,
     },
     Checked(check::Checked),
     Erased(erase::Erased),
     Given(copy::Given),
     Stored,
-    /// A pack, with its bytes.
+    /// A file for the bucket was made in memory. Has its directory and its bytes.
     Packed(Directory, bytes::Bytes),
 }
 
@@ -128,19 +129,19 @@ struct JobFiles {
     files: Vec<Directory>,
 }
 
-/// How a task has moved on.
+/// The result of one small part of a task's work.
 enum Progress {
-    /// It has gone through this many bytes.
+    /// The task has read or written this many bytes, and goes on.
     Bytes(usize),
     Done(Done),
 }
 
 impl Job {
-    /// A job that hasn't begun. It gathers scattered blocks in `memory_bytes`.
+    /// A job that hasn't begun. It may use `memory_bytes` to put scattered blocks together.
     pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
         // A pack keeps all its blocks in memory anyway.
         let reader =
-            BlockReader::new(if let Task::Pack(it) = &task { it.bytes } else { memory_bytes });
+            BlockReader::new(if let Task::Pack(pack) = &task { pack.bytes } else { memory_bytes });
         Job {
             group,
             is_urgent,
@@ -149,7 +150,7 @@ impl Job {
         }
     }
 
-    /// The lane in which it waits for other jobs.
+    /// The lane in which the job runs. Jobs of one lane run one after the other.
     pub fn lane(&self) -> Lane {
         match self.task {
             Task::Settle(_) | Task::Keep(_) => Lane::Settle,
@@ -192,7 +193,8 @@ impl Job {
 }
 
 impl JobFiles {
-    /// Moves on with the blocks that come next, if the first of them must be gathered.
+    /// Does one read towards the `next` blocks, if the first of them is scattered and must be
+    /// gathered. Returns `None` once that block is ready.
     fn prepare(
         &mut self,
         storage: &mut dyn Storage,

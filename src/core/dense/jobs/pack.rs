@@ -15,19 +15,21 @@ use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
-/// More than the seal of a block and its two lines take.
+/// An upper bound for a block's overhead in a pack: its checksum, and its line in both copies of
+/// the directory.
 const BYTES_PER_BLOCK: usize = 128;
 
-/// The task.
+/// The task that builds a pack in memory, for upload to the bucket.
 #[derive(Debug)]
 pub struct Pack {
     number: DenseId,
     sources: BTreeMap<PartitionKey, Source>,
-    /// The pack that has the blocks, unless the disk has them.
+    /// The bytes of an older pack from which the blocks are taken. `None` if they are read from the
+    /// disk.
     old: Option<Bytes>,
-    /// The size of the new one, at most.
+    /// An upper bound for the size of the new pack.
     pub bytes: usize,
-    /// Whether it is so much larger than a full pack that it counts as two.
+    /// Whether the pack exceeds the size of a full pack by so much that it is counted as two.
     pub is_large: bool,
     unread: VecDeque<(PartitionKey, Block)>,
     read: BTreeMap<(PartitionKey, Offset), (Block, Bytes)>,
@@ -35,12 +37,14 @@ pub struct Pack {
 }
 
 impl Pack {
-    /// A task that makes the pack with this number. `full` is the size of a full one.
+    /// A task that makes the pack with this number. `full` is the size of a full pack in bytes.
     pub fn new(number: DenseId, sources: Vec<Source>, old: Option<Bytes>, full: usize) -> Pack {
-        let blocks = sources.iter().flat_map(|it| it.blocks.iter().map(|block| (it.key, *block)));
+        let blocks = sources
+            .iter()
+            .flat_map(|source| source.blocks.iter().map(|block| (source.key, *block)));
         let mut unread = Vec::from_iter(blocks);
         unread.sort_by_key(|(_, block)| (block.file, block.first_byte()));
-        let batch_bytes = bytes_of(unread.iter().map(|it| &it.1)) as usize;
+        let batch_bytes = bytes_of(unread.iter().map(|(_, block)| block)) as usize;
         let bytes = batch_bytes + unread.len() * BYTES_PER_BLOCK + 6 * FOOTER_BYTES;
         let sources = sources.into_iter().map(|source| (source.key, source)).collect();
         Pack {
@@ -67,8 +71,10 @@ impl Pack {
             let batches = match &self.old {
                 None => files.reader.take(storage, files.group, key, block)?.into(),
                 Some(old) => {
-                    let extent =
-                        old.get(block.extent().0 as usize..).filter(|it| block.is_intact(key, it));
+                    let (extent_start, _) = block.extent();
+                    let extent = old
+                        .get(extent_start as usize..)
+                        .filter(|extent| block.is_intact(key, extent));
                     let extent = extent.ok_or_else(|| IoFailure::Failed("it is damaged".into()))?;
                     old.slice_ref(&extent[block.batches(extent)])
                 }

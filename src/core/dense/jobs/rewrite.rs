@@ -21,24 +21,28 @@ use hutong_protocol::model::time::Wallclock;
 pub struct Source {
     pub key: PartitionKey,
     pub blocks: Vec<Block>,
-    /// A block expires as a whole. So only blocks of the same period are joined, up to a size.
+    /// Retention deletes a block as a whole. So blocks are only joined if their timestamps fall
+    /// into one period of this length, and only up to `joined_bytes_max`.
     pub period_ms: i64,
     pub joined_bytes_max: u64,
     pub cleaned: Option<Cleaned>,
-    /// Set for compaction. Then the blocks begin at the log start, and only lack what is lost.
+    /// Set if the partition is compacted rather than merged. The blocks then begin at the log
+    /// start, and have no gaps but for lost records.
     pub round: Option<Round>,
-    /// Only a round needs them.
+    /// The partition's aborted transactions. Only compaction needs them.
     pub outcomes: Outcomes,
 }
 
 /// One round of compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Round {
-    /// Where the round ends. It ends earlier if the keys don't fit into the map.
+    /// The offset at which the round of compaction ends. It is lowered if the keys don't fit into
+    /// memory.
     pub until: Offset,
     /// Tombstones before this offset are dropped, and so are markers that have no batches left.
     pub tombstones_before: Offset,
-    /// The last record before the stable offset. It stays, so that every fetch finds a record.
+    /// The offset of the last record before the stable offset. Compaction keeps this record, so
+    /// that every fetch finds one.
     pub last: Offset,
     pub delete_retention_ms: i64,
     /// The round isn't dated before this confirmed time. A clock that jumps back while the job runs
@@ -49,15 +53,15 @@ pub struct Round {
 /// How a round of compaction is divided into files.
 #[derive(Clone, Copy, Debug)]
 pub struct Pieces {
-    /// A piece ends once it has this size.
+    /// One file of the round ends once it has this many bytes.
     pub bytes: u64,
-    /// The number of the last piece that may be begun.
+    /// The highest file number that the round of compaction may use.
     pub last: DenseId,
-    /// The free space without which no piece is begun, besides that for the first one.
+    /// The free disk space in bytes that each file of the round needs, except for the first file.
     pub room: u64,
 }
 
-/// The task.
+/// The task that merges or compacts blocks into new dense files.
 #[derive(Debug)]
 pub struct Rewrite {
     pub sources: Vec<Source>,
@@ -69,12 +73,15 @@ pub struct Rewrite {
     keys: KeyMap,
     /// The first source of the file that is being written.
     first_source: usize,
-    /// The current source, and how many of its blocks were searched for keys and were copied.
+    /// The index of the source that is being worked on.
     source: usize,
+    /// How many blocks of the current source were searched for keys.
     mapped: usize,
+    /// How many blocks of the current source were copied.
     copied: usize,
-    /// The size of the blocks that are still to be copied, and of those in the current file.
+    /// The size of the blocks that are still to be copied.
     left_bytes: u64,
+    /// The size of the blocks that were read for the current file.
     read_bytes: u64,
     scratch: Vec<u8>,
     kept: Vec<u8>,
@@ -101,7 +108,8 @@ impl Rewrite {
         }
     }
 
-    /// The same task in pieces. The first one is only begun if the disk has this much `room`.
+    /// Makes the task write several files instead of one. The first file is only begun if the disk
+    /// has `room` free bytes.
     pub(crate) fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
         Rewrite { pieces: Some(pieces), room, ..self }
     }
@@ -126,14 +134,17 @@ impl Rewrite {
             return self.map_block(job_files, storage);
         }
         let Some(&block) = source.blocks.get(self.copied) else {
-            (self.source, self.mapped, self.copied) = (self.source + 1, 0, 0);
+            self.source += 1;
+            self.mapped = 0;
+            self.copied = 0;
             return Ok(Progress::Bytes(0));
         };
         if let Some(pieces) = self.pieces
             && writer.bytes() >= pieces.bytes
             && self.output.file < pieces.last
         {
-            (self.output.file, self.room) = (DenseId(self.output.file.0 + 1), pieces.room);
+            self.output.file = DenseId(self.output.file.0 + 1);
+            self.room = pieces.room;
             return self.finish(job_files, storage, now);
         }
         self.copied += 1;
@@ -145,9 +156,10 @@ impl Rewrite {
             source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept, storage);
             batches = &self.kept;
         }
-        // A block that was partly clean would count as dirty.
+        // A merge doesn't join compacted and uncompacted blocks, because the whole result would be
+        // treated as uncompacted.
         let turns_dirty = source.round.is_none()
-            && source.cleaned.as_ref().is_some_and(|it| it.until() == block.first);
+            && source.cleaned.as_ref().is_some_and(|cleaned| cleaned.until() == block.first);
         if turns_dirty || source.stays_apart(writer.open_block(), &block, batches) {
             writer.cut(storage)?;
         }
@@ -167,7 +179,7 @@ impl Rewrite {
         })
     }
 
-    /// Notes the keys of the next block, as far as it is dirty.
+    /// Adds the keys of the next block to the key map, as far as its records aren't compacted yet.
     fn map_block(
         &mut self,
         job_files: &mut JobFiles,
@@ -204,8 +216,8 @@ impl Rewrite {
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
-    /// Ends the file. A piece states the whole round, and the manifest finds out how far it has
-    /// come.
+    /// Ends the current file. Each file of a round records the whole round as done, and the
+    /// manifest works out from the blocks how far the round has really come.
     fn finish(
         &mut self,
         job_files: &mut JobFiles,
@@ -225,7 +237,7 @@ impl Rewrite {
                 is_round = true;
             }
             if nth == self.source {
-                // The blocks that follow may have some.
+                // The blocks that the round hasn't reached yet may have tombstones.
                 cleaned.tombstone.get_or_insert(source.blocks[self.copied].first);
             }
             states.push((source.key, cleaned));
@@ -241,16 +253,19 @@ impl Rewrite {
 }
 
 impl Source {
-    /// Whether these batches of a block must not join the open one.
+    /// Whether these batches of a block must not be joined to the block that the writer has `open`.
     pub(super) fn stays_apart(&self, open: Option<Block>, block: &Block, batches: &[u8]) -> bool {
         let period = |timestamp: i64| timestamp / self.period_ms.max(1);
-        open.filter(|_| !batches.is_empty()).is_some_and(|open| {
+        if batches.is_empty() {
+            return false;
+        }
+        open.is_some_and(|open| {
             period(open.max_timestamp) < period(block.max_timestamp)
                 || u64::from(open.bytes) + batches.len() as u64 > self.joined_bytes_max
         })
     }
 
-    /// Appends what stays of the next batches to `kept`.
+    /// Compacts `batches`, and appends the records that stay to `kept`.
     fn sift(
         &mut self,
         round: &Round,
@@ -287,10 +302,12 @@ impl Source {
 }
 
 impl Round {
-    /// A marker without batches is the tombstone of its transaction.
+    /// Whether a transaction marker stays although its transaction has no batches left. Such a
+    /// marker is treated like a tombstone.
     fn keeps_lone_marker(&self, offset: Offset, cleaned: &mut Cleaned) -> bool {
-        // The members have agreed to `dropped` before. Without it, each round that replaces an old
-        // value would need a second one for the marker.
+        // The group's members have already agreed that markers before `dropped` may go. Without
+        // this shortcut, each round that replaces an old value would need a second round for the
+        // marker.
         let stays = offset >= self.tombstones_before.max(cleaned.dropped).min(self.last);
         if stays {
             cleaned.tombstone.get_or_insert(offset);

@@ -1,4 +1,7 @@
 //! Copies a stretch of the journal: sorts its runs by partition, and writes a file for each class.
+//!
+//! To *settle* records is to move them from the journal to dense files. A *pass* is one job that
+//! does so. A *hole* is a part of the journal without an intact entry.
 
 use std::ops::Range;
 
@@ -6,7 +9,7 @@ use rustc_hash::FxHashSet;
 
 use super::NewFile;
 use crate::dense::jobs::settler::Settler;
-use crate::dense::jobs::walk::{Met, Visited, Walk};
+use crate::dense::jobs::walk::{Cursor, Met, Visited, Walk};
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
@@ -17,9 +20,10 @@ use hutong_protocol::model::position::{Offset, Position, Term};
 /// The part of a journal that is settled.
 #[derive(Clone, Copy, Debug)]
 pub struct Stretch {
-    /// The position of its first entry.
+    /// The position of the first entry to settle.
     pub from: Position,
-    /// It ends before the first proven entry at or behind this position.
+    /// The job ends before the first entry at or behind this position that is proven not to be
+    /// stale.
     pub until: Position,
     /// The end of the last entry that is committed and on disk. That entry isn't settled, so that
     /// readers of the journal can begin at an entry that exists.
@@ -27,41 +31,45 @@ pub struct Stretch {
     /// The term of the last committed entry.
     pub term: Term,
     pub segment_bytes: u64,
-    /// It also ends once its records take this much memory.
+    /// The job also ends once the records that it has read take this much memory.
     pub memory_bytes: usize,
 }
 
 /// How far a job has come.
 #[derive(Debug, Default)]
 pub struct Pass {
-    /// The position of an intact entry. The settlers have no unsettled record before it.
+    /// The position of an intact entry, before which all records of the job's partitions are
+    /// settled.
     pub reached: Position,
     pub settlers: Vec<Settler>,
     /// The place of the damaged entry that has ended the pass, and the checksum before it.
     pub damage: Option<(Position, Option<u32>)>,
-    /// The parts of the journal without an intact entry, if the job has looked behind damage.
+    /// The parts of the journal without an intact entry. Empty unless the job has searched behind
+    /// damage.
     pub holes: Vec<Range<Position>>,
     /// Whether the disk has failed to read something.
     pub met_bad_sector: bool,
 }
 
-/// The task.
+/// The task that copies records from the journal into dense files.
 #[derive(Debug)]
 pub struct Settle {
     pub stretch: Stretch,
     pub settlers: Vec<Settler>,
-    /// If records may be given up: the holes of the journal whose records are.
+    /// The damaged parts of the journal whose records are given up as lost. `None` if no records
+    /// may be given up.
     pub lasting_holes: Option<Vec<Range<Position>>>,
     /// The file for each class.
     files: [DenseId; 3],
     walk: Option<Walk>,
     stage: Stage,
-    /// Where the hole begins through which the walk is going, and the checksum before it.
-    hole: Option<(Position, Option<u32>)>,
-    /// When the entry behind the last hole was appended. The lost records count as that old.
+    /// The start of the damaged part of the journal that the job is crossing, if any.
+    hole: Option<Cursor>,
+    /// When the entry behind the last damaged part was appended, in milliseconds since 1970. The
+    /// lost records are taken to be that old.
     lost_until_ms: i64,
     pass: Pass,
-    /// Once they are sorted, the last one is written first.
+    /// The runs that were read. They are sorted in reverse before writing, and taken from the end.
     runs: Vec<Gathered>,
     data: Vec<u8>,
 }
@@ -69,9 +77,11 @@ pub struct Settle {
 #[derive(Debug)]
 enum Stage {
     Gathering,
-    /// A hole has ended the pass. It lists all later ones, so that they are given up together.
+    /// Damage has ended the pass. The job reads on to list all later damage, so that it can be
+    /// given up together.
     Scouting,
-    /// It has gone around a hole. Only the next runs of these settlers tell what they had in it.
+    /// The job has skipped damage. It reads on until it has seen the next run of each of these
+    /// settlers, whose offset tells which records were lost.
     Counting(FxHashSet<usize>),
     Writing,
 }
@@ -147,25 +157,28 @@ impl Settle {
             Met::Entry(visited) => (self.visit(&visited), visited.entry.used_bytes()),
             Met::Stale => (true, 0),
             Met::Nothing => {
-                self.hole.get_or_insert(walk.at);
+                self.hole.get_or_insert(walk.cursor);
                 walk.skip();
                 (self.lasting_holes.is_some() && self.pass.holes.len() < DAMAGED_PLACES_MAX, 0)
             }
         };
-        if goes_on && walk.at.0 < limit {
+        if goes_on && walk.cursor.position < limit {
             self.walk = Some(walk);
             return Ok(Progress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
         }
         match std::mem::replace(&mut self.stage, Stage::Writing) {
-            Stage::Gathering => self.pass.damage = self.hole,
+            Stage::Gathering => self.pass.damage = self.hole.map(Cursor::into_pair),
             Stage::Counting(unseen) if goes_on && self.hole.is_none() => {
-                unseen.into_iter().for_each(|at| self.settlers[at].has_none_before(limit));
+                for index in unseen {
+                    self.settlers[index].has_none_before(limit);
+                }
             }
             _ => {}
         }
         for settler in self.settlers.iter_mut().filter(|settler| !settler.lost.is_empty()) {
             settler.max_timestamp = settler.max_timestamp.max(self.lost_until_ms);
-            // The lost bytes must not count as kept ones. The index lowers this to what it knows.
+            // The lost bytes must not be added to the partition's size. The partition's index
+            // lowers this value to the one that it knows.
             settler.bytes_before = u64::MAX;
         }
         self.pass.met_bad_sector = walk.met_bad_sector;
@@ -174,16 +187,18 @@ impl Settle {
         Ok(Progress::Bytes(size_of_val(&self.runs[..])))
     }
 
-    /// Takes the next entry. Returns whether the walk goes on behind it.
+    /// Handles the next journal entry. Returns whether the job reads on behind it.
     fn visit(&mut self, visited: &Visited<'_>) -> bool {
         let (position, end) = (visited.entry.header.position, visited.entry.end());
-        if let Some(damage @ (start, _)) = self.hole.take() {
+        if let Some(damage) = self.hole.take() {
+            let start = damage.position;
             let is_lasting =
                 self.lasting_holes.iter().flatten().any(|hole| *hole == (start..position));
             match self.stage {
                 _ if is_lasting => self.lost_until_ms = visited.entry.header.appended_at.0,
                 Stage::Gathering => {
-                    (self.stage, self.pass.damage) = (Stage::Scouting, Some(damage))
+                    self.stage = Stage::Scouting;
+                    self.pass.damage = Some(damage.into_pair());
                 }
                 Stage::Counting(_) => return false,
                 _ => {}

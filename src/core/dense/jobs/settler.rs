@@ -1,4 +1,4 @@
-//! A partition on its way through a pass over the journal.
+//! A *settler* tracks one partition while a job moves its records from the journal to dense files.
 
 use std::ops::Range;
 
@@ -13,26 +13,30 @@ use hutong_protocol::model::position::{Offset, Position, Term};
 pub struct Settler {
     pub key: PartitionKey,
     pub class: Class,
-    /// The entry from which its runs are counted.
+    /// The position of the first journal entry whose runs of this partition are settled.
     pub from: Position,
-    /// The offset of its next record, and how many bytes it has before that.
+    /// The offset of the partition's next record that isn't settled.
     pub next: Offset,
+    /// The size of the partition's records before `next`.
     pub bytes_before: u64,
     pub max_timestamp: i64,
     /// Blocks already cover the records before this offset.
     pub copy_from: Offset,
     /// The offsets before `next` that the journal has turned out to lack.
     pub lost: Vec<Range<Offset>>,
-    /// The committed records that it had in the journal when that was applied up to `as_of`.
+    /// The offsets of the partition's committed records in the journal, at the time when the
+    /// journal was applied up to `as_of`.
     offsets: Range<Offset>,
     as_of: Position,
-    /// The term of the first of them, and the later terms. Mostly there are none.
+    /// The term of the first record in `offsets`.
     term: Option<Term>,
+    /// The terms that begin later within `offsets`. Mostly there are none.
     later: Box<[EpochStart]>,
 }
 
 impl Settler {
-    /// The records that a partition has in these entries, which end with the last applied one.
+    /// A settler for the records that a partition has in these journal entries, which end with the
+    /// last applied entry.
     pub(crate) fn new(
         partition: &Partition,
         class: Class,
@@ -56,14 +60,16 @@ impl Settler {
         }
     }
 
-    /// Whether the record at this offset is of this term. `None` if it isn't settled any more.
+    /// Whether the partition's record at this offset was written in this term. `None` if the record
+    /// lies before those that are being settled.
     pub(super) fn knows(&self, offset: Offset, term: Term) -> Option<bool> {
         let begun = &self.later[..self.later.partition_point(|epoch| epoch.offset <= offset)];
         let known = begun.last().map(|epoch| epoch.term).or(self.term);
         (offset >= self.offsets.start).then_some(offset < self.offsets.end && known == Some(term))
     }
 
-    /// Moves past a run at this position. Returns whether the run needs a block.
+    /// Moves past a run that lies at this position of the journal. Returns whether the run must go
+    /// into a block.
     pub(super) fn passes(&mut self, position: Position, run: &Run) -> bool {
         if position < self.from {
             return false;
@@ -75,19 +81,20 @@ impl Settler {
         run.offsets.end > self.copy_from
     }
 
-    /// Whether it has records from `next` on.
+    /// Whether the partition has committed records from `next` on.
     pub(super) fn has_more(&self) -> bool {
         self.next < self.offsets.end
     }
 
-    /// Its next run in the journal begins at this offset.
+    /// Notes that the partition's next run in the journal begins at this offset. Any offsets that
+    /// it skips are lost.
     pub(super) fn goes_on_at(&mut self, offset: Offset) {
         if self.next < offset {
             self.lost.push(std::mem::replace(&mut self.next, offset)..offset);
         }
     }
 
-    /// The journal has no further run of it before this position.
+    /// Notes that the journal has no further run of the partition before this position.
     pub(super) fn has_none_before(&mut self, position: Position) {
         if position >= self.as_of {
             self.goes_on_at(self.offsets.end);

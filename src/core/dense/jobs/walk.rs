@@ -1,9 +1,9 @@
 //! Goes through the journal for a job, entry by entry, and passes no stale record on.
 //!
-//! An entry that was cut off may be on the disk again (`shard/replication/lineage`). A job knows
-//! the terms of the records that it settles, so it never copies one of such an entry. But the entry
-//! may also hide records. So a pass only ends at an entry that is *proven* to be genuine, which
-//! proves all those before it.
+//! An entry is *stale* if Raft has cut it off but the disk has it again
+//! (`shard/replication/lineage`). A job knows the terms of the records that it settles, so it never
+//! copies a record of a stale entry. But a stale entry may also hide genuine records. So a pass
+//! only ends at an entry that is *proven* to be genuine, which proves all entries before it.
 
 use std::ops::Range;
 
@@ -27,15 +27,30 @@ pub(super) struct Walk {
     /// The term of the last committed entry. Earlier entries of that term are all genuine.
     term: Term,
     by_key: FxHashMap<PartitionKey, usize>,
-    /// Where the next entry is looked for, and the checksum before it.
-    pub at: (Position, Option<u32>),
-    /// The stale entry that lies there.
+    /// Where the next entry is expected.
+    pub cursor: Cursor,
+    /// The position of the stale entry that the last step has found at the cursor.
     stale: Option<Position>,
     /// Whether the disk has failed to read a sector.
     pub met_bad_sector: bool,
 }
 
-/// What a step of a walk has found.
+/// A position in the journal at which an entry is expected.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cursor {
+    pub position: Position,
+    /// The checksum of the entry before. It is unknown at the start, and behind damage.
+    pub previous_crc: Option<u32>,
+}
+
+impl Cursor {
+    /// The form in which the shard's repair takes the place of a damaged entry.
+    pub fn into_pair(self) -> (Position, Option<u32>) {
+        (self.position, self.previous_crc)
+    }
+}
+
+/// The result of one step through the journal.
 pub(super) enum Met<'a> {
     Entry(Visited<'a>),
     /// A stale entry. The genuine one may be in the next segment, so another step must follow.
@@ -46,10 +61,11 @@ pub(super) enum Met<'a> {
 /// An intact entry that follows the one before it.
 pub(super) struct Visited<'a> {
     pub entry: Entry<'a>,
-    /// Whether it has records that aren't settled yet.
+    /// Whether the entry has records that aren't settled yet.
     pub has_records: bool,
+    /// Whether the entry is certainly not stale.
     pub is_proven: bool,
-    /// The place of each partition among the settlers.
+    /// The index of each partition in the job's list of settlers.
     pub by_key: &'a FxHashMap<PartitionKey, usize>,
 }
 
@@ -66,19 +82,20 @@ impl Walk {
             window: Window::new(group, segment_bytes, positions.end),
             term,
             by_key: settlers.iter().enumerate().map(|(at, settler)| (settler.key, at)).collect(),
-            at: (positions.start, None),
+            cursor: Cursor { position: positions.start, previous_crc: None },
             stale: None,
             met_bad_sector: false,
         }
     }
 
-    /// Moves behind the next entry, if there is one.
+    /// Reads the next journal entry, if there is one, and moves behind it.
     pub fn step(
         &mut self,
         storage: &mut dyn Storage,
         settlers: &[Settler],
     ) -> Result<Met<'_>, IoFailure> {
-        let ((at, crc), stale) = (self.at, self.stale.take());
+        let Cursor { position: at, previous_crc: crc } = self.cursor;
+        let stale = self.stale.take();
         let mut source = Segments { storage, met_bad_sector: &mut self.met_bad_sector };
         let failed = |failed: Unreadable| IoFailure::Failed(failed.problem);
         // A search behind damage tries each disk block, and must not read the next segment for it.
@@ -101,16 +118,18 @@ impl Walk {
             self.stale = Some(entry.header.position);
             return Ok(Met::Stale);
         }
-        self.at = (entry.end(), Some(entry.crc));
+        self.cursor = Cursor { position: entry.end(), previous_crc: Some(entry.crc) };
         let has_records = is_genuine.is_some();
         let is_proven = has_records || entry.header.term == self.term;
         Ok(Met::Entry(Visited { entry, has_records, is_proven, by_key: &self.by_key }))
     }
 
-    /// Gives up the chain, and moves to the next place at which an entry may begin.
+    /// Stops following the chain of checksums, and moves to the next position at which an entry may
+    /// begin.
     pub fn skip(&mut self) {
-        let (Position(at), crc) = self.at;
-        self.at = (Position(at + if crc.is_some() { 0 } else { ENTRY_ALIGN_BYTES as u64 }), None);
+        if self.cursor.previous_crc.take().is_none() {
+            self.cursor.position.0 += ENTRY_ALIGN_BYTES as u64;
+        }
     }
 }
 

@@ -1,9 +1,9 @@
 //! Puts a damaged block together again, from its own intact batches and those of another node.
 //!
 //! A batch's checksum covers neither its offsets nor its partition. So an intact batch of a damaged
-//! block proves nothing, and is only a *spare*. A block that was mended with spares counts if it
-//! has the checksum with which it was written. If it can't be mended, that checksum may still
-//! prove the batches around the damage.
+//! block proves nothing, and is only a *spare*. A block that was repaired with spares is accepted
+//! if it has the checksum with which it was written. If the block can't be repaired, that checksum
+//! may still prove the batches around the damage.
 
 use std::ops::Range;
 
@@ -20,25 +20,32 @@ use hutong_protocol::model::position::Offset;
 /// be full of bytes that look like the head of a batch.
 const SEARCH_TIMES_MAX: usize = 16;
 
-/// A batch's own checksum covers what follows these bytes.
+/// The length of the start of a batch that its own checksum doesn't cover.
 const UNCHECKED_BYTES: usize = 21;
 
-type Batch<'a> = (BatchHeader, &'a [u8]);
+/// A batch that looks intact.
+#[derive(Clone, Copy)]
+struct Batch<'a> {
+    header: BatchHeader,
+    bytes: &'a [u8],
+}
 
-/// Whether a spare replaces an own batch that looks intact, given the offset behind the last batch.
+/// Decides whether another node's batch replaces a batch of the damaged block that looks intact.
+/// `next` is the offset behind the previous batch.
 type Rule = fn(own: &BatchHeader, spare: &BatchHeader, next: i64) -> bool;
 
 const RULES: [Rule; 4] = [
     |_, _, _| false,
-    // The own batch has a wrong base offset.
+    // The damaged block's batch has a wrong base offset.
     |own, spare, next| own.base_offset != next && spare.base_offset == next,
-    // It has a wrong leader epoch, or is an old one that the disk has kept.
+    // The damaged block's batch has a wrong leader epoch, or is old data that the disk never
+    // overwrote.
     |_, spare, next| spare.base_offset == next,
     // Compaction has left gaps, so only the content tells which batches are the same.
     |own, spare, _| own.crc == spare.crc,
 ];
 
-/// What the disk has of a damaged block.
+/// The bytes of a damaged block, as far as the disk can read them.
 pub(super) struct Wreck {
     key: PartitionKey,
     block: Block,
@@ -47,7 +54,8 @@ pub(super) struct Wreck {
 }
 
 impl Wreck {
-    /// Reads a block as far as that is possible. A scattered one needs an intact list.
+    /// Reads a damaged block, with zeros for bad sectors. A scattered block can only be read if its
+    /// list of runs is intact.
     pub fn read(
         storage: &mut dyn Storage,
         group: RaftGroupId,
@@ -77,59 +85,64 @@ impl Wreck {
         Some(Wreck { key, block, extent, batches })
     }
 
-    /// Its batches that look intact. Their offsets rise, as those of a parcel must.
+    /// The batches of the damaged block that look intact, with rising offsets as a parcel requires.
     pub fn spares(&self) -> Vec<u8> {
         let (mut found, mut rest) = (Vec::<Batch<'_>>::new(), &self.batches[..]);
         let mut budget = SEARCH_TIMES_MAX * rest.len();
         while !rest.is_empty() && budget > 0 {
-            let Some(batch @ (header, bytes)) = intact_batch(rest) else {
+            let Some(batch @ Batch { header, bytes }) = intact_batch(rest) else {
                 let tried = BatchHeader::read(rest).map_or(0, |header| header.batch_bytes);
                 budget = budget.saturating_sub(if tried <= rest.len() { tried } else { 0 });
                 rest = &rest[1..];
                 continue;
             };
             rest = &rest[bytes.len()..];
-            // Of two batches in the wrong order, the first one goes if that is enough.
-            let before = found.partition_point(|(old, _)| old.last_offset() < header.base_offset);
+            // If this batch is out of order with just one earlier batch, the earlier one is
+            // dropped. Otherwise this one is.
+            let before = found.partition_point(|old| old.header.last_offset() < header.base_offset);
             if found.len() - before <= 1 {
                 found.truncate(before);
                 found.push(batch);
             }
         }
-        Vec::from_iter(found.into_iter().map(|(_, bytes)| bytes)).concat()
+        Vec::from_iter(found.into_iter().map(|batch| batch.bytes)).concat()
     }
 
-    /// What can be saved of the wanted offsets, with the help of these parcels' batches: ranges of
-    /// offsets, each with all its batches.
+    /// Saves as many of the `wanted` offsets as possible, with the help of the batches in
+    /// `parcels`. Returns ranges of offsets, each with all its batches.
     pub fn save<'a>(
         self,
         wanted: Range<Offset>,
         parcels: impl Iterator<Item = &'a [u8]>,
     ) -> Vec<(Range<Offset>, Vec<u8>)> {
         let mut spares = Vec::from_iter(parcels.flat_map(|bytes| {
-            record_batch::batches(bytes).map(move |(range, header)| (header, &bytes[range]))
+            record_batch::batches(bytes)
+                .map(move |(range, header)| Batch { header, bytes: &bytes[range] })
         }));
-        spares.sort_by_key(|(header, _)| header.base_offset);
+        spares.sort_by_key(|spare| spare.header.base_offset);
         let is_whole = |batches: &Vec<u8>| {
             self.proven(batches).iter().map(Range::len).sum::<usize>() == batches.len()
         };
-        let mended = RULES.into_iter().filter_map(|rule| self.splice(&spares, rule)).find(is_whole);
-        let bytes = mended.as_ref().unwrap_or(&self.batches);
+        let repaired =
+            RULES.into_iter().filter_map(|rule| self.splice(&spares, rule)).find(is_whole);
+        let bytes = repaired.as_ref().unwrap_or(&self.batches);
         let proven = self.proven(bytes);
-        let saved = proven.chunk_by(|a, b| a.end == b.start).filter_map(|places| {
+        let saved = proven.chunk_by(|range, next| range.end == next.start).filter_map(|places| {
             let (start, end) = (places[0].start, places[places.len() - 1].end);
             let (stretch, mut offsets) = (&bytes[start..end], wanted.clone());
             let batches = || record_batch::batches(stretch);
             if start > 0 {
-                offsets.start = offsets.start.max(Offset(batches().next()?.1.base_offset));
+                let (_, first) = batches().next()?;
+                offsets.start = offsets.start.max(Offset(first.base_offset));
             }
             if end < bytes.len() {
-                offsets.end = offsets.end.min(Offset(batches().last()?.1.last_offset() + 1));
+                let (_, last) = batches().last()?;
+                offsets.end = offsets.end.min(Offset(last.last_offset() + 1));
             }
-            let counted =
+            let live =
                 batches().filter(|(_, batch)| offsets.contains(&Offset(batch.last_offset())));
-            let counted = Vec::from_iter(counted.map(|(place, _)| &stretch[place])).concat();
-            (!offsets.is_empty()).then_some((offsets, counted))
+            let live = Vec::from_iter(live.map(|(place, _)| &stretch[place])).concat();
+            (!offsets.is_empty()).then_some((offsets, live))
         });
         saved.collect()
     }
@@ -139,7 +152,9 @@ impl Wreck {
         if self.block.is_scattered() {
             return intact_runs(&self.block, &self.extent, bytes);
         }
-        // Both checksums are CRC-32C. So that of a damaged batch can stand in for its records.
+        // The block's checksum and those of its batches are all CRC-32C. So the checksum in a
+        // damaged batch's header can stand in for its records when the block's checksum is
+        // computed.
         let joined = |sum: u32, next: u32, length: usize| {
             let crc32c = crc_fast::CrcAlgorithm::Crc32Iscsi;
             crc_fast::checksum_combine(crc32c, sum.into(), next.into(), length as u64) as u32
@@ -161,14 +176,16 @@ impl Wreck {
 
     /// The block with spares in the place of its damaged batches, if they fit.
     fn splice(&self, spares: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
-        // The first batches of the block may not count any more.
-        let first = intact_batch(&self.batches).map_or(i64::MAX, |(own, _)| own.base_offset);
+        // The first batches of the block may not be live any more, and so lie before `block.first`.
+        let first = intact_batch(&self.batches).map_or(i64::MAX, |own| own.header.base_offset);
         let (mut spliced, mut next) = (Vec::new(), self.block.first.0.min(first));
         while spliced.len() < self.batches.len() {
-            let spare = spares.get(spares.partition_point(|(spare, _)| spare.last_offset() < next));
+            let spare =
+                spares.get(spares.partition_point(|spare| spare.header.last_offset() < next));
             let own = intact_batch(&self.batches[spliced.len()..]);
-            let stays = |own: &Batch<'_>| spare.is_none_or(|new| !replaces(&own.0, &new.0, next));
-            let (header, bytes) = own.filter(stays).or(spare.copied())?;
+            let stays =
+                |own: &Batch<'_>| spare.is_none_or(|new| !replaces(&own.header, &new.header, next));
+            let Batch { header, bytes } = own.filter(stays).or(spare.copied())?;
             spliced.extend_from_slice(bytes);
             next = header.last_offset().saturating_add(1);
         }
@@ -181,5 +198,5 @@ fn intact_batch(bytes: &[u8]) -> Option<Batch<'_>> {
     let header = BatchHeader::read(bytes)?;
     let (batch, last) = (bytes.get(..header.batch_bytes)?, header.last_offset());
     let is_possible = (0..=last).contains(&header.base_offset) && last < i64::MAX;
-    (is_possible && header.has_crc_of(batch)).then_some((header, batch))
+    (is_possible && header.has_crc_of(batch)).then_some(Batch { header, bytes: batch })
 }
