@@ -1,12 +1,14 @@
-//! The ends of deliveries: a consumer's verdict, a lock that runs out, and a session that is lost.
+//! The ways in which a delivery ends: an acknowledgement, a lock that runs out, and a session that
+//! is lost.
 //!
-//! A lock that has ended with its connection or its leader leaves a *claim*. Until the record is
-//! delivered again, its consumer's next verdict or renewal brings the lock back. The locks of a
-//! consumer that renews them outlast its connection by a moment, so that nobody else is faster.
+//! A lock that has ended with its connection or its leader is remembered as a *lost lock*. Until
+//! the record is delivered again, its consumer's next acknowledgement or renewal brings the lock
+//! back. The locks of a consumer that renews them outlast its connection by two seconds, so that no
+//! other consumer gets the records first.
 
 use std::ops::Range;
 
-use super::lane::Claim;
+use super::lane::LostLock;
 use super::live::{Env, Live, Lock, Owner};
 use super::ranges::size;
 use super::record::{Cause, GIVEN_BACK, Span};
@@ -20,10 +22,12 @@ const EXPIRY_INTERVAL_MS: u32 = 50;
 /// How long the locks of a lost connection are kept for a consumer that renews.
 const RECONNECT_MS: u32 = 2_000;
 
-/// A consumer's verdict on some offsets.
+/// A range of offsets, and whether a consumer accepts, releases or rejects them, or renews their
+/// locks.
 pub type Acknowledgement = (Range<i64>, Verdict);
 
-/// Why the acknowledgements for a partition are refused. None of them has counted.
+/// The error code and message with which a request about a queue is refused. None of its
+/// acknowledgements for that partition has taken effect.
 pub type Refusal = (ErrorCode, &'static str);
 
 const fn invalid(why: &'static str) -> Refusal {
@@ -36,16 +40,25 @@ const NOT_LOCKED: Refusal = (
      or raise share.record.lock.duration.ms.",
 );
 
-/// Checks what a request says about one partition: a first and a last offset, and a verdict for all
-/// of them or for each. Returns it in ascending order.
+/// An acknowledgement batch as a request has it, before any check.
+#[derive(Clone, Copy, Debug)]
+pub struct AcknowledgementBatch<'a> {
+    pub first: i64,
+    pub last: i64,
+    /// Kafka's acknowledge types: one for all offsets, or one for each.
+    pub types: &'a [i8],
+}
+
+/// Checks a request's acknowledgement batches for one partition. Returns the acknowledgements in
+/// ascending order.
 ///
 /// Gaps may come in any order, because franz-go sends them behind the others.
 pub fn acknowledgements<'a>(
-    batches: impl Iterator<Item = (i64, i64, &'a [i8])>,
+    batches: impl Iterator<Item = AcknowledgementBatch<'a>>,
     is_renewal: bool,
 ) -> Result<Vec<Acknowledgement>, Refusal> {
     let (mut all, mut reached) = (Vec::<Acknowledgement>::new(), 0);
-    for (first, last, numbers) in batches {
+    for AcknowledgementBatch { first, last, types: numbers } in batches {
         if first < 0 || first > last || last == i64::MAX {
             return Err(invalid("An acknowledgement has a wrong range of offsets."));
         }
@@ -56,7 +69,7 @@ pub fn acknowledgements<'a>(
             return Err(invalid("Acknowledgements must be in ascending order."));
         }
         let mut start = first;
-        for run in numbers.chunk_by(|a, b| a == b) {
+        for run in numbers.chunk_by(|number, next| number == next) {
             let verdict = Verdict::from_number(run[0]);
             let verdict = verdict.ok_or(invalid("An acknowledgement has an unknown type."))?;
             if verdict == Verdict::Renew && !is_renewal {
@@ -67,7 +80,7 @@ pub fn acknowledgements<'a>(
         }
     }
     all.sort_unstable_by_key(|(offsets, _)| offsets.start);
-    match all.is_sorted_by(|(a, _), (b, _)| a.end <= b.start) {
+    match all.is_sorted_by(|(offsets, _), (next, _)| offsets.end <= next.start) {
         true => Ok(all),
         false => Err(invalid("An offset is acknowledged twice.")),
     }
@@ -75,64 +88,68 @@ pub fn acknowledgements<'a>(
 
 impl Live {
     /// Carries out all acknowledgements, or none. Offsets before `start`, the queue's committed
-    /// start offset, are ignored, but can't be renewed. Returns whether the answer must wait for a
-    /// record.
+    /// start offset, are ignored, but can't be renewed. Returns whether the response must wait
+    /// until the change is committed.
     ///
     /// # Errors
-    /// If one of them isn't the owner's to give.
+    /// If the session may not acknowledge one of the offsets.
     pub fn acknowledge(
         &mut self,
         env: &Env<'_>,
-        (owner, member): (Owner, u64),
+        owner: Owner,
+        member: u64,
         start: i64,
         all: &[Acknowledgement],
     ) -> Result<bool, Refusal> {
         let start = start.max(self.log_start);
-        // The job must end: its record is finished or deleted, and the next one of its key is out.
+        // A renewal before the start is refused, so that the consumer ends its job. The record is
+        // finished or deleted, and the next record of its key may already be delivered.
         if all.iter().any(|(offsets, verdict)| *verdict == Verdict::Renew && offsets.start < start)
         {
             return Err(NOT_LOCKED);
         }
         let is_own = |lock: &Lock| lock.owner == owner || lock.kept_for == Some(member);
-        let counted = all.iter().map(|(it, verdict)| (it.start.max(start)..it.end, *verdict));
-        let counted = counted.filter(|(offsets, _)| !offsets.is_empty());
+        let live =
+            all.iter().map(|(offsets, verdict)| (offsets.start.max(start)..offsets.end, *verdict));
+        let live = live.filter(|(offsets, _)| !offsets.is_empty());
         let seen = self.lanes.iter().map(|lane| lane.next).fold(0, i64::max);
-        let mut has_claims = false;
-        for (offsets, verdict) in counted.clone() {
+        let mut has_lost_locks = false;
+        for (offsets, verdict) in live.clone() {
             let own = self.locks.within(offsets.clone()).filter(|(_, lock)| is_own(lock));
             let missing = size(&offsets) - own.map(|(part, _)| size(&part)).sum::<u64>();
-            has_claims |= missing > 0;
+            has_lost_locks |= missing > 0;
             if offsets.end > seen && self.locks.count() > 0 {
                 return Err(invalid("An acknowledgement names records that weren't delivered."));
-            } else if missing > 0 && missing != self.claimed(member, &offsets) {
+            } else if missing > 0 && missing != self.lost_by(member, &offsets) {
                 return Err(NOT_LOCKED);
             } else if verdict == Verdict::Renew && !env.rules.may_renew {
                 let why = "The group's share.renew.acknowledge.enable is false.";
                 return Err((ErrorCode::INVALID_RECORD_STATE, why));
             }
         }
-        for (mut offsets, verdict) in counted.clone() {
-            if has_claims {
+        for (mut offsets, verdict) in live.clone() {
+            if has_lost_locks {
                 self.lock_again(owner, &offsets);
             }
             while let Some((offsets, lock)) = self.locks.pop(&mut offsets) {
                 self.judge(env, offsets, Lock { owner, kept_for: None, ..lock }, verdict);
             }
         }
-        Ok(counted.into_iter().any(|(_, verdict)| verdict != Verdict::Renew))
+        Ok(live.into_iter().any(|(_, verdict)| verdict != Verdict::Renew))
     }
 
-    /// On how many of these offsets a member has a claim.
-    fn claimed(&self, member: u64, offsets: &Range<i64>) -> u64 {
-        let claims = self.lanes.iter().flat_map(|lane| lane.claims.within(offsets.clone()));
-        let own = claims.filter(|(_, claim)| claim.member.is_none_or(|it| it == member));
+    /// For how many of these offsets a member may get its lost lock back.
+    fn lost_by(&self, member: u64, offsets: &Range<i64>) -> u64 {
+        let all = self.lanes.iter().flat_map(|lane| lane.lost_locks.within(offsets.clone()));
+        let own = all.filter(|(_, lost)| lost.member.is_none_or(|loser| loser == member));
         own.map(|(part, _)| size(&part)).sum()
     }
 
-    /// Turns the claims on these offsets into locks, for the verdict that follows.
+    /// Restores the lost locks on these offsets, for the acknowledgement that follows.
     fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
         for (lane, at) in self.lanes.iter_mut().zip(0..) {
-            for (offsets, Claim { deliveries, due, .. }) in lane.claims.take(offsets.clone()) {
+            for (offsets, LostLock { deliveries, due, .. }) in lane.lost_locks.take(offsets.clone())
+            {
                 lane.take_ready(offsets.clone());
                 lane.take_later(offsets.clone(), due);
                 lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
@@ -167,7 +184,8 @@ impl Live {
         self.lanes[usize::from(lock.lane)].put(offsets, span);
     }
 
-    /// The state of records after a failed delivery. Without a backoff, they are due `at_once`.
+    /// The state of records after a failed delivery. If the group has no backoff, their due time is
+    /// `at_once`.
     fn after_failure(
         &mut self,
         env: &Env<'_>,
@@ -198,7 +216,8 @@ impl Live {
         self.next_expiry = next.max(env.now.time.after_ms(EXPIRY_INTERVAL_MS));
     }
 
-    /// Ends the locks of a session. If its connection was lost, `member` may claim them.
+    /// Ends the locks of a session. If its connection was lost, `member` may get them back until
+    /// the records are delivered again.
     pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
         self.unlock(env, member, |lock| lock.owner == owner);
     }
@@ -216,7 +235,8 @@ impl Live {
     }
 
     fn unlock(&mut self, env: &Env<'_>, member: Option<u64>, ends: impl Fn(&Lock) -> bool) {
-        for (offsets, lock) in self.locks.iter().filter(|(_, it)| ends(it)).collect::<Vec<_>>() {
+        for (offsets, lock) in self.locks.iter().filter(|(_, lock)| ends(lock)).collect::<Vec<_>>()
+        {
             self.locks.remove(offsets.clone());
             self.counts.expired += size(&offsets);
             let member = member.or(lock.kept_for);
@@ -225,11 +245,13 @@ impl Live {
             let lane = &mut self.lanes[usize::from(lock.lane)];
             let parked = lane.parked();
             lane.put(offsets.clone(), span);
-            // A record from before order was switched on may have to wait for its key.
-            if let (Some(_), Some(Span::Open { deliveries, due })) = (member, span)
+            // A record that was delivered before order by key was switched on may now have to wait
+            // for its key. Its consumer can't get the lock back then.
+            if let Some(Span::Open { deliveries, due }) = span
+                && member.is_some()
                 && lane.parked() == parked
             {
-                lane.claims.put(offsets, Claim { member, deliveries, due });
+                lane.lost_locks.put(offsets, LostLock { member, deliveries, due });
             }
         }
     }

@@ -1,59 +1,90 @@
 //! Counts a queue's records by what they wait for, also while no consumer asks for them.
 //!
-//! Only their bytes tell whether unlisted records are due and wanted. So the leader reads them now
-//! and then, and keeps *tallies* in its memory. That changes no queue, so one without consumers
-//! writes nothing, and stays the same for a mirror.
+//! Whether an unlisted record is due and passes the group's filter can only be told from its bytes.
+//! So the leader reads such records now and then, and keeps their counts, the *tallies*, in its
+//! memory. Counting changes no queue. So a queue without consumers writes nothing, and stays the
+//! same for a mirror.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::chains::Backlog;
-use super::lane::{Bound, Lane};
+use super::lane::{Bound, PriorityLane};
 use super::live::{Env, Live};
 use super::ranges::size;
-use super::sift::each_record;
-use hutong_protocol::kafka::queue_headers::{due_of, priority_of};
+use super::sift::{Selection, each_record};
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::TURN_DECOMPRESSED_BYTES;
 
-/// How many outdated tallies of a lane one survey renews.
+/// How many outdated counts of one priority are read again in one survey of a queue.
 const RECOUNTS_MAX: usize = 16;
 
-/// The unlisted records from some offset up to `end`. Times are in milliseconds since 1970.
+/// The counts of the unlisted records from some offset up to `end`. Times are in milliseconds since
+/// 1970.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tally {
     end: i64,
     ready: u64,
     waiting: u64,
-    /// The earliest due time of the ready records, and that of the waiting ones.
+    /// The earliest due time of the ready records.
     since: i64,
+    /// The earliest due time of the waiting records.
     wake: i64,
     bytes: usize,
 }
 
-/// The tallies of a lane, by their first offsets.
+/// The counts of one priority's unlisted records, by the first offset that each covers.
 #[derive(Debug, Default)]
 pub(super) struct Tallies {
     pub of_stretches: BTreeMap<i64, Tally>,
-    /// They follow each other, from the lane's `next` on.
+    /// The counts of the records that the queue hasn't read yet. They follow each other without
+    /// gaps, from the lane's `next` on.
     unseen: BTreeMap<i64, Tally>,
-    /// The offset of the next new record, when it became due, and when it was last seen there.
-    front: Option<(i64, i64, i64)>,
-    /// The delay, the use of due times and the filter with which they were counted.
-    rules: (i64, bool, Option<(String, Vec<String>)>),
+    front: Option<FrontRecord>,
+    rules: CountingRules,
 }
 
+/// The next record of a lane that was never delivered. Times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+struct FrontRecord {
+    offset: i64,
+    due: i64,
+    /// When the record was last seen to be the next one.
+    seen_at: i64,
+}
+
+/// The settings with which records were counted. The counts are dropped when they change.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct CountingRules {
+    delay_ms: i64,
+    has_due_times: bool,
+    filter: Option<(String, Vec<String>)>,
+}
+
+/// Offsets whose count is out of date.
+struct Recount {
+    /// Since when the count is out of date, in milliseconds since 1970.
+    since: i64,
+    subject: Subject,
+    offsets: Range<i64>,
+}
+
+/// The records that a read counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
+    /// The next record that was never delivered.
     Front,
-    /// A stretch with this floor.
+    /// A stretch of delayed records. Has its floor: the records due by that time were already
+    /// taken.
     Stretch(i64),
+    /// Unread records whose count is out of date.
     Outdated,
+    /// Unread records that have no count yet.
     Uncounted,
 }
 
-/// A read for a tally.
+/// A read of a queue's records in order to count them.
 #[derive(Clone, Debug)]
 pub struct Count {
     pub offsets: Range<i64>,
@@ -67,18 +98,22 @@ impl Tally {
     const EMPTY: Tally =
         Tally { end: 0, ready: 0, waiting: 0, since: i64::MAX, wake: i64::MAX, bytes: 0 };
 
-    /// So many records, of which the first is due at `wake`.
+    /// A tally of `waiting` records, the first of which is due at `wake`.
     fn of(waiting: u64, wake: i64) -> Tally {
         Tally { waiting, wake, ..Tally::EMPTY }
     }
 
     fn add(&mut self, other: Tally) {
-        (self.ready, self.waiting) = (self.ready + other.ready, self.waiting + other.waiting);
-        (self.since, self.wake) = (self.since.min(other.since), self.wake.min(other.wake));
-        (self.end, self.bytes) = (self.end.max(other.end), self.bytes + other.bytes);
+        self.ready += other.ready;
+        self.waiting += other.waiting;
+        self.since = self.since.min(other.since);
+        self.wake = self.wake.min(other.wake);
+        self.end = self.end.max(other.end);
+        self.bytes += other.bytes;
     }
 
-    /// Once its `wake` has passed, at least one more record is ready.
+    /// The tally as of `now`. Once the earliest due time has passed, at least one more record is
+    /// ready.
     fn at(self, now: i64) -> Tally {
         if self.wake > now || self.waiting == 0 {
             return self;
@@ -88,19 +123,21 @@ impl Tally {
     }
 }
 
-impl Lane {
-    /// The offset from which on records are neither sifted nor counted.
+impl PriorityLane {
+    /// The offset from which on the records are neither sorted into the queue nor counted.
     fn uncounted(&self) -> i64 {
-        self.tallies.unseen.last_key_value().map_or(0, |(_, it)| it.end).max(self.next)
+        self.tallies.unseen.last_key_value().map_or(0, |(_, tally)| tally.end).max(self.next)
     }
 
-    /// The next new record, unless a tally has it.
+    /// The offset of the next record that was never delivered, unless a tally already covers that
+    /// record.
     fn front(&self, env: &Env<'_>) -> Option<i64> {
         let is_next = self.next < env.end && self.uncounted() == self.next && !self.is_held(env);
-        self.fresh.first().map(|(it, _)| it.start).or(is_next.then_some(self.next))
+        self.fresh.first().map(|(offsets, _)| offsets.start).or(is_next.then_some(self.next))
     }
 
-    /// The sum of its stretches and its tallies.
+    /// The counts of all records that the lane doesn't list one by one: those in stretches, and the
+    /// unread ones that have a tally.
     fn unlisted(&self, now: i64) -> Tally {
         let mut sum = Tally::of(self.stretched, i64::MAX);
         for (start, stretch) in self.due_stretches(now) {
@@ -108,7 +145,7 @@ impl Lane {
             sum.waiting -= u64::from(stretch.count);
             sum.add(counted.unwrap_or(Tally::of(stretch.count.into(), stretch.wake)).at(now));
         }
-        for tally in self.tallies.unseen.values().filter(|it| it.end > self.next) {
+        for tally in self.tallies.unseen.values().filter(|tally| tally.end > self.next) {
             let (tally, left) = (tally.at(now), size(&(self.next..tally.end)));
             let waiting = tally.waiting.min(left);
             sum.add(Tally { waiting, ready: tally.ready.min(left - waiting), ..tally });
@@ -116,39 +153,53 @@ impl Lane {
         sum
     }
 
-    /// The tallies that are most out of date.
-    fn outdated(&self, now: i64) -> impl Iterator<Item = (Subject, Range<i64>)> + use<> {
-        let stretches = self.due_stretches(now).map(|(start, it)| {
-            let wake = self.tallies.of_stretches.get(&start).map_or(it.wake, |tally| tally.wake);
-            (wake, Subject::Stretch(it.floor), start..it.end)
+    /// The offsets whose counts have been out of date for the longest time.
+    fn outdated(&self, now: i64) -> impl Iterator<Item = Recount> + use<> {
+        let stretches = self.due_stretches(now).map(|(start, stretch)| {
+            let tally = self.tallies.of_stretches.get(&start);
+            Recount {
+                since: tally.map_or(stretch.wake, |tally| tally.wake),
+                subject: Subject::Stretch(stretch.floor),
+                offsets: start..stretch.end,
+            }
         });
-        let unseen = self.tallies.unseen.iter().map(|(start, it)| {
-            let wake = if *start < self.next { 0 } else { it.wake };
-            (wake, Subject::Outdated, self.next.max(*start)..it.end)
+        let unseen = self.tallies.unseen.iter().map(|(start, tally)| Recount {
+            since: if *start < self.next { 0 } else { tally.wake },
+            subject: Subject::Outdated,
+            offsets: self.next.max(*start)..tally.end,
         });
         let cut = self.cut_stretch.and_then(|start| self.stretches.get_key_value(&start));
-        let cut = cut.map(|(start, it)| (0, Subject::Stretch(it.floor), *start..it.end));
-        let mut all =
-            Vec::from_iter(stretches.chain(unseen).chain(cut).filter(|(wake, ..)| *wake <= now));
-        all.sort_by_key(|(wake, ..)| *wake);
-        all.into_iter().take(RECOUNTS_MAX).map(|(_, subject, offsets)| (subject, offsets))
+        let cut = cut.map(|(start, stretch)| Recount {
+            since: 0,
+            subject: Subject::Stretch(stretch.floor),
+            offsets: *start..stretch.end,
+        });
+        let all = stretches.chain(unseen).chain(cut);
+        let mut due = Vec::from_iter(all.filter(|recount| recount.since <= now));
+        due.sort_by_key(|recount| recount.since);
+        due.into_iter().take(RECOUNTS_MAX)
     }
 
-    /// Keeps a tally, unless consumers have changed its records during the read.
+    /// Stores a tally. Returns `None` and drops it if consumers have changed its records during the
+    /// read, or if there are too many tallies.
     fn keep(&mut self, env: &Env<'_>, count: &Count, tally: Tally) -> Option<()> {
         let (start, is_next) = (count.offsets.start, count.offsets.start == self.uncounted());
         let Tallies { of_stretches, unseen, front, .. } = &mut self.tallies;
         match count.subject {
             Subject::Front => {
-                *front = Some((start, tally.since.min(tally.wake), env.now.wallclock.0));
+                let due = tally.since.min(tally.wake);
+                *front = Some(FrontRecord { offset: start, due, seen_at: env.now.wallclock.0 });
             }
             Subject::Stretch(floor) => {
-                self.stretches.get(&start).filter(|it| (it.floor, it.end) == (floor, tally.end))?;
+                let stretch = self.stretches.get(&start)?;
+                if stretch.floor != floor || stretch.end != tally.end {
+                    return None;
+                }
                 of_stretches.insert(start, tally);
             }
             Subject::Outdated => {
                 let (&old, _) =
-                    unseen.range(..=start).next_back().filter(|it| it.1.end == tally.end)?;
+                    unseen.range(..=start).next_back().filter(|(_, old)| old.end == tally.end)?;
                 unseen.remove(&old);
                 unseen.insert(start, tally);
             }
@@ -165,7 +216,8 @@ impl Lane {
 }
 
 impl Live {
-    /// What its unfinished records wait for. Start and lag are left to the store.
+    /// Counts the queue's unfinished records by what they wait for. The start offset and the lag
+    /// are left at 0, since they come from the committed state.
     pub fn census(&self, env: &Env<'_>) -> QueueState {
         let (now, mut state) = (env.now.wallclock.0, QueueState::default());
         let (mut all, mut ready, mut uncounted, mut offered) = (0, 0, 0, 0);
@@ -180,16 +232,19 @@ impl Live {
             }
             state.dying += lane.dying.offsets() as i64;
             let front = lane.tallies.front.zip(lane.front(env));
-            let front = front.map(|((offset, since, seen_at), front)| {
-                (if offset == front { now } else { seen_at }).saturating_sub(since)
+            let front = front.map(|(known, front)| {
+                let until = if known.offset == front { now } else { known.seen_at };
+                until.saturating_sub(known.due)
             });
-            let dues = [Some(unlisted.since), lane.retries.since(), lane.due_times()[0]];
+            let dues = [Some(unlisted.since), lane.retries.since(), lane.next_span_due()];
             let waits = dues.into_iter().flatten().map(|due| now.saturating_sub(due));
             state.wait_ms = waits.chain(front).fold(state.wait_ms, i64::max);
         }
         let ready = if env.rules.is_paused { 0 } else { ready + offered };
-        let backlog = self.longest_backlog().map(|it| (it.records as i64, it.first));
-        (state.key_backlog, state.key_offset) = backlog.unwrap_or_default();
+        if let Some(backlog) = self.longest_backlog() {
+            state.key_backlog = backlog.records as i64;
+            state.key_offset = backlog.first;
+        }
         QueueState {
             ready: ready as i64,
             waiting: (all + uncounted - ready) as i64,
@@ -201,7 +256,7 @@ impl Live {
         }
     }
 
-    /// The bound that holds up records, if one does.
+    /// The limit that keeps the queue from taking new records, if one does.
     pub fn stalled(&self, env: &Env<'_>) -> Option<Bound> {
         self.lanes.iter().find_map(|lane| lane.stalled(env))
     }
@@ -211,31 +266,40 @@ impl Live {
         self.lanes.iter().filter_map(|lane| lane.chains.as_ref()?.longest()).max()
     }
 
-    /// Whether some offsets that no lane has looked at may not be ready.
+    /// Whether unread records must be read to be counted, because a priority, a filter or a delay
+    /// may hold them back.
     pub fn needs_tallies(&self, env: &Env<'_>) -> bool {
         self.sorts(&env.rules) || env.rules.delay_ms > 0
     }
 
-    /// The reads that bring the tallies up to date.
+    /// The reads that are needed to bring the queue's counts up to date.
     pub fn survey(&mut self, env: &Env<'_>) -> Vec<Count> {
         let (now, number, mut all) = (env.now.wallclock.0, self.number, Vec::new());
         let needs_tallies = self.needs_tallies(env);
         for (at, lane) in self.lanes.iter_mut().enumerate() {
-            lane.chains.iter_mut().for_each(|chains| chains.shrink());
-            let rules = (env.rules.delay_ms, env.rules.has_due_times, env.rules.filter.cloned());
+            if let Some(chains) = &mut lane.chains {
+                chains.shrink();
+            }
+            let rules = CountingRules {
+                delay_ms: env.rules.delay_ms,
+                has_due_times: env.rules.has_due_times,
+                filter: env.rules.filter.cloned(),
+            };
             if lane.tallies.rules != rules {
                 lane.tallies = Tallies { rules, ..Tallies::default() };
             }
-            lane.tallies.unseen.retain(|_, it| it.end > lane.next);
+            lane.tallies.unseen.retain(|_, tally| tally.end > lane.next);
             let mut add = |subject, offsets, bytes_max| {
                 all.push(Count { offsets, bytes_max, number, lane: at, subject });
             };
             match (lane.front(env), &mut lane.tallies.front) {
-                (Some(front), Some((offset, _, seen_at))) if front == *offset => *seen_at = now,
+                (Some(front), Some(known)) if front == known.offset => known.seen_at = now,
                 (Some(front), _) => add(Subject::Front, front..env.end, Some(1)),
                 (None, known) => *known = None,
             }
-            lane.outdated(now).for_each(|(subject, offsets)| add(subject, offsets, None));
+            for recount in lane.outdated(now) {
+                add(recount.subject, recount.offsets, None);
+            }
             if needs_tallies && lane.uncounted() < env.end && !lane.is_held(env) {
                 add(Subject::Uncounted, lane.uncounted()..env.end, Some(env.bounds.stretch_bytes));
             }
@@ -243,8 +307,8 @@ impl Live {
         all
     }
 
-    /// Counts the batches that were read, which are all up to `end`. Returns how many bytes it has
-    /// looked at, and the read that goes on behind them.
+    /// Counts the records in the batches that were read, which are all batches up to offset `end`.
+    /// Returns how many bytes were examined, and the read that continues behind them.
     pub fn count<'a>(
         &mut self,
         env: &Env<'_>,
@@ -258,8 +322,14 @@ impl Live {
             return (0, None);
         }
         let floor = if let Subject::Stretch(floor) = count.subject { Some(floor) } else { None };
+        let selection = Selection {
+            lane: count.lane,
+            highest_lane: highest,
+            floor,
+            has_due_times: rules.has_due_times,
+        };
         let mut met = 0;
-        for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
+        for (batch, header) in batches.filter(|(_, header)| !header.is_control()) {
             if count.subject == Subject::Uncounted && tally.bytes as u64 >= TURN_DECOMPRESSED_BYTES
             {
                 tally.end = header.base_offset;
@@ -270,11 +340,10 @@ impl Live {
             let grown =
                 if is_delayed { written.saturating_add(rules.delay_ms) } else { written.min(now) };
             let (bytes, _) = each_record(batch, &header, |record| {
-                let due = if floor.is_some() || rules.has_due_times { due_of(record) } else { 0 };
+                let has_front = count.subject == Subject::Front && tally.ready + tally.waiting > 0;
                 if count.offsets.contains(&record.offset)
-                    && (count.subject != Subject::Front || tally.ready + tally.waiting == 0)
-                    && (highest == 0 || priority_of(record).min(highest) == count.lane)
-                    && floor.is_none_or(|floor| due > floor)
+                    && !has_front
+                    && let Some(due) = selection.due_if_selected(record)
                 {
                     met += 1;
                     if rules.passes(record) {

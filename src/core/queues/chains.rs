@@ -1,7 +1,7 @@
 //! Order by key. The listed records of one key form a *chain*, and only its first may be delivered.
 //!
-//! Only the leader has chains. A new one reads the keys of the listed records again. A key is known
-//! by its hash, so two keys with one hash only wait for each other.
+//! Only the leader has chains. A new leader reads the keys of the listed records again. A key is
+//! known by its hash, so a collision only makes two keys wait for each other.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
@@ -12,21 +12,30 @@ use siphasher::sip::SipHasher13;
 
 use super::ranges::Ranges;
 
-/// The neighbour of a record at an end of its chain.
+/// Stands for the missing neighbour of the first or last record of a key.
 const NONE: i64 = -1;
 
-/// How much of a key is kept for the log.
+/// How many bytes of a record's key are kept for warnings in the log.
 const NAME_BYTES_MAX: usize = 100;
 
-/// Tables with room for so many records aren't made smaller.
+/// Hash tables aren't shrunk below room for this many records.
 const ROOM_MIN: usize = 1024;
 
+/// A due record that has only waited for an earlier record with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Parked {
+    pub offset: i64,
+    pub deliveries: u16,
+}
+
+/// A record's neighbours among the records with its key.
 #[derive(Debug)]
 struct Link {
     hash: u64,
     before: i64,
     behind: i64,
-    /// The record's number of deliveries, if it only waits for the one before it.
+    /// The record's number of deliveries, if it is *parked*: due, but waiting for the previous
+    /// record with its key.
     parked: Option<u16>,
 }
 
@@ -41,34 +50,38 @@ struct Chain {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backlog {
     pub records: u64,
-    /// The offset for which the others wait.
+    /// The offset of the key's first unfinished record, for which the others wait.
     pub first: i64,
     /// The start of the key, in printable ASCII.
     pub key: String,
 }
 
-/// The chains of one lane.
+/// The unfinished records of one priority, linked by key so that each key's records are delivered
+/// in order.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
     /// The listed offsets whose keys must be read before anything is delivered.
     pub unread: Ranges<()>,
-    /// How many records are parked.
+    /// How many due records wait for an earlier record with their key.
     pub parked: u64,
     hasher: SipHasher13,
     links: FxHashMap<i64, Link>,
     chains: FxHashMap<u64, Chain>,
-    /// The length from which a chain is long, and the keys of such chains.
+    /// The number of records from which a key's backlog is reported.
     long: u64,
+    /// The printable starts of the keys with such a backlog, by their hashes.
     names: BTreeMap<u64, String>,
 }
 
 impl Chains {
-    /// The seed keeps producers from choosing keys that collide.
+    /// Chains whose `unread` keys must first be read. The `seed` of the hash keeps producers from
+    /// choosing keys that collide.
     pub fn new(unread: Ranges<()>, seed: u64, long: u64) -> Chains {
         Chains { unread, hasher: SipHasher13::new_with_keys(seed, 0), long, ..Chains::default() }
     }
 
-    /// Adds a record at the end of its key's chain. Returns whether another one is before it.
+    /// Adds a record at the end of its key's chain. Returns whether an earlier record has the same
+    /// key.
     pub fn append(&mut self, offset: i64, key: &[u8]) -> bool {
         let hash = self.hasher.hash(key);
         let chain =
@@ -92,7 +105,8 @@ impl Chains {
         self.links.len() > self.chains.len()
     }
 
-    /// Keeps a due record if another one is before it. Returns whether it does.
+    /// Holds a due record back if an earlier record with its key is unfinished. Returns whether the
+    /// record is held back.
     pub fn park(&mut self, offset: i64, deliveries: u16) -> bool {
         let Some(link) = self.link(offset).filter(|link| link.before != NONE) else { return false };
         link.parked = Some(deliveries);
@@ -100,24 +114,28 @@ impl Chains {
         true
     }
 
-    /// Takes the parked records before an offset, in ascending order.
-    pub fn unpark(&mut self, end: i64) -> Vec<(i64, u16)> {
+    /// Releases the records before offset `end` that wait for their key. Returns them in ascending
+    /// order.
+    pub fn unpark(&mut self, end: i64) -> Vec<Parked> {
         let links = self.links.iter_mut().filter(|(offset, _)| **offset < end);
-        let mut all = Vec::from_iter(links.filter_map(|(at, it)| Some((*at, it.parked.take()?))));
+        let mut all = Vec::from_iter(links.filter_map(|(offset, link)| {
+            Some(Parked { offset: *offset, deliveries: link.parked.take()? })
+        }));
         all.sort_unstable();
         self.parked -= all.len() as u64;
         all
     }
 
-    /// Removes finished records, none of which is parked. Returns those whose turn has come.
-    pub fn finish(&mut self, offsets: Range<i64>) -> Vec<(i64, u16)> {
+    /// Removes finished records, none of which may be parked. Returns the records that have waited
+    /// for them and are now first of their key.
+    pub fn finish(&mut self, offsets: Range<i64>) -> Vec<Parked> {
         self.unread.remove(offsets.clone());
         let freed = Vec::from_iter(offsets.filter_map(|offset| self.remove(offset)));
         self.parked -= freed.len() as u64;
         freed
     }
 
-    fn remove(&mut self, offset: i64) -> Option<(i64, u16)> {
+    fn remove(&mut self, offset: i64) -> Option<Parked> {
         let Link { hash, before, behind, .. } = self.links.remove(&offset)?;
         let Entry::Occupied(mut entry) = self.chains.entry(hash) else {
             unreachable!("each link is in a chain")
@@ -133,10 +151,15 @@ impl Chains {
             (_, NONE) => chain.last = before,
             _ => {}
         }
-        self.link(before).into_iter().for_each(|link| link.behind = behind);
+        if let Some(previous) = self.link(before) {
+            previous.behind = behind;
+        }
         let next = self.link(behind)?;
         next.before = before;
-        Some((behind, next.parked.take_if(|_| before == NONE)?))
+        if before != NONE {
+            return None;
+        }
+        Some(Parked { offset: behind, deliveries: next.parked.take()? })
     }
 
     /// Frees the memory that a backlog has left behind.
@@ -145,10 +168,14 @@ impl Chains {
         self.chains.shrink_to(ROOM_MIN.max(2 * self.chains.len()));
     }
 
-    /// The longest chain, if it is long.
+    /// The key with the most unfinished records, if they are enough to be reported.
     pub fn longest(&self) -> Option<Backlog> {
         let long = self.names.iter().map(|(hash, key)| (&self.chains[hash], key));
-        long.map(|(it, key)| Backlog { records: it.records, first: it.first, key: key.clone() })
-            .max()
+        long.map(|(chain, key)| Backlog {
+            records: chain.records,
+            first: chain.first,
+            key: key.clone(),
+        })
+        .max()
     }
 }

@@ -1,7 +1,8 @@
-//! A queue on its way to another cluster. It only names offsets and times, so it fits a copy of its
-//! partition as it is.
+//! An *image* is a queue's state as a mirror carries it to another cluster. It only names offsets
+//! and times, so it fits a copy of the partition without translation.
 //!
-//! The `lanes` of an [`Image`] are their number u8, and the edits that lead to their state.
+//! The bytes in [`Image::lanes`] are the number of lanes as a u8, and then the edits that lead to
+//! their state.
 
 use super::record::{Copied, put_edits, read_edits};
 use super::store::{Queue, StoredLane};
@@ -11,11 +12,13 @@ use hutong_protocol::model::codec::Reader;
 
 /// The highest `hutong.priorities`.
 const LANES_MAX: u8 = 4;
-/// No stretch has so many records or bytes. Below it, their sums don't overflow.
+/// An imported stretch of delayed records must have fewer records and bytes than this, so that sums
+/// of them don't overflow.
 const STRETCH_MAX: u32 = 1 << 30;
 
 impl Queue {
-    /// Its place, without its past in this cluster.
+    /// The queue's state for a mirror. It leaves out what only matters in this cluster, such as the
+    /// queue's number.
     pub(crate) fn image(&self) -> Image {
         let start = self.start();
         let seen = self.lanes.iter().map(|lane| lane.next).fold(start, i64::max);
@@ -32,7 +35,8 @@ impl Queue {
         Image { seen, finished, print, lanes, ..Image::at(start) }
     }
 
-    /// The queue that a client has sent. `None` if a partition with this `end` can't have it.
+    /// Builds a queue from the image that a mirror has sent. `None` if the image is malformed, or
+    /// names offsets behind the partition's `end`.
     pub(crate) fn of_image(image: &Image, number: u64, priorities: u8, end: i64) -> Option<Queue> {
         let mut queue = Queue::new(number, priorities, image.start);
         if let [lanes, edits @ ..] = &image.lanes[..] {
@@ -46,8 +50,9 @@ impl Queue {
 }
 
 fn is_sound(lane: &StoredLane, end: i64) -> bool {
-    let stretched = lane.stretches.iter().try_fold(0, |from, (start, it)| {
-        ((from..it.end).contains(start) && it.count.max(it.bytes) < STRETCH_MAX).then_some(it.end)
+    let stretched = lane.stretches.iter().try_fold(0, |from, (start, stretch)| {
+        ((from..stretch.end).contains(start) && stretch.count.max(stretch.bytes) < STRETCH_MAX)
+            .then_some(stretch.end)
     });
     lane.next <= end
         && stretched.is_some_and(|until| until <= lane.next)

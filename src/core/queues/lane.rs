@@ -1,94 +1,138 @@
-//! One priority of a queue, as its leader has it: the records that no consumer has, sorted by what
-//! they wait for. Each change leaves the edits that lead the store to the same state.
+//! One priority of a queue, as its leader has it: the records that no consumer holds, sorted by
+//! what they wait for. Each change is also noted as edits, which bring the replicated state up to
+//! date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::census::Tallies;
-use super::chains::Chains;
+use super::chains::{Chains, Parked};
 use super::live::{Env, Kind};
 use super::ranges::{Ranges, size};
 use super::record::{Cause, Edit, GIVEN_BACK, Span, Stretch};
 use super::retries::Retries;
-use super::store::StoredLane;
+use super::store::{Footprint, StoredLane};
 
-/// A bound at which a lane takes no new records.
+/// A limit at which a queue stops taking new records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
+    /// Too many records are listed one by one.
     Unfinished,
+    /// There are too many stretches of delayed records.
     Stretches,
-    /// That of all queues of the Raft group.
+    /// The limit that all queues of the Raft group share.
     Shared,
 }
 
 /// A consumer's right to get a lock back that has ended with its connection or its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Claim {
-    /// The hash of the member's id. A new leader doesn't know it.
+pub(super) struct LostLock {
+    /// The hash of the id of the member that had the lock. `None` after a change of leader, when
+    /// any member may take the lock back.
     pub member: Option<u64>,
     pub deliveries: u16,
-    /// When others may get the records.
+    /// When other consumers may get the records, in milliseconds since 1970.
     pub due: i64,
 }
 
+/// Sorts records by when they are due, and then by their first offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct DueKey {
+    /// In milliseconds since 1970.
+    due: i64,
+    start: i64,
+}
+
+/// Consecutive records that aren't due yet. Their first offset is in their [`DueKey`].
+#[derive(Clone, Copy, Debug)]
+struct Delayed {
+    end: i64,
+    deliveries: u16,
+}
+
+/// The failure for which records wait for their dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub deliveries: u16,
+    pub cause: Cause,
+}
+
+/// Offsets whose records the lane doesn't list one by one.
+pub(super) enum Unlisted {
+    /// A stretch of delayed records, the earliest of which is due.
+    Stretch(Range<i64>),
+    /// The records that were never read.
+    Unseen(Range<i64>),
+}
+
+/// The unfinished records of one priority that no consumer holds.
 #[derive(Debug, Default)]
-pub(super) struct Lane {
-    /// The first offset that was never looked at.
+pub(super) struct PriorityLane {
+    /// The first offset that was never read for this priority.
     pub next: i64,
-    /// Due records that were never delivered. Their value is 0.
+    /// Due records that were never delivered. The value of each range is its number of deliveries,
+    /// which is 0.
     pub fresh: Ranges<u16>,
     pub retries: Retries,
     /// Records that aren't due yet, by their due time and first offset.
-    later: BTreeMap<(i64, i64), (i64, u16)>,
+    later: BTreeMap<DueKey, Delayed>,
     later_offsets: u64,
-    pub dying: Ranges<(u16, Cause)>,
+    /// The records that wait for their dead letters.
+    pub dying: Ranges<Failure>,
     pub stretches: BTreeMap<i64, Stretch>,
-    /// When each stretch must be read again, and where it begins.
-    wakes: BTreeSet<(i64, i64)>,
-    /// How many records wait in the stretches.
+    /// When each stretch of delayed records must be read again, and where it begins.
+    wakes: BTreeSet<DueKey>,
+    /// How many delayed records wait in all stretches.
     pub stretched: u64,
-    /// The timestamp of the batch at `next`, if it was too young for a delay.
+    /// The timestamp of the batch at `next`, if that batch was too young to be delivered with the
+    /// topic's or group's delay.
     pub young: Option<i64>,
-    /// Whether retries have filled the last fetch. New records then have the next turn.
+    /// Whether the previous fetch ended with retries. New records then have the next turn.
     pub is_new_first: bool,
-    /// Whether the last fetch got last deliveries. Other records then have the next turn.
+    /// Whether the previous fetch held final attempts. Other records then have the next turn.
     pub has_given_last: bool,
-    /// Whether a stretch was sifted last. Records from `next` on then have the next turn.
+    /// Whether the previous read was of delayed records that had become due. Unread records then
+    /// have the next turn.
     pub has_woken: bool,
-    /// How many offsets without a record it has met since the last delivery. A read goes that much
-    /// further, so that a gap takes few reads.
+    /// How many offsets without a record the queue has met since its last delivery. The next read
+    /// goes that much further, so that a gap in the offsets takes few reads.
     pub skipped: u64,
-    pub claims: Ranges<Claim>,
-    /// Only an ordered queue has them.
+    pub lost_locks: Ranges<LostLock>,
+    /// The order of the records by key. Only an ordered queue has it.
     pub chains: Option<Box<Chains>>,
     pub tallies: Tallies,
-    /// The stretch that the log start has cut. Only a read tells how many records it has lost.
+    /// The first offset of a stretch whose beginning was deleted with the log. Only a read tells
+    /// how many delayed records it has lost.
     pub cut_stretch: Option<i64>,
-    /// The time of day at its last use.
+    /// The time of the lane's last use, in milliseconds since 1970.
     pub now: i64,
     pub edits: Vec<Edit>,
 }
 
-impl Lane {
-    /// With `held_until`, the records that consumers may still have can be claimed, and nobody else
-    /// gets them before that time.
-    pub fn of(stored: &StoredLane, held_until: Option<i64>) -> Lane {
-        let mut lane = Lane { next: stored.next, ..Lane::default() };
+impl PriorityLane {
+    /// Builds a lane from its committed state. With `held_until`, consumers can get back the locks
+    /// that they may have had under the previous leader, and no other consumer gets those records
+    /// before that time.
+    pub fn of(stored: &StoredLane, held_until: Option<i64>) -> PriorityLane {
+        let mut lane = PriorityLane { next: stored.next, ..PriorityLane::default() };
         for (offsets, span) in stored.spans.iter() {
             match (span, held_until) {
                 (Span::Open { deliveries: deliveries @ 1.., due: 0 }, Some(due)) => {
                     lane.put(offsets.clone(), Some(Span::Open { deliveries, due }));
-                    lane.claims.put(offsets, Claim { member: None, deliveries, due });
+                    lane.lost_locks.put(offsets, LostLock { member: None, deliveries, due });
                 }
                 _ => lane.put(offsets, Some(span)),
             }
         }
-        stored.stretches.iter().for_each(|(at, it)| lane.put_stretch(*at, Some(*it)));
+        for (start, stretch) in &stored.stretches {
+            lane.put_stretch(*start, Some(*stretch));
+        }
         lane.edits = Vec::new();
         lane
     }
 
-    /// Gives offsets that the lane doesn't list a state, or finishes them.
+    /// Gives a state to offsets that the lane doesn't list yet, or finishes them if `span` is
+    /// `None`.
     pub fn put(&mut self, offsets: Range<i64>, span: Option<Span>) {
         self.note(offsets.clone(), span);
         match span {
@@ -96,14 +140,17 @@ impl Lane {
                 self.on_due(offsets, deliveries, self.now)
             }
             Some(Span::Open { deliveries, due }) => self.put_later(offsets, deliveries, due),
-            Some(Span::Dying { deliveries, cause }) => self.dying.put(offsets, (deliveries, cause)),
+            Some(Span::Dying { deliveries, cause }) => {
+                self.dying.put(offsets, Failure { deliveries, cause })
+            }
             None => {}
         }
     }
 
-    /// Only tells the store of a state, as for records that a consumer has.
+    /// Records a change of state for the journal, without listing the offsets in the lane. Used for
+    /// records that a consumer holds, and for finished ones.
     pub fn note(&mut self, offsets: Range<i64>, span: Option<Span>) {
-        self.claims.remove(offsets.clone());
+        self.lost_locks.remove(offsets.clone());
         if let (Some(chains), None) = (&mut self.chains, span) {
             let freed = chains.finish(offsets.clone());
             self.free(&freed);
@@ -119,16 +166,20 @@ impl Lane {
     fn put_later(&mut self, offsets: Range<i64>, deliveries: u16, due: i64) {
         if !offsets.is_empty() {
             self.later_offsets += size(&offsets);
-            self.later.insert((due, offsets.start), (offsets.end, deliveries));
+            self.later.insert(
+                DueKey { due, start: offsets.start },
+                Delayed { end: offsets.end, deliveries },
+            );
         }
     }
 
     /// Makes due records ready, unless they must wait for others with their keys.
     pub fn on_due(&mut self, mut offsets: Range<i64>, deliveries: u16, due: i64) {
-        if let Some(chains) = self.chains.as_mut().filter(|it| it.has_followers()) {
-            for parked in Vec::from_iter(offsets.clone().filter(|it| chains.park(*it, deliveries)))
+        if let Some(chains) = self.chains.as_mut().filter(|chains| chains.has_followers()) {
+            for parked in
+                Vec::from_iter(offsets.clone().filter(|offset| chains.park(*offset, deliveries)))
             {
-                self.claims.remove(parked..parked + 1);
+                self.lost_locks.remove(parked..parked + 1);
                 self.make_ready(offsets.start..parked, deliveries, due);
                 offsets.start = parked + 1;
             }
@@ -137,9 +188,12 @@ impl Lane {
     }
 
     /// Makes records ready that have waited for others with their keys.
-    pub fn free(&mut self, records: &[(i64, u16)]) {
-        for run in records.chunk_by(|a, b| (a.0 + 1, a.1) == *b) {
-            let (first, deliveries) = run[0];
+    pub fn free(&mut self, records: &[Parked]) {
+        let is_same_run = |record: &Parked, next: &Parked| {
+            record.offset + 1 == next.offset && record.deliveries == next.deliveries
+        };
+        for run in records.chunk_by(is_same_run) {
+            let Parked { offset: first, deliveries } = run[0];
             self.make_ready(first..first + run.len() as i64, deliveries, self.now);
         }
     }
@@ -151,7 +205,8 @@ impl Lane {
         }
     }
 
-    /// The ready records from which a step delivers, unless it takes unlisted ones.
+    /// The ready records from which a read of this kind delivers. `None` if it takes records that
+    /// aren't listed.
     pub fn source(&mut self, kind: Kind) -> Option<&mut Ranges<u16>> {
         match kind {
             Kind::Again => Some(&mut self.retries.again),
@@ -166,13 +221,14 @@ impl Lane {
         [self.fresh.take(offsets.clone()), self.retries.take(offsets)].concat()
     }
 
-    /// Takes those of these offsets that wait for this time.
+    /// Removes those of these offsets that wait for exactly this due time.
     pub fn take_later(&mut self, offsets: Range<i64>, due: i64) {
-        while let Some((&(_, start), &(end, deliveries))) =
-            self.later.range((due, 0)..(due, offsets.end)).next_back()
+        let keys = DueKey { due, start: 0 }..DueKey { due, start: offsets.end };
+        while let Some((&DueKey { start, .. }, &Delayed { end, deliveries })) =
+            self.later.range(keys.clone()).next_back()
             && end > offsets.start
         {
-            self.later.remove(&(due, start));
+            self.later.remove(&DueKey { due, start });
             self.later_offsets -= size(&(start..end));
             self.put_later(start..offsets.start, deliveries, due);
             self.put_later(offsets.end..end, deliveries, due);
@@ -181,47 +237,54 @@ impl Lane {
 
     /// Makes the records ready that are due by this time.
     pub fn promote(&mut self, now: i64) {
-        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= now) {
-            let ((due, start), (end, deliveries)) = entry.remove_entry();
+        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().due <= now) {
+            let (DueKey { due, start }, Delayed { end, deliveries }) = entry.remove_entry();
             self.later_offsets -= size(&(start..end));
             self.on_due(start..end, deliveries, due);
         }
     }
 
-    /// Moves `next` forward. The edit is made when the edits are taken.
+    /// Moves the first unread offset forward. The edit for the journal is made later, when the
+    /// edits are collected.
     pub fn pass(&mut self, to: i64) {
         if to > self.next {
-            (self.next, self.young) = (to, None);
+            self.next = to;
+            self.young = None;
         }
     }
 
     /// Replaces or removes the stretch that begins at an offset.
     pub fn put_stretch(&mut self, start: i64, stretch: Option<Stretch>) {
         if let Some(old) = self.stretches.remove(&start) {
-            self.wakes.remove(&(old.wake, start));
+            self.wakes.remove(&DueKey { due: old.wake, start });
             self.tallies.of_stretches.remove(&start);
             self.stretched -= u64::from(old.count);
         }
         if let Some(new) = stretch {
             self.stretches.insert(start, new);
-            self.wakes.insert((new.wake, start));
+            self.wakes.insert(DueKey { due: new.wake, start });
             self.stretched += u64::from(new.count);
         }
         self.edits.push(Edit::Stretch(start, stretch));
     }
 
-    /// The stretches that are due by this time, the earliest first.
+    /// The stretches of delayed records that have a record due by this time, the earliest first.
     pub fn due_stretches(&self, now: i64) -> impl Iterator<Item = (i64, Stretch)> {
-        let due = self.wakes.iter().take_while(move |(wake, _)| *wake <= now);
-        due.map(|(_, start)| (*start, self.stretches[start]))
+        let due = self.wakes.iter().take_while(move |key| key.due <= now);
+        due.map(|key| (key.start, self.stretches[&key.start]))
     }
 
-    /// The times at which a span and a stretch are due next.
-    pub fn due_times(&self) -> [Option<i64>; 2] {
-        [self.later.keys().next().map(|(due, _)| *due), self.wakes.first().map(|(wake, _)| *wake)]
+    /// When the next listed record becomes due.
+    pub fn next_span_due(&self) -> Option<i64> {
+        self.later.keys().next().map(|key| key.due)
     }
 
-    /// How many records it lists one by one.
+    /// When the next record in a stretch of delayed records becomes due.
+    pub fn next_stretch_due(&self) -> Option<i64> {
+        self.wakes.first().map(|key| key.due)
+    }
+
+    /// How many unfinished records the lane lists one by one.
     pub fn unfinished(&self) -> u64 {
         let waiting = self.later_offsets + self.parked() + self.dying.offsets();
         self.fresh.offsets() + self.retries.offsets() + waiting
@@ -232,40 +295,41 @@ impl Lane {
         self.chains.as_ref().map_or(0, |chains| chains.parked)
     }
 
-    /// The offsets that it lists, as long as it has no chains.
+    /// The offsets that the lane lists. Records that wait for their key are left out.
     pub fn listed(&self) -> impl Iterator<Item = Range<i64>> {
         let ready = [&self.fresh, &self.retries.again, &self.retries.last];
-        let ready = ready.into_iter().flat_map(|it| it.iter().map(|(offsets, _)| offsets));
-        let later = self.later.iter().map(|((_, start), (end, _))| *start..*end);
+        let ready = ready.into_iter().flat_map(|ranges| ranges.iter().map(|(offsets, _)| offsets));
+        let later = self.later.iter().map(|(key, delayed)| key.start..delayed.end);
         ready.chain(later).chain(self.dying.iter().map(|(offsets, _)| offsets))
     }
 
     /// How many listed records are due by a time.
     pub fn ready(&self, now: i64) -> u64 {
-        let due = self.later.range(..=(now, i64::MAX));
-        let due: u64 = due.map(|((_, start), (end, _))| size(&(*start..*end))).sum();
+        let due = self.later.range(..=DueKey { due: now, start: i64::MAX });
+        let due: u64 = due.map(|(key, delayed)| size(&(key.start..delayed.end))).sum();
         self.fresh.offsets() + self.retries.offsets() + due
     }
 
-    /// Whether the batch at `next` is known to be too young.
+    /// Whether the next unread batch is known to be younger than the queue's delay.
     pub fn is_held(&self, env: &Env<'_>) -> bool {
         let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
         env.rules.delay_ms > 0 && self.young.is_some_and(|young| young > latest)
     }
 
-    /// The unlisted offsets to look at next, and whether they are a stretch.
+    /// The offsets to read next among those that the lane doesn't list, if there are any.
     ///
     /// # Errors
-    /// The bound that forbids it.
-    pub fn next_unlisted(&self, env: &Env<'_>) -> Result<Option<(Range<i64>, bool)>, Bound> {
+    /// The limit that keeps the lane from taking more records.
+    pub fn next_unlisted(&self, env: &Env<'_>) -> Result<Option<Unlisted>, Bound> {
         let stretch = self.due_stretches(env.now.wallclock.0).next();
         let has_unseen = self.next < env.end && !self.is_held(env);
         if stretch.is_none() && !has_unseen {
             return Ok(None);
         }
-        let ((spans, stretches), bounds) = (env.places, &env.bounds);
+        let (Footprint { spans, stretches }, bounds) = (env.places, &env.bounds);
         let (listed, own) = (self.unfinished(), self.stretches.len());
-        // A queue that lists nothing always goes on, so that others can't hold it up.
+        // A queue that lists nothing ignores the shared limit, so that other queues can't hold it
+        // up.
         let parks_many = self.parked() > bounds.unfinished / 100;
         if listed >= bounds.unfinished {
             return Err(Bound::Unfinished);
@@ -280,21 +344,21 @@ impl Lane {
             _ => None,
         };
         match stretch {
-            Some((start, it)) if !self.has_woken || !has_unseen || full.is_some() => {
-                Ok(Some((start..it.end, true)))
+            Some((start, stretch)) if !self.has_woken || !has_unseen || full.is_some() => {
+                Ok(Some(Unlisted::Stretch(start..stretch.end)))
             }
-            _ => full.map_or(Ok(Some((self.next..env.end, false))), Err),
+            _ => full.map_or(Ok(Some(Unlisted::Unseen(self.next..env.end))), Err),
         }
     }
 
-    /// The bound that keeps new records from a free consumer, if one does.
+    /// The limit that keeps new records from an idle consumer, if one does.
     pub fn stalled(&self, env: &Env<'_>) -> Option<Bound> {
-        self.next_unlisted(env).err().filter(|_| self.fresh.count() == 0)
+        if self.fresh.count() == 0 { self.next_unlisted(env).err() } else { None }
     }
 
     /// Finishes those of these offsets that are ready or wait for a time.
     pub fn finish(&mut self, all: &Ranges<()>) {
-        let later = self.later.iter().flat_map(|(&(due, start), &(end, _))| {
+        let later = self.later.iter().flat_map(|(&DueKey { due, start }, &Delayed { end, .. })| {
             all.within(start..end).map(move |(offsets, ())| (offsets, due))
         });
         for (offsets, due) in Vec::from_iter(later) {
@@ -302,22 +366,27 @@ impl Lane {
             self.note(offsets, None);
         }
         for (offsets, ()) in all.iter() {
-            self.take_ready(offsets).into_iter().for_each(|(offsets, _)| self.note(offsets, None));
+            for (ready, _) in self.take_ready(offsets) {
+                self.note(ready, None);
+            }
         }
     }
 
-    /// Notes how many records wait in the stretch with these offsets. If the log start has cut it,
-    /// returns how many were lost.
+    /// Corrects the number of delayed records in the stretch with these offsets, if the log start
+    /// has cut that stretch. Returns how many of its records were lost.
     pub fn recount(&mut self, offsets: Range<i64>, count: u32) -> u64 {
-        let old = self.stretches.get(&offsets.start).copied().filter(|it| it.end == offsets.end);
-        let Some(old) = old.filter(|_| self.cut_stretch == Some(offsets.start)) else { return 0 };
+        let Some(&old) = self.stretches.get(&offsets.start) else { return 0 };
+        if old.end != offsets.end || self.cut_stretch != Some(offsets.start) {
+            return 0;
+        }
         self.cut_stretch = None;
         self.put_stretch(offsets.start, (count > 0).then_some(Stretch { count, ..old }));
         old.count.saturating_sub(count).into()
     }
 
-    /// Finishes the records before a new log start. Dying ones stay, since a letter can do without
-    /// its record. Returns how many of the listed ones are lost.
+    /// Finishes the records before a new log start. Those that wait for a dead letter stay, since
+    /// the letter can be written without its record. Returns how many of the listed records are
+    /// lost.
     pub fn cut(&mut self, start: i64) -> u64 {
         let before = self.unfinished() + self.stretched;
         if let Some(chains) = &mut self.chains {

@@ -1,7 +1,7 @@
-//! The queues of a Raft group that this shard leads, and the records about them.
+//! The queues of a Raft group that this shard leads, and the journal records about them.
 //!
-//! A record that somebody waits for is appended at once. Others, such as those about acquired
-//! records, go with the next such record, or after a moment. So a fetch alone causes no flush.
+//! A journal record that a client waits for is appended at once. Others, such as those that note a
+//! delivery, go with the next urgent one, or after `LAZY_MS`. So a fetch alone causes no flush.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,19 +14,21 @@ use crate::replicated::{Batch, Caller, Outbox, Then};
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX, QueueBounds};
 use hutong_protocol::model::time::Time;
 
-/// How long a record may wait if nobody waits for it. A crash loses the counts of this time.
+/// How long a change of a queue may stay out of the journal if no client waits for it. A crash
+/// loses the delivery counts of this time.
 const LAZY_MS: u32 = 100;
 
 /// How long a new leader keeps records for the consumers that had them, unless locks are shorter.
 const HOLD_MS: u32 = 5_000;
 
-/// With this much that isn't applied, nothing more is delivered, and no letter is written.
+/// Once this many bytes of queue changes aren't applied yet, the leader delivers no more records
+/// and writes no dead letters.
 const UNAPPLIED_BYTES_MAX: usize = 8 * ENTRY_BYTES_TARGET;
 
-/// What it takes of an entry's directory to add letters.
+/// The bytes that a batch of dead letters adds to a journal entry's directory.
 const RUN_BYTES: usize = 40;
 
-/// It lives for one term.
+/// The state of all queues at a Raft group's leader. It lives for one term.
 #[derive(Debug)]
 pub struct Leader {
     /// The members of the share groups that this Raft group coordinates.
@@ -35,20 +37,21 @@ pub struct Leader {
     /// How many records of all queues wait for others with their keys.
     pub parked: u64,
     queues: BTreeMap<QueueId, Live>,
-    /// Its own part has the letters of the batches that weren't taken yet, by their numbers.
+    /// The changes that wait for the journal. `Outbox::own` has the dead letters of the batches
+    /// that weren't taken yet, by batch number.
     outbox: Outbox<(), (), BTreeMap<u64, Vec<Letters>>>,
-    /// When the batches must be appended.
+    /// When the waiting changes must be appended to the journal.
     append_at: Time,
     /// When the locks of each queue are next searched for expired ones.
     expiries: BTreeSet<(Time, QueueId)>,
-    /// The queues with dying records whose letters may be written.
+    /// The queues that have dead letters to write.
     dying: BTreeSet<QueueId>,
-    /// The queues whose letters can't be written now.
+    /// The queues whose dead letters can't be written now.
     blocked: BTreeSet<QueueId>,
 }
 
 impl Leader {
-    /// A leader that begins with what the store has.
+    /// A leader that begins with the committed state of the queues.
     pub(crate) fn recover(store: &Store, members: Members, bounds: QueueBounds) -> Leader {
         Leader {
             members,
@@ -58,7 +61,7 @@ impl Leader {
             outbox: Outbox::new(BTreeMap::new()),
             append_at: Time::NEVER,
             expiries: BTreeSet::new(),
-            dying: store.iter().filter(|(_, it)| it.has_dying()).map(|(id, _)| id).collect(),
+            dying: store.iter().filter(|(_, queue)| queue.has_dying()).map(|(id, _)| id).collect(),
             blocked: BTreeSet::new(),
         }
     }
@@ -68,9 +71,10 @@ impl Leader {
         self.queues.get(&id)
     }
 
-    /// A queue as this leader finds it at its first use.
+    /// Builds the leader's working state of a queue from its committed state, at its first use in
+    /// this term.
     pub(crate) fn load(&self, stored: &Queue, env: &Env<'_>) -> Live {
-        let led_ms = env.now.time.since(self.members.since.0).as_millis() as i64;
+        let led_ms = env.now.time.since(self.members.since.time).as_millis() as i64;
         let hold_ms = i64::from(HOLD_MS.min(env.rules.lock_ms));
         let mut live = Live::of(stored, Some(env.now.wallclock.0 - led_ms + hold_ms));
         live.follow(env);
@@ -79,10 +83,13 @@ impl Leader {
 
     /// The sessions that have locks, with repetitions.
     pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
-        self.expiries.iter().flat_map(|(_, id)| self.queues[id].locks.iter().map(|it| it.1.owner))
+        self.expiries
+            .iter()
+            .flat_map(|(_, id)| self.queues[id].locks.iter().map(|(_, lock)| lock.owner))
     }
 
-    /// The number with which a queue has begun, if it has.
+    /// The number with which a queue was last begun or reset (see [`Record::Begin`]). `None` if it
+    /// hasn't begun.
     pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
@@ -92,19 +99,22 @@ impl Leader {
         &mut self,
         store: &Store,
         id: QueueId,
-        (number, lanes, offset): (u64, u8, i64),
+        number: u64,
+        lanes: u8,
+        offset: i64,
     ) -> bool {
         let record = Record::Begin { id, number, lanes, offset };
         self.replace(store, id, &Queue::new(number, lanes, offset), |out| record.encode(out))
     }
 
-    /// Replaces a queue by a mirror's. Returns false if the Raft group has no room for it.
+    /// Replaces a queue by one that a mirror has sent. Returns false if the Raft group has no room
+    /// for it.
     pub(crate) fn import(&mut self, store: &Store, id: QueueId, queue: &Queue) -> bool {
         let (all, old, new) = (store.places(), store.places_of(id), queue.places());
-        // As with deliveries, a queue may pass the bound once.
+        // As with deliveries, the last queue that is let in may exceed the limit.
         let fits = |all, old, new| new <= old || all - old < self.bounds.places;
-        fits(all.0, old.0, new.0)
-            && fits(all.1, old.1, new.1)
+        fits(all.spans, old.spans, new.spans)
+            && fits(all.stretches, old.stretches, new.stretches)
             && self.replace(store, id, queue, |out| queue.encode(id, out))
     }
 
@@ -123,9 +133,12 @@ impl Leader {
         let batch = self.outbox.batch();
         record(&mut batch.records);
         let mut live = Live::of(queue, None);
-        (live.begun_in, self.append_at) = (batch.number, Time(0));
+        live.begun_in = batch.number;
+        self.append_at = Time(0);
         self.queues.insert(id, live);
-        self.dying.extend(queue.has_dying().then_some(id));
+        if queue.has_dying() {
+            self.dying.insert(id);
+        }
         true
     }
 
@@ -145,13 +158,13 @@ impl Leader {
         self.blocked.remove(&id);
     }
 
-    /// Whether a queue's beginning may still be lost.
+    /// Whether the record that begins a queue isn't committed yet, and so may still be lost.
     pub(crate) fn is_beginning(&self, id: QueueId) -> bool {
         self.live(id).is_some_and(|live| !self.outbox.is_applied(live.begun_in))
     }
 
-    /// Lets `work` change a queue, and records all its changes as one. `None` if it hasn't begun.
-    /// Letters that it makes go into the same entry.
+    /// Lets `work` change a queue, and puts all its changes into one journal record. Dead letters
+    /// that it makes go into the same entry. Returns `None` if the queue hasn't begun.
     pub(crate) fn with<T>(
         &mut self,
         store: &Store,
@@ -172,7 +185,9 @@ impl Leader {
         self.parked = self.parked + live.parked() - parked;
         if live.next_expiry != expiry {
             self.expiries.remove(&(expiry, id));
-            self.expiries.extend(Some((live.next_expiry, id)).filter(|(at, _)| *at != Time::NEVER));
+            if live.next_expiry != Time::NEVER {
+                self.expiries.insert((live.next_expiry, id));
+            }
         }
         let edits = live.take_edits();
         if edits.is_empty() {
@@ -206,17 +221,18 @@ impl Leader {
         self.outbox.take_answers().into_iter().map(|(caller, ())| caller)
     }
 
-    /// Whether so much isn't applied that the leader should only take acknowledgements.
+    /// Whether so many changes aren't applied yet that the leader should take acknowledgements, but
+    /// deliver nothing.
     pub(crate) fn is_far_ahead(&self) -> bool {
         self.outbox.unapplied_bytes() >= UNAPPLIED_BYTES_MAX
     }
 
-    /// When its batches must be appended.
+    /// When the leader's waiting changes must be appended to the journal.
     pub(crate) fn append_at(&self) -> Time {
         self.append_at
     }
 
-    /// The next batch to append, with its letters.
+    /// The next batch of changes to append to the journal, with its dead letters.
     pub(crate) fn take_batch(&mut self) -> Option<(Batch, Vec<Letters>)> {
         self.append_at = Time::NEVER;
         let batch = self.outbox.take_batch()?;
@@ -229,28 +245,30 @@ impl Leader {
         self.expiries.first().copied()
     }
 
-    /// Takes a queue whose letters should be written. The first one after `last` has its turn.
+    /// Takes a queue that has dead letters to write. Queues take turns, so it is the first one
+    /// after `last`.
     pub(crate) fn take_dying(&mut self, last: Option<QueueId>) -> Option<QueueId> {
         let later = last.and_then(|last| self.dying.range(last..).find(|id| **id != last));
         let id = *later.or(self.dying.first())?;
         self.dying.take(&id)
     }
 
-    /// Whether `take_dying` has a queue.
+    /// Whether some queue has dead letters to write.
     pub(crate) fn has_dying(&self) -> bool {
         !self.dying.is_empty()
     }
 
-    /// Sets a queue's letters aside until `unblock`.
+    /// Postpones a queue's dead letters until [`Leader::unblock`] is called.
     pub(crate) fn block(&mut self, id: QueueId) {
         self.dying.remove(&id);
-        // Without dying records there is nothing to set aside, and the next ones must not wait.
+        // A queue without waiting dead letters isn't blocked, because its next ones must not be
+        // delayed.
         if self.live(id).is_none_or(|live| live.next_dying().is_some()) {
             self.blocked.insert(id);
         }
     }
 
-    /// Tries the letters of all blocked queues again.
+    /// Lets all queues whose dead letters were postponed try again.
     pub(crate) fn unblock(&mut self) {
         self.dying.append(&mut self.blocked);
     }

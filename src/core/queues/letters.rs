@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use super::lane::Failure;
 use super::live::Live;
 use super::ranges::size;
 use super::record::Cause;
@@ -16,10 +17,10 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::PartitionKey;
 
-/// How many offsets one batch of letters is about.
+/// The most offsets that one batch of dead letters covers.
 const OFFSETS_AT_ONCE: i64 = 500;
 
-/// More than the headers of a letter and the header of its batch take.
+/// An upper bound for the size of a dead letter's own headers plus the header of its batch.
 const ENVELOPE_BYTES: usize = 4096;
 
 /// A batch of dead letters, for a partition of the same Raft group.
@@ -39,7 +40,7 @@ pub struct Origin<'a> {
     pub source: &'a str,
 }
 
-/// A letter that is being made.
+/// A dead letter that is being built.
 struct Letter {
     offset: i64,
     key: Option<Vec<u8>>,
@@ -48,20 +49,24 @@ struct Letter {
 }
 
 impl Live {
-    /// The offsets to read for the next letters.
+    /// The offsets to read for the next batch of dead letters.
     pub fn next_dying(&self) -> Option<Range<i64>> {
-        let start = self.lanes.iter().filter_map(|it| Some(it.dying.first()?.0.start)).min()?;
-        let near = self.lanes.iter().flat_map(|it| it.dying.within(start..start + OFFSETS_AT_ONCE));
+        let firsts = self.lanes.iter().filter_map(|lane| lane.dying.first());
+        let start = firsts.map(|(offsets, _)| offsets.start).min()?;
+        let near =
+            self.lanes.iter().flat_map(|lane| lane.dying.within(start..start + OFFSETS_AT_ONCE));
         Some(start..near.map(|(offsets, _)| offsets.end).max()?)
     }
 
-    /// Finishes all dying records without letters, because the group wants none any more.
+    /// Finishes all records that wait for a dead letter without writing one, because the group
+    /// wants no dead letters any more.
     pub fn bury(&mut self) {
         self.finish_dying(0..i64::MAX);
     }
 
-    /// Finishes dying records among the `covered` offsets, and returns the batch of their letters.
-    /// A letter has a copy of its record if that is in one of the batches, and isn't too large.
+    /// Finishes the records among the `covered` offsets that wait for a dead letter, and returns
+    /// the batch of their letters. A letter has a copy of its record if the record is in `batches`
+    /// and isn't too large.
     pub fn write_letters<'a>(
         &mut self,
         origin: Origin<'_>,
@@ -70,8 +75,9 @@ impl Live {
         now_ms: i64,
     ) -> Option<Vec<u8>> {
         let dying = self.lanes.iter().flat_map(|lane| lane.dying.within(covered.clone()));
-        let dying = dying.flat_map(|(offsets, why)| offsets.map(move |it| (it, why)));
-        let mut letters: Vec<_> = dying.map(|(it, why)| Letter::new(origin, it, why)).collect();
+        let dying = dying.flat_map(|(offsets, why)| offsets.map(move |offset| (offset, why)));
+        let mut letters: Vec<_> =
+            dying.map(|(offset, why)| Letter::new(origin, offset, why)).collect();
         letters.sort_unstable_by_key(|letter| letter.offset);
         letters.truncate(OFFSETS_AT_ONCE as usize);
         let mut bytes = 0;
@@ -100,12 +106,14 @@ impl Live {
     }
 }
 
-/// Copies the records of a batch into their letters, and adds their size to `bytes`. If they don't
-/// fit into one batch, the later letters are removed. They come with the next one.
+/// Copies the records of a batch into their dead letters, and adds their size to `bytes`. Letters
+/// that don't fit into one batch are removed, and are written with the next batch.
 fn copy_records(batch: &[u8], letters: &mut Vec<Letter>, bytes: &mut usize) {
     let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else { return };
     for record in batch.records().map_while(Result::ok) {
-        let Ok(at) = letters.binary_search_by_key(&record.offset, |it| it.offset) else { continue };
+        let Ok(at) = letters.binary_search_by_key(&record.offset, |letter| letter.offset) else {
+            continue;
+        };
         let own = bytes_of(&record);
         if own + ENVELOPE_BYTES > RECORD_BATCH_BYTES_MAX {
             continue;
@@ -129,8 +137,8 @@ fn bytes_of(record: &Record<'_>) -> usize {
 }
 
 impl Letter {
-    fn new(origin: Origin<'_>, offset: i64, (deliveries, cause): (u16, Cause)) -> Letter {
-        // These are Kafka's words, which applications compare.
+    fn new(origin: Origin<'_>, offset: i64, Failure { deliveries, cause }: Failure) -> Letter {
+        // The messages are the same as Kafka's, because applications compare them.
         let message = match cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
@@ -151,13 +159,15 @@ impl Letter {
         Letter { offset, key: None, value: None, headers }
     }
 
-    /// The record's own headers come first, so that the letter's win where names are equal.
+    /// Copies a record into its dead letter. The record's headers come first, so that the letter's
+    /// own headers win where names are equal.
     fn copy(&mut self, record: &Record<'_>) {
         let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
-        (self.key, self.value) = (owned(record.key), owned(record.value));
+        self.key = owned(record.key);
+        self.value = owned(record.value);
         if self.key.is_some() || self.value.is_some() {
             self.headers.retain(|(name, _)| name != LETTER_SOURCE.as_bytes());
         }
-        self.headers.splice(..0, record.headers.map(|(name, it)| (name.to_vec(), owned(it))));
+        self.headers.splice(..0, record.headers.map(|(name, value)| (name.to_vec(), owned(value))));
     }
 }

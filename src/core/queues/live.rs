@@ -1,4 +1,4 @@
-//! A queue as its leader has it: ahead of the store, and with the locks of its consumers.
+//! A queue as its leader has it: ahead of the committed state, and with the locks of its consumers.
 //!
 //! Delivering has two halves, because records may have to come from the disk. [`Live::step`] says
 //! what to read, and changes nothing. When the bytes are there, the caller acquires whatever of
@@ -7,22 +7,22 @@
 use std::ops::Range;
 
 use super::chains::Chains;
-use super::lane::{Bound, Lane};
+use super::lane::{Bound, PriorityLane, Unlisted};
 use super::ranges::{Ranges, size};
 use super::record::{Edit, Span};
-use super::store::Queue;
+use super::store::{Footprint, Queue};
 use hutong_protocol::kafka::share::Acquired;
 use hutong_protocol::limits::QueueBounds;
 use hutong_protocol::model::time::{Now, Time};
 
-/// How soon a queue looks again whether the other queues of its Raft group have made room.
+/// How soon a stalled queue checks again whether the other queues of its Raft group have made room.
 const SHARED_BOUND_MS: i64 = 500;
 
 /// The share session that holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner(pub u64);
 
-/// What the settings of the share group and the topic say.
+/// The settings of the share group and the topic that apply to a queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules<'a> {
     pub lock_ms: u32,
@@ -31,11 +31,11 @@ pub struct Rules<'a> {
     pub may_renew: bool,
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
-    /// How old a batch must be.
+    /// How old a batch must be before its records are delivered, in milliseconds.
     pub delay_ms: i64,
     /// Whether records may have due times of their own.
     pub has_due_times: bool,
-    /// Whether a record that ends badly gets a dead letter.
+    /// Whether a record that is rejected or delivered too often gets a dead letter.
     pub has_letters: bool,
     /// Whether the records of a key come one after the other.
     pub is_ordered: bool,
@@ -44,7 +44,7 @@ pub struct Rules<'a> {
     pub filter: Option<&'a (String, Vec<String>)>,
 }
 
-/// All that a queue needs to know of its surroundings.
+/// The time, settings, offsets and limits under which a queue makes a decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     pub now: Now,
@@ -52,24 +52,24 @@ pub struct Env<'a> {
     /// The offsets that the share group may read.
     pub log_start: i64,
     pub end: i64,
-    /// How many spans and stretches all queues of the Raft group have.
-    pub places: (usize, usize),
-    /// How many of their records wait for others with their keys.
+    /// The number of spans and stretches that all queues of the Raft group keep.
+    pub places: Footprint,
+    /// How many records in all queues of the Raft group wait for an earlier record with their key.
     pub parked: u64,
     pub bounds: QueueBounds,
 }
 
-/// What a fetch still takes from one queue.
+/// How many more records one fetch takes from one queue, and of which kind.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Want {
     pub records: usize,
-    /// How many of them may be retries, as long as there are new records.
+    /// How many of the records may be retries, as long as there are also new records.
     pub retries: usize,
-    /// The lane from which it has records.
+    /// The priority from which the fetch already has records.
     pub lane: Option<usize>,
-    /// Whether it has records from any queue.
+    /// Whether the fetch already has records from any queue.
     pub has_records: bool,
-    /// Whether it has last deliveries, which no other record may join.
+    /// Whether the fetch holds final attempts, which no other record may join.
     pub is_alone: bool,
 }
 
@@ -80,20 +80,20 @@ impl Want {
     }
 }
 
-/// What records are read for.
+/// The purpose for which a queue's records are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// To deliver them again.
+    /// To deliver records again that have failed before.
     Again,
-    /// To deliver them for the last time.
+    /// To deliver records for their final attempt.
     Last,
-    /// To deliver them for the first time, after they were sifted.
+    /// To deliver records for the first time, after their headers were examined.
     Fresh,
-    /// To deliver them from `next` on, without a look at them.
+    /// To deliver unread records without examining their headers.
     New,
-    /// To sift them from `next` on.
+    /// To sort unread records by priority, filter, due time and key.
     Sift,
-    /// To sift a stretch again.
+    /// To sort a stretch of delayed records again, because some of them are due.
     Wake,
     /// To learn the keys of listed records.
     Keys,
@@ -109,14 +109,16 @@ impl Kind {
 /// The next read for a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The queue's number. If it has another one after the read, it has begun again.
+    /// The queue's number when the read was planned. If the number differs after the read, the
+    /// queue was reset meanwhile.
     pub number: u64,
     pub lane: usize,
     pub kind: Kind,
     pub offsets: Range<i64>,
     /// How many records may be acquired.
     pub records: usize,
-    /// Whether the offsets reach further than these need, to get past a gap.
+    /// Whether `offsets` reaches further than `records` records need, to get past a gap in the
+    /// offsets.
     pub is_wide: bool,
 }
 
@@ -130,19 +132,19 @@ pub(super) struct Lock {
     pub deliveries: u16,
 }
 
-/// How many records have met each fate under this leader.
+/// How many records were delivered, accepted and so on since this leader took over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub delivered: u64,
     pub accepted: u64,
     pub released: u64,
     pub rejected: u64,
-    /// Their locks ended with their time or with their session.
+    /// Records whose locks ran out, or ended with their session.
     pub expired: u64,
-    /// They were rejected or delivered too often, and are finished. With a topic for dead letters,
-    /// each has its letter.
+    /// Records that were finished after a rejection or too many deliveries. If the group has a
+    /// topic for dead letters, each has its letter.
     pub dead: u64,
-    /// They were deleted before they were finished.
+    /// Records that were deleted before they were finished.
     pub lost: u64,
 }
 
@@ -170,24 +172,24 @@ pub struct Oldest {
     pub seen_at: i64,
 }
 
-/// A queue that its leader has used.
+/// The leader's working state of one queue.
 #[derive(Debug)]
 pub struct Live {
     pub(super) number: u64,
-    pub(super) lanes: Vec<Lane>,
-    /// Where each lane's `next` is for the store, once it has all records so far.
+    pub(super) lanes: Vec<PriorityLane>,
+    /// Each lane's `next` as the journal will have it once all changes so far are applied.
     stored_next: Vec<i64>,
     pub(super) locks: Ranges<Lock>,
     /// No lock ends before this time.
     pub(super) next_expiry: Time,
-    /// The log start to which it was last cut.
+    /// The log start up to which the queue has dropped its records.
     pub(super) log_start: i64,
-    /// The leader's batch that has its beginning, or 0.
+    /// The number of the leader's batch of changes in which the queue was begun, or 0.
     pub(super) begun_in: u64,
     pub counts: Counts,
-    /// How many of the lost records the log has told of.
+    /// How many lost records were already reported in the node's log.
     pub lost_in_log: u64,
-    /// The last look at the record at the start offset, unless the queue was empty then.
+    /// The latest sample of the record at the start offset. `None` if the queue was empty then.
     pub oldest: Option<Oldest>,
 }
 
@@ -196,7 +198,7 @@ impl Live {
     pub(crate) fn of(stored: &Queue, held_until: Option<i64>) -> Live {
         Live {
             number: stored.number,
-            lanes: stored.lanes.iter().map(|lane| Lane::of(lane, held_until)).collect(),
+            lanes: stored.lanes.iter().map(|lane| PriorityLane::of(lane, held_until)).collect(),
             stored_next: stored.lanes.iter().map(|lane| lane.next).collect(),
             locks: Ranges::default(),
             next_expiry: Time::NEVER,
@@ -220,18 +222,23 @@ impl Live {
         edits
     }
 
-    /// Follows the time, the settings and the log start.
+    /// Brings the queue up to date with the time, the settings and the log start.
     pub(crate) fn follow(&mut self, env: &Env<'_>) {
         for (lane, at) in self.lanes.iter_mut().zip(0..) {
             lane.now = env.now.wallclock.0;
             lane.retries.follow(env.rules.deliveries_max, lane.now);
-            if let Some(mut chains) = lane.chains.take_if(|_| !env.rules.is_ordered) {
+            if !env.rules.is_ordered
+                && let Some(mut chains) = lane.chains.take()
+            {
                 lane.free(&chains.unpark(i64::MAX));
             } else if env.rules.is_ordered && lane.chains.is_none() {
                 let locked = self.locks.iter().filter(|(_, lock)| lock.lane == at);
                 let mut unread = Ranges::default();
-                lane.listed().chain(locked.map(|it| it.0)).for_each(|it| unread.put(it, ()));
-                // Dying records may be deleted already.
+                for offsets in lane.listed().chain(locked.map(|(offsets, _)| offsets)) {
+                    unread.put(offsets, ());
+                }
+                // Records that wait for a dead letter may already be deleted, so their keys can't
+                // be read.
                 unread.remove(0..env.log_start);
                 let long = env.bounds.unfinished / 10;
                 lane.chains = Some(Box::new(Chains::new(unread, env.now.time.0, long)));
@@ -259,34 +266,36 @@ impl Live {
     }
 
     pub(super) fn parked(&self) -> u64 {
-        self.lanes.iter().map(Lane::parked).sum()
+        self.lanes.iter().map(PriorityLane::parked).sum()
     }
 
     /// A quick guess of how many records consumers could get now.
     pub fn offer(&self, env: &Env<'_>) -> u64 {
         let listed: u64 = self.lanes.iter().map(|lane| lane.ready(env.now.wallclock.0)).sum();
-        let is_open = |lane: &Lane| !lane.is_held(env) && lane.unfinished() < env.bounds.unfinished;
+        let is_open =
+            |lane: &PriorityLane| !lane.is_held(env) && lane.unfinished() < env.bounds.unfinished;
         let has_more = self.lanes.iter().any(is_open);
         listed + if has_more { size(&(self.first_unseen()..env.end)) } else { 0 }
     }
 
-    /// Whether the headers of records decide about their turn.
+    /// Whether a record's headers decide when it is delivered, through a priority, a due time or a
+    /// filter.
     pub(super) fn sorts(&self, rules: &Rules<'_>) -> bool {
         self.lanes.len() > 1 || rules.has_due_times || rules.filter.is_some()
     }
 
-    /// When a record that isn't due yet will be, in milliseconds since 1970.
+    /// When the next waiting record becomes due, in milliseconds since 1970.
     pub fn next_due(&self, env: &Env<'_>) -> Option<i64> {
         let times = self.lanes.iter().flat_map(|lane| {
             let grown = lane.young.map(|young| young.saturating_add(env.rules.delay_ms));
             let is_crowded = lane.stalled(env) == Some(Bound::Shared);
             let room = is_crowded.then_some(env.now.wallclock.0 + SHARED_BOUND_MS);
-            lane.due_times().into_iter().chain([grown, room])
+            [lane.next_span_due(), lane.next_stretch_due(), grown, room]
         });
         times.flatten().filter(|due| *due > env.now.wallclock.0).min()
     }
 
-    /// What a fetch should read next. `None` if the queue has nothing more for it.
+    /// The next read for a fetch. `None` if the queue has nothing more for that fetch.
     pub fn step(&mut self, env: &Env<'_>, want: &Want) -> Option<Step> {
         let records = want.records.min(self.free_locks(env));
         if records == 0 {
@@ -296,7 +305,7 @@ impl Live {
         let lanes = self.lanes.iter_mut().enumerate().rev();
         lanes.filter(|(at, _)| want.lane.is_none_or(|own| own == *at)).find_map(|(at, lane)| {
             lane.promote(env.now.wallclock.0);
-            let (kind, offsets, records) = next_turn(lane, env, want, sifts, records)?;
+            let Turn { kind, offsets, records } = next_turn(lane, env, want, sifts, records)?;
             let is_wide = lane.skipped > records as u64;
             Some(Step { number: self.number, lane: at, kind, offsets, records, is_wide })
         })
@@ -306,7 +315,8 @@ impl Live {
         u64::from(env.rules.locks_max).saturating_sub(self.locks.offsets()) as usize
     }
 
-    /// Whether the queue is still the one that this step was for.
+    /// Whether the result of a read still applies, because the queue was neither reset nor made an
+    /// ordered one since `step` was planned.
     pub fn knows(&self, step: &Step) -> bool {
         // Order may have been switched on during the read.
         let fits = |chains: &Chains| match step.kind {
@@ -343,7 +353,8 @@ impl Live {
             lane.skipped += size(&(lane.next..offsets.end));
             lane.pass(offsets.end);
         }
-        // The end of a record may make the next one of its key ready, which is gone as well.
+        // Finishing a record may make the next record of its key ready. That one may lie in the gap
+        // too.
         while let Some(ready) = lane.source(step.kind)
             && let gone = ready.take(offsets.clone())
             && !gone.is_empty()
@@ -355,12 +366,13 @@ impl Live {
         }
     }
 
-    /// Locks the available ones of these offsets, as far as `step` and `want` allow, and counts
-    /// both down. Returns whether it has left none of them.
+    /// Locks the available ones of these offsets, as far as `step` and `want` allow, and reduces
+    /// both by the number of records. Returns whether no available offset is left.
     pub fn acquire(
         &mut self,
         env: &Env<'_>,
-        (owner, want): (Owner, &mut Want),
+        owner: Owner,
+        want: &mut Want,
         step: &mut Step,
         offsets: Range<i64>,
         acquired: &mut Vec<Acquired>,
@@ -396,10 +408,14 @@ impl Live {
             step.records -= count;
             want.records -= count;
             want.retries = want.retries.saturating_sub(if before > 0 { count } else { 0 });
-            (want.lane, want.has_records, want.is_alone) = (Some(step.lane), true, is_alone);
-            (lane.has_given_last, lane.skipped) = (is_alone, 0);
+            want.lane = Some(step.lane);
+            want.has_records = true;
+            want.is_alone = is_alone;
+            lane.has_given_last = is_alone;
+            lane.skipped = 0;
             if !is_alone {
-                // Its bytes or the locks may end the fetch before it has all records that it wants.
+                // The turn is noted now, because the limits on bytes or locks may end the fetch
+                // before it has all the records that it wants.
                 lane.is_new_first = before > 0;
             }
             let lock = Lock { owner, kept_for: None, until, lane: step.lane as u8, deliveries };
@@ -411,34 +427,49 @@ impl Live {
     }
 }
 
-/// The next read in a lane, and how many of at most `records` may be acquired from it.
+/// The next read in one lane.
+struct Turn {
+    kind: Kind,
+    offsets: Range<i64>,
+    /// How many records may be acquired from the read.
+    records: usize,
+}
+
+/// Chooses a lane's next read among retries, final attempts and new records. At most `records`
+/// may be acquired from it.
 fn next_turn(
-    lane: &mut Lane,
+    lane: &mut PriorityLane,
     env: &Env<'_>,
     want: &Want,
     sifts: bool,
     records: usize,
-) -> Option<(Kind, Range<i64>, usize)> {
+) -> Option<Turn> {
     const ALL: Range<i64> = 0..i64::MAX;
-    if let Some(offsets) = lane.chains.as_ref().and_then(|it| it.unread.near(ALL, u64::MAX)) {
-        return Some((Kind::Keys, offsets, 0));
+    if let Some(chains) = &lane.chains
+        && let Some(offsets) = chains.unread.near(ALL, u64::MAX)
+    {
+        return Some(Turn { kind: Kind::Keys, offsets, records: 0 });
     }
     let skipped = if lane.skipped > records as u64 { lane.skipped } else { 0 };
     let reach = |records: usize| records as u64 + skipped;
-    let portion = records.min(lane.retries.portion());
-    let last = lane.retries.last.near(ALL, reach(portion)).map(|it| (Kind::Last, it, portion));
-    let last = last.filter(|_| want.is_alone || !want.has_records);
+    let mut last = None;
+    if want.is_alone || !want.has_records {
+        let records = records.min(lane.retries.portion());
+        let offsets = lane.retries.last.near(ALL, reach(records));
+        last = offsets.map(|offsets| Turn { kind: Kind::Last, offsets, records });
+    }
     if want.is_alone || (last.is_some() && !lane.has_given_last) {
         return last;
     }
-    let fresh = lane.fresh.near(ALL, reach(records)).map(|it| (Kind::Fresh, it, records));
+    let fresh = lane.fresh.near(ALL, reach(records));
+    let fresh = fresh.map(|offsets| Turn { kind: Kind::Fresh, offsets, records });
     let new = fresh.or_else(|| {
         Some(match lane.next_unlisted(env).ok()?? {
-            (offsets, true) => (Kind::Wake, offsets, 0),
-            (offsets, _) if sifts => (Kind::Sift, offsets, 0),
-            (offsets, _) => {
+            Unlisted::Stretch(offsets) => Turn { kind: Kind::Wake, offsets, records: 0 },
+            Unlisted::Unseen(offsets) if sifts => Turn { kind: Kind::Sift, offsets, records: 0 },
+            Unlisted::Unseen(offsets) => {
                 let count = size(&offsets).min(reach(records)) as i64;
-                (Kind::New, offsets.start..offsets.start + count, records)
+                Turn { kind: Kind::New, offsets: offsets.start..offsets.start + count, records }
             }
         })
     });
@@ -448,5 +479,5 @@ fn next_turn(
         Some(_) => want.retries.min(records),
     };
     let again = lane.retries.next(reach(retries), lane.now);
-    again.map(|offsets| (Kind::Again, offsets, retries)).or(new).or(last)
+    again.map(|offsets| Turn { kind: Kind::Again, offsets, records: retries }).or(new).or(last)
 }

@@ -1,5 +1,5 @@
 //! The members of share groups. They are only in their coordinator's memory, and join again when
-//! there is a new one. Their locks don't depend on it.
+//! there is a new coordinator. Their locks don't depend on the coordinator.
 //!
 //! Assignments are computed and not kept, because it costs nothing to move a partition. Each member
 //! gets all partitions, so that no record waits beside an idle one. But a fetch costs time for each
@@ -29,9 +29,9 @@ pub struct Portion {
 }
 
 impl Portion {
-    /// Their numbers, in ascending order.
+    /// The numbers of the member's partitions, in ascending order.
     pub fn partitions(&self) -> Vec<i32> {
-        (self.first..self.count).step_by(self.step).map(|it| it as i32).collect()
+        (self.first..self.count).step_by(self.step).map(|partition| partition as i32).collect()
     }
 }
 
@@ -42,13 +42,13 @@ pub struct Member {
     pub rack: Option<String>,
     pub client_id: String,
     pub host: String,
-    /// Without repetitions, in order.
+    /// The topics that the member subscribes to, sorted and without repetitions.
     pub topics: Vec<String>,
-    /// What it was last told.
+    /// The assignment that the member was last sent.
     pub assignment: Vec<Portion>,
-    /// The epoch before. A member that has missed a response still has it.
+    /// The member's previous epoch, which it still uses if it has missed a response.
     previous_epoch: i32,
-    /// Its place in the order of joining.
+    /// The member's place in the order of joining.
     number: u64,
     until: Time,
 }
@@ -56,7 +56,7 @@ pub struct Member {
 /// A share group that has members.
 #[derive(Debug, Default)]
 pub struct Group {
-    /// It rises whenever a member's assignment changes.
+    /// The group's epoch, which rises whenever a member's assignment changes.
     pub epoch: i32,
     pub members: BTreeMap<String, Member>,
     /// For each topic, the numbers of the members that read it, in ascending order.
@@ -68,20 +68,27 @@ pub struct Group {
 pub struct Heartbeat<'a> {
     pub group: &'a str,
     pub member: &'a str,
-    /// 0 joins.
+    /// The member's epoch, or 0 if it joins.
     pub epoch: i32,
     /// The member's topics, unless they are unchanged.
     pub topics: Option<Vec<String>>,
-    /// When its session ends without another heartbeat.
+    /// When the member's session ends without another heartbeat.
     pub until: Time,
+}
+
+/// The moment at which a coordinator began.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CoordinatorStart {
+    pub time: Time,
+    pub catalog_version: u64,
 }
 
 /// The members of all share groups of one coordinator.
 #[derive(Debug)]
 pub struct Members {
-    /// When the coordinator began, and the catalog's version then. A group from before may have
-    /// members that it hasn't heard of yet.
-    pub since: (Time, u64),
+    /// When the coordinator began. A group that is older may have members that the coordinator
+    /// hasn't heard of yet.
+    pub since: CoordinatorStart,
     groups: BTreeMap<String, Group>,
     joined: u64,
     /// The number of members, and of the topics that they name.
@@ -90,7 +97,7 @@ pub struct Members {
 }
 
 impl Members {
-    pub(crate) fn new(since: (Time, u64)) -> Members {
+    pub(crate) fn new(since: CoordinatorStart) -> Members {
         Members { since, groups: BTreeMap::new(), joined: 0, size: 0, next_expiry: Time::NEVER }
     }
 
@@ -108,7 +115,8 @@ impl Members {
     /// to. Returns the member, and whether it must be told its assignment.
     ///
     /// # Errors
-    /// Kafka's code, and a sentence.
+    /// Kafka's error code and a message, if the member is unknown or fenced, or there are too many
+    /// members.
     pub(crate) fn heartbeat(
         &mut self,
         beat: Heartbeat<'_>,
@@ -117,7 +125,8 @@ impl Members {
         self.check(&beat)?;
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         let member = group.members.entry(beat.member.to_owned()).or_insert_with(|| {
-            (self.joined, self.size) = (self.joined + 1, self.size + 1);
+            self.joined += 1;
+            self.size += 1;
             Member { number: self.joined, ..Member::default() }
         });
         let mut is_told = beat.topics.is_some() || beat.epoch != member.epoch;
@@ -126,7 +135,10 @@ impl Members {
             stop_reading(&mut group.readers, member);
             for topic in &topics {
                 let readers = group.readers.entry(topic.clone()).or_default();
-                readers.insert(readers.partition_point(|it| *it < member.number), member.number);
+                readers.insert(
+                    readers.partition_point(|reader| *reader < member.number),
+                    member.number,
+                );
             }
             member.topics = topics;
         }
@@ -134,14 +146,16 @@ impl Members {
             let ((topic, count), readers) = (find(name)?, &group.readers[name]);
             let teams = (readers.len() * count).div_ceil(SHARE_ASSIGNED_MAX);
             let step = teams.min(readers.len()).min(count);
-            let first = readers.partition_point(|it| *it < member.number) % step;
+            let first = readers.partition_point(|reader| *reader < member.number) % step;
             Some(Portion { topic, first, step, count })
         });
         let assignment: Vec<Portion> = portions.collect();
         if assignment != member.assignment || member.epoch == 0 {
             group.epoch = group.epoch.checked_add(1).unwrap_or(1);
-            (member.epoch, member.previous_epoch) = (group.epoch, beat.epoch);
-            (member.assignment, is_told) = (assignment, true);
+            member.epoch = group.epoch;
+            member.previous_epoch = beat.epoch;
+            member.assignment = assignment;
+            is_told = true;
         }
         member.until = beat.until;
         self.next_expiry = self.next_expiry.min(beat.until);
@@ -157,10 +171,10 @@ impl Members {
             None if beat.epoch != 0 => {
                 Err((ErrorCode::UNKNOWN_MEMBER_ID, "The group has no such member: join again."))
             }
-            None if group.is_some_and(|it| it.members.len() >= SHARE_GROUP_MEMBERS_MAX) => {
+            None if group.is_some_and(|group| group.members.len() >= SHARE_GROUP_MEMBERS_MAX) => {
                 Err((ErrorCode::GROUP_MAX_SIZE_REACHED, "The group has too many members."))
             }
-            Some(it) if ![0, it.epoch, it.previous_epoch].contains(&beat.epoch) => {
+            Some(member) if ![0, member.epoch, member.previous_epoch].contains(&beat.epoch) => {
                 Err((ErrorCode::FENCED_MEMBER_EPOCH, "The member has another epoch: join again."))
             }
             _ if self.size - had + has > SHARE_MEMBER_TOPICS_MAX => Err((
@@ -212,7 +226,7 @@ impl Members {
 fn stop_reading(readers: &mut BTreeMap<String, Vec<u64>>, member: &Member) {
     for topic in &member.topics {
         let of_topic = readers.get_mut(topic).expect("the member reads it");
-        of_topic.remove(of_topic.partition_point(|it| *it < member.number));
+        of_topic.remove(of_topic.partition_point(|reader| *reader < member.number));
         if of_topic.is_empty() {
             readers.remove(topic);
         }

@@ -14,15 +14,16 @@ pub const QUEUES_PER_MESSAGE: usize = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     pub id: QueueId,
-    /// The altered start offset, behind its number.
+    /// The start offset that an administrator has set, as the pair of the change's number and the
+    /// offset.
     pub altered: Option<(u64, i64)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The answer goes to the leader of `from`.
+    /// Asks for the state of these queues. The answer goes to the leader of the Raft group `from`.
     Question { from: RaftGroupId, request: u64, queues: Vec<Asked> },
-    /// A queue that hasn't begun has no state.
+    /// The state of each queue that was asked about, or `None` for a queue that hasn't begun.
     Answer { request: u64, queues: Vec<(QueueId, Option<QueueState>)> },
 }
 
@@ -60,11 +61,11 @@ impl Message {
     /// Reads what `encode` wrote.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
+    /// The bytes are cut short, too long, or of an unknown kind.
     pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-        let asked = |it: &mut Reader<'_>| {
-            let id = QueueId::decode(it)?;
-            Ok(Asked { id, altered: it.option(|it| Ok((it.u64()?, it.i64()?)))? })
+        let asked = |reader: &mut Reader<'_>| {
+            let id = QueueId::decode(reader)?;
+            Ok(Asked { id, altered: reader.option(|reader| Ok((reader.u64()?, reader.i64()?)))? })
         };
         let reader = &mut Reader::new(bytes);
         let message = match (reader.u8()?, reader.u64()?) {
@@ -75,7 +76,9 @@ impl Message {
             }
             (tag @ (2 | 3), request) => {
                 let decode = if tag == 3 { QueueState::decode } else { QueueState::decode_short };
-                let told = |it: &mut Reader<'_>| Ok((QueueId::decode(it)?, it.option(decode)?));
+                let told = |reader: &mut Reader<'_>| {
+                    Ok((QueueId::decode(reader)?, reader.option(decode)?))
+                };
                 Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
             }
             (tag, _) => return Err(DecodeError::UnknownTag { what: "message about queues", tag }),

@@ -2,8 +2,9 @@
 //! unfinished. It names offsets and never positions, so it pins no journal.
 //!
 //! A queue has a *lane* for each priority. Whatever lies before a lane's `next` is finished, unless
-//! it is in a *span* or a *stretch*. A span has records that wait for a delivery or a dead letter,
-//! or that a consumer has. A stretch only sums up delayed records, which are read again in time.
+//! it is in a *span* or a *stretch*. A span *lists* records that wait for a delivery or a dead
+//! letter, or that a consumer holds. A stretch only sums up delayed records, which are read again
+//! when the earliest is due. A record is *dying* while it waits for its dead letter.
 //!
 //! - `ranges`: ranges of offsets, each with a value
 //! - `record`, `store`: the records in the journal, and their result on every replica
@@ -37,7 +38,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use acknowledge::{Acknowledgement, Refusal, acknowledgements};
+pub use acknowledge::{Acknowledgement, AcknowledgementBatch, Refusal, acknowledgements};
 pub use census::Count;
 pub use chains::Backlog;
 pub use lane::Bound;
@@ -45,4 +46,4 @@ pub use leader::Leader;
 pub use letters::{Letters, Origin};
 pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};
 pub use record::{Copied, Edit, QueueId, Record};
-pub use store::{Queue, Store};
+pub use store::{Footprint, Queue, Store};

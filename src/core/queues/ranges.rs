@@ -1,27 +1,35 @@
-//! Ranges of offsets that don't overlap, each with a value. Neighbours with equal values are one.
+//! Ranges of offsets that don't overlap, each with a value. Adjacent ranges with equal values are
+//! joined.
 //!
-//! An ordered queue changes several ranges for each record. So they lie in short sorted vectors,
-//! where one search finds a range and both its neighbours. A `BTreeMap` needs one for each.
+//! An ordered queue changes several ranges for each record. So the ranges lie in short sorted
+//! vectors, the *chunks*, where one search finds a range and both its neighbours. A `BTreeMap`
+//! would need three searches.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// One read takes listed records that are this close together, with those between them.
+/// Listed records that are at most this many offsets apart are fetched by one read, together with
+/// the records between them.
 const NEAR_OFFSETS: i64 = 64;
 
-/// A chunk with so many ranges is split.
+/// A vector of ranges is split in two once it has this many.
 const CHUNK_MAX: usize = 32;
 
 #[derive(Clone, Debug)]
 pub struct Ranges<T> {
-    /// None of them is empty.
+    /// The ranges in ascending order, in short vectors. No vector is empty.
     chunks: VecDeque<Vec<(Range<i64>, T)>>,
     count: usize,
     offsets: u64,
 }
 
-/// The index of a chunk, and one in it.
-type Place = (usize, usize);
+/// The position of one range.
+#[derive(Clone, Copy)]
+struct RangeIndex {
+    chunk: usize,
+    /// The index within that chunk.
+    at: usize,
+}
 
 impl<T> Default for Ranges<T> {
     fn default() -> Self {
@@ -48,7 +56,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
         self.count
     }
 
-    /// How many offsets they have together.
+    /// How many offsets all ranges have together.
     pub fn offsets(&self) -> u64 {
         self.offsets
     }
@@ -64,11 +72,15 @@ impl<T: Copy + PartialEq> Ranges<T> {
 
     /// The parts of the ranges that lie within `wanted`, in ascending order.
     pub fn within(&self, wanted: Range<i64>) -> impl Iterator<Item = (Range<i64>, T)> {
-        let (mut chunk, mut at) = self.find(wanted.start);
+        let RangeIndex { mut chunk, mut at } = self.find(wanted.start);
         std::iter::from_fn(move || {
             let ranges = self.chunks.get(chunk)?;
             let (range, value) = &ranges[at];
-            (chunk, at) = if at + 1 < ranges.len() { (chunk, at + 1) } else { (chunk + 1, 0) };
+            at += 1;
+            if at == ranges.len() {
+                chunk += 1;
+                at = 0;
+            }
             let part = wanted.start.max(range.start)..wanted.end.min(range.end);
             (!part.is_empty()).then_some((part, *value))
         })
@@ -76,20 +88,24 @@ impl<T: Copy + PartialEq> Ranges<T> {
 
     /// The end of the last range.
     pub fn end(&self) -> Option<i64> {
-        Some(self.chunks.back()?.last()?.0.end)
+        let (last, _) = self.chunks.back()?.last()?;
+        Some(last.end)
     }
 
-    /// The offsets to read for its first `records` within `wanted`, up to a wide gap.
+    /// The offsets that one read must cover to get the first `records` offsets within `wanted`.
+    /// They end early at a gap of more than `NEAR_OFFSETS`.
     pub fn near(&self, wanted: Range<i64>, records: u64) -> Option<Range<i64>> {
         let mut parts = self.within(wanted).peekable();
-        let start = parts.peek()?.0.start;
+        let (first, _) = parts.peek()?;
+        let start = first.start;
         let (mut end, mut left) = (start, records);
         for (offsets, _) in parts {
             if left == 0 || offsets.start > end + NEAR_OFFSETS {
                 break;
             }
             let count = size(&offsets).min(left);
-            (end, left) = (offsets.start + count as i64, left - count);
+            end = offsets.start + count as i64;
+            left -= count;
         }
         Some(start..end)
     }
@@ -104,25 +120,27 @@ impl<T: Copy + PartialEq> Ranges<T> {
         while self.pop(&mut wanted).is_some() {}
     }
 
-    /// Removes the first part that lies within `wanted`, which then begins behind it.
+    /// Removes and returns the first part of a range that lies within `wanted`. Moves the start of
+    /// `wanted` behind that part.
     pub fn pop(&mut self, wanted: &mut Range<i64>) -> Option<(Range<i64>, T)> {
         if wanted.is_empty() || self.count == 0 {
             return None;
         }
-        let (chunk, at) = self.find(wanted.start);
+        let RangeIndex { chunk, at } = self.find(wanted.start);
         let (range, value) = &mut self.chunks.get_mut(chunk)?[at];
         let (part, value) = (wanted.start.max(range.start)..wanted.end.min(range.end), *value);
         match (range.start < part.start, part.end < range.end) {
             _ if part.is_empty() => return None,
-            (false, false) => self.delete((chunk, at)),
+            (false, false) => self.delete(RangeIndex { chunk, at }),
             (false, true) => range.start = part.end,
             (true, false) => range.end = part.start,
             (true, true) => {
                 let rest = part.end..std::mem::replace(&mut range.end, part.start);
-                self.insert((chunk, at + 1), rest, value);
+                self.insert(RangeIndex { chunk, at: at + 1 }, rest, value);
             }
         }
-        (self.offsets, wanted.start) = (self.offsets - size(&part), part.end);
+        self.offsets -= size(&part);
+        wanted.start = part.end;
         Some((part, value))
     }
 
@@ -133,19 +151,24 @@ impl<T: Copy + PartialEq> Ranges<T> {
         }
         self.offsets += size(&range);
         let behind = self.find(range.start);
-        let later = self.chunks.get_mut(behind.0).map(|chunk| &mut chunk[behind.1]);
-        let later = later.filter(|(it, same)| it.start == range.end && *same == value);
-        let joined_end = later.map(|(it, _)| {
-            it.start = range.start;
-            it.end
+        let later = self.chunks.get_mut(behind.chunk).map(|chunk| &mut chunk[behind.at]);
+        let later = later.filter(|(later, same)| later.start == range.end && *same == value);
+        let joined_end = later.map(|(later, _)| {
+            later.start = range.start;
+            later.end
         });
-        let (chunk, at) = match behind {
-            (chunk @ 1.., 0) => (chunk - 1, self.chunks[chunk - 1].len()),
-            place => place,
+        let RangeIndex { chunk, at } = match behind {
+            RangeIndex { chunk: chunk @ 1.., at: 0 } => {
+                RangeIndex { chunk: chunk - 1, at: self.chunks[chunk - 1].len() }
+            }
+            index => index,
         };
         let earlier = at.checked_sub(1).map(|at| &mut self.chunks[chunk][at]);
-        match (earlier.filter(|(it, same)| it.end == range.start && *same == value), joined_end) {
-            (None, None) => self.insert((chunk, at), range, value),
+        match (
+            earlier.filter(|(earlier, same)| earlier.end == range.start && *same == value),
+            joined_end,
+        ) {
+            (None, None) => self.insert(RangeIndex { chunk, at }, range, value),
             (None, Some(_)) => {}
             (Some((earlier, _)), None) => earlier.end = range.end,
             (Some((earlier, _)), Some(end)) => {
@@ -156,13 +179,14 @@ impl<T: Copy + PartialEq> Ranges<T> {
     }
 
     /// The first range that ends behind an offset, or else the place behind the last chunk.
-    fn find(&self, offset: i64) -> Place {
+    fn find(&self, offset: i64) -> RangeIndex {
         let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
-        let chunk = self.chunks.partition_point(|it| it.last().is_some_and(is_before));
-        (chunk, self.chunks.get(chunk).map_or(0, |it| it.partition_point(is_before)))
+        let chunk = self.chunks.partition_point(|ranges| ranges.last().is_some_and(is_before));
+        let at = self.chunks.get(chunk).map_or(0, |ranges| ranges.partition_point(is_before));
+        RangeIndex { chunk, at }
     }
 
-    fn insert(&mut self, (chunk, at): Place, range: Range<i64>, value: T) {
+    fn insert(&mut self, RangeIndex { chunk, at }: RangeIndex, range: Range<i64>, value: T) {
         self.count += 1;
         let Some(ranges) = self.chunks.get_mut(chunk) else {
             return self.chunks.push_back(vec![(range, value)]);
@@ -175,7 +199,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
         }
     }
 
-    fn delete(&mut self, (chunk, at): Place) {
+    fn delete(&mut self, RangeIndex { chunk, at }: RangeIndex) {
         self.count -= 1;
         self.chunks[chunk].remove(at);
         let left = self.chunks[chunk].len();

@@ -22,37 +22,40 @@ pub enum Cause {
     DeliveredTooOften,
 }
 
-/// The `due` of records that were given back and needn't wait. With 0, a consumer may have them.
+/// The due time of records that a consumer has given back, and that may be delivered at once. It
+/// differs from 0, which means that a consumer may still hold the records.
 pub const GIVEN_BACK: i64 = 1;
 
 /// The state of the records of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Span {
-    /// They may be delivered from the time `due` on, in milliseconds since 1970. Locks aren't
-    /// stored.
+    /// The records may be delivered from the time `due` on, in milliseconds since 1970. Locks
+    /// aren't stored.
     Open { deliveries: u16, due: i64 },
-    /// They wait for their dead letters.
+    /// The records wait for their dead letters.
     Dying { deliveries: u16, cause: Cause },
 }
 
-/// Delayed records, from some offset up to `end`. Each one that is due after `floor` still waits.
+/// A summary of the delayed records from some offset up to `end`. The records in that range that
+/// are due after `floor` still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch {
     pub end: i64,
-    /// It never falls, even if the clock does.
+    /// Records due by this time were already taken out. The time never falls, even if the clock
+    /// does.
     pub floor: i64,
-    /// When the earliest of them is due.
+    /// When the earliest waiting record is due, in milliseconds since 1970.
     pub wake: i64,
-    /// How many wait.
+    /// How many records wait.
     pub count: u32,
-    /// The size of the batches that it covers.
+    /// The size of the batches in the range.
     pub bytes: u32,
 }
 
-/// One step of a change of a lane.
+/// One step in a change of a queue's state for one priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
-    /// The first offset that was never looked at moves here.
+    /// Moves the first offset that was never read.
     Next(i64),
     /// These offsets get a state, or are finished.
     Span(Range<i64>, Option<Span>),
@@ -60,28 +63,28 @@ pub enum Edit {
     Stretch(i64, Option<Stretch>),
 }
 
-/// What a queue remembers of the last state that a mirror has given it.
+/// A queue's memory of the last state that a mirror has given it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copied {
-    /// That state's fingerprint at the source.
+    /// The fingerprint that the mirrored state had in the source cluster.
     pub print: u64,
-    /// The queue's number at that time. A reset gives it a higher one.
+    /// The queue's number when it got the mirrored state. A reset gives the queue a higher number.
     pub number: u64,
-    /// Whether it has delivered a record since.
+    /// Whether the queue has delivered a record since it got the mirrored state.
     pub has_run: bool,
 }
 
 /// A record about a queue. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The queue begins at an offset, and forgets all its records. `number` is that of the
-    /// subscription or the altered start offset that it follows.
+    /// The queue begins at an offset, and forgets all its records. `number` is the catalog version
+    /// of the subscription, or of the altered start offset, that has caused this.
     Begin { id: QueueId, number: u64, lanes: u8, offset: i64 },
     /// The queue is deleted.
     Drop(QueueId),
     /// Edits that belong together, each with its lane.
     Change(QueueId, Vec<(u8, Edit)>),
-    /// The records before this one came from a mirror. From level 4 on.
+    /// Marks the queue's state so far as imported by a mirror. Written from feature level 4 on.
     Copied(QueueId, Copied),
 }
 
@@ -154,7 +157,7 @@ pub(super) fn put_edits(out: &mut Vec<u8>, edits: &[(u8, Edit)]) {
 }
 
 pub(super) fn read_edits(reader: &mut Reader<'_>) -> Result<Vec<(u8, Edit)>, DecodeError> {
-    read_list(reader, usize::MAX, |it| Ok((it.u8()?, Edit::decode(it)?)))
+    read_list(reader, usize::MAX, |reader| Ok((reader.u8()?, Edit::decode(reader)?)))
 }
 
 impl Edit {
@@ -182,9 +185,9 @@ impl Edit {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Edit, DecodeError> {
-        let stretch = |it: &mut Reader<'_>| {
-            let (end, floor, wake) = (offset(it)?, it.i64()?, it.i64()?);
-            Ok(Stretch { end, floor, wake, count: it.u32()?, bytes: it.u32()? })
+        let stretch = |reader: &mut Reader<'_>| {
+            let (end, floor, wake) = (offset(reader)?, reader.i64()?, reader.i64()?);
+            Ok(Stretch { end, floor, wake, count: reader.u32()?, bytes: reader.u32()? })
         };
         Ok(match reader.u8()? {
             1 => Edit::Next(offset(reader)?),

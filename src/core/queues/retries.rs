@@ -1,41 +1,53 @@
 //! The due records of a lane that were delivered before, and whose turn it is among them.
 //!
-//! Retries go in rounds, so that records that keep failing hold up no others. A record's last
-//! delivery comes alone, or one bad record would take its whole batch along. Only if last
-//! deliveries pile up, more and more of them share a fetch.
+//! Retries go in rounds, so that records that keep failing hold up no others. A record's final
+//! attempt comes alone, or one bad record would take its whole batch along. Only if final attempts
+//! pile up do more and more of them share a fetch.
 
 use std::ops::Range;
 
 use super::ranges::Ranges;
 
-/// The pile of last deliveries must have shrunk after so many fetches of it and so much time.
+/// If the backlog of final attempts hasn't shrunk after this many fetches and `PILE_MS`, twice as
+/// many of them may share a fetch.
 const PILE_FETCHES: u32 = 4;
 const PILE_MS: u64 = 2_000;
 
-/// The values of the ranges are numbers of deliveries. Times are in milliseconds since 1970.
+/// The due records that were delivered before. The value of each range is its number of deliveries.
+/// Times are in milliseconds since 1970.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
+    /// The records that have more than one attempt left.
     pub again: Ranges<u16>,
     /// The records whose next delivery is their last one.
     pub last: Ranges<u16>,
-    /// The group's limit of deliveries, by which the two are told apart.
+    /// The group's limit of deliveries, which decides whether a record is in `again` or in `last`.
     limit: u32,
-    /// The offsets of `again` that are left of this round, and when it began.
+    /// The offsets of `again` that are left of the current round of retries.
     pub round: Range<i64>,
+    /// When the current round of retries began.
     round_at: i64,
     /// No record of `again` was due before this time.
     since: i64,
     pile: Pile,
 }
 
-/// The history of `last` since it was empty.
+/// How the backlog of final attempts has developed since it was last empty.
 #[derive(Debug, Default)]
 struct Pile {
     since: i64,
+    /// How often the number of final attempts in one fetch was doubled.
     doublings: u32,
-    /// The time and the size at the last comparison, and the fetches since.
-    compared: Option<(i64, u64)>,
+    compared: Option<PileSample>,
+    /// The fetches of final attempts since the last sample.
     fetches: u32,
+}
+
+/// The size of the backlog of final attempts at some time.
+#[derive(Clone, Copy, Debug)]
+struct PileSample {
+    at: i64,
+    records: u64,
 }
 
 impl Retries {
@@ -45,7 +57,8 @@ impl Retries {
 
     /// Adds records that became due at a time.
     pub fn put(&mut self, offsets: Range<i64>, deliveries: u16, due: i64) {
-        // With only two deliveries, every retry would come alone.
+        // Under a limit of two deliveries, final attempts aren't set apart, since every retry would
+        // then come alone.
         if self.limit > 2 && u32::from(deliveries) + 1 >= self.limit {
             if self.last.count() == 0 {
                 self.pile = Pile { since: due, ..Pile::default() };
@@ -53,7 +66,9 @@ impl Retries {
             return self.last.put(offsets, deliveries);
         }
         if self.again.count() == 0 {
-            (self.since, self.round_at, self.round) = (due, due, 0..0);
+            self.since = due;
+            self.round_at = due;
+            self.round = 0..0;
         }
         self.again.put(offsets, deliveries);
     }
@@ -65,38 +80,46 @@ impl Retries {
     /// Sorts the records anew if the limit of deliveries has changed.
     pub fn follow(&mut self, limit: u32, now: i64) {
         if std::mem::replace(&mut self.limit, limit) != limit {
-            self.take(0..i64::MAX).into_iter().for_each(|(it, count)| self.put(it, count, now));
+            for (offsets, deliveries) in self.take(0..i64::MAX) {
+                self.put(offsets, deliveries, now);
+            }
         }
     }
 
-    /// The offsets to read for so many records of `again`.
+    /// The offsets to read for the next `records` retries. Begins a new round when the current one
+    /// is over.
     pub fn next(&mut self, records: u64, now: i64) -> Option<Range<i64>> {
         let end = self.again.end()?;
         self.again.near(self.round.clone(), records).or_else(|| {
-            (self.round, self.since, self.round_at) = (0..end, self.round_at, now);
+            self.round = 0..end;
+            self.since = self.round_at;
+            self.round_at = now;
             self.again.near(0..end, records)
         })
     }
 
-    /// How many last deliveries may share a fetch.
+    /// How many final attempts may share a fetch.
     pub fn portion(&self) -> usize {
         1 << self.pile.doublings.min(20)
     }
 
-    /// Notes that a fetch begins to take last deliveries.
+    /// Notes that a fetch begins to take final attempts, and lets more of them share a fetch if
+    /// their backlog doesn't shrink.
     pub fn on_last_fetch(&mut self, now: i64) {
         let (pile, size) = (&mut self.pile, self.last.offsets());
-        let (at, before) = *pile.compared.get_or_insert((now, size));
-        if pile.fetches >= PILE_FETCHES && now.abs_diff(at) >= PILE_MS {
-            pile.doublings += u32::from(size >= before);
-            (pile.compared, pile.fetches) = (Some((now, size)), 0);
+        let sample = PileSample { at: now, records: size };
+        let before = *pile.compared.get_or_insert(sample);
+        if pile.fetches >= PILE_FETCHES && now.abs_diff(before.at) >= PILE_MS {
+            pile.doublings += u32::from(size >= before.records);
+            pile.compared = Some(sample);
+            pile.fetches = 0;
         }
         pile.fetches += 1;
     }
 
-    /// A time before which none of the records was due.
+    /// A time before which none of the waiting retries was due.
     pub fn since(&self) -> Option<i64> {
         let both = [(&self.again, self.since), (&self.last, self.pile.since)];
-        both.into_iter().filter(|(it, _)| it.count() > 0).map(|(_, since)| since).min()
+        both.into_iter().filter(|(ranges, _)| ranges.count() > 0).map(|(_, since)| since).min()
     }
 }

@@ -1,14 +1,16 @@
-//! Sorts records by their headers: by priority, by the group's filter, and by their due times.
+//! *Sifts* records, that is, sorts them by their headers: by priority, by the group's filter, and
+//! by their due times.
 //!
 //! The log is the store of delayed records. Those that are due within a second become spans. The
-//! others are only summed up in a stretch, which is sifted again when its earliest record is due.
-//! This is exact because a due time follows from a record's bytes alone, and a floor never falls.
+//! others are only summed up in a stretch, which is sifted again when its earliest record is due. A
+//! stretch's *floor* is the due time up to which its records were taken out. This is exact because
+//! a due time follows from a record's bytes alone, and a floor never falls.
 //!
 //! An ordered queue makes no stretches: a delayed record holds up the later ones of its key.
 
 use std::ops::Range;
 
-use super::lane::Lane;
+use super::lane::PriorityLane;
 use super::live::{Env, Kind, Live, Rules, Step};
 use super::ranges::Ranges;
 use super::record::{Span, Stretch};
@@ -19,39 +21,70 @@ use hutong_protocol::limits::{
     PRODUCE_DECOMPRESSED_BYTES_MAX, QueueBounds, TURN_DECOMPRESSED_BYTES,
 };
 
-/// Records that are due within this time become spans. So a stretch is read once a second at most.
+/// Records that are due within this time are listed one by one. So a stretch of delayed records is
+/// read at most once a second.
 const HORIZON_MS: i64 = 1_000;
 
 /// The more stretches a lane has, the larger it makes new ones. Each size is twice the one before.
 const STRETCH_SIZES: usize = 5;
 
-/// One pass over some records, for one lane.
+/// Tells which records belong to one lane, or to one stretch of it. Sifting and counting both
+/// use it, so that they agree.
+#[derive(Clone, Copy)]
+pub(super) struct Selection {
+    pub lane: usize,
+    pub highest_lane: usize,
+    /// Set when a stretch is read again. Its records due by this time were already taken.
+    pub floor: Option<i64>,
+    pub has_due_times: bool,
+}
+
+impl Selection {
+    /// The due time of a record in milliseconds since 1970, or 0 if it has none. `None` if the
+    /// record has another priority, or was already taken out of the stretch.
+    #[inline]
+    pub fn due_if_selected(&self, record: &Record<'_>) -> Option<i64> {
+        if self.highest_lane > 0 && priority_of(record).min(self.highest_lane) != self.lane {
+            return None;
+        }
+        let due = if self.floor.is_some() || self.has_due_times { due_of(record) } else { 0 };
+        self.floor.is_none_or(|floor| due > floor).then_some(due)
+    }
+}
+
+/// The records of a pass that aren't due soon, and so go into a stretch.
+#[derive(Clone, Copy)]
+struct Waiting {
+    first: i64,
+    /// When the earliest of the records is due.
+    wake: i64,
+    count: u32,
+}
+
+/// One pass over some records that sorts them into one lane.
 struct Sieve<'a> {
-    lane: &'a mut Lane,
+    lane: &'a mut PriorityLane,
     rules: &'a Rules<'a>,
     bounds: QueueBounds,
-    /// The lane's index, and that of the highest one.
-    priority: (usize, usize),
-    /// The offsets that count. The end moves closer if the lane gets too many spans.
+    selection: Selection,
+    /// The offsets that the pass covers. Their end is lowered if the lane would list too many
+    /// records.
     offsets: Range<i64>,
     now: i64,
-    /// The floor of the stretch that is sifted again.
-    floor: Option<i64>,
-    /// The new floor.
+    /// Records that are due after this time go on waiting in a stretch, whose floor it becomes.
     horizon: i64,
-    /// How many more records may become spans.
+    /// How many more records may be listed one by one.
     room: u64,
-    /// Neighbours with one due time that aren't a span yet.
+    /// Consecutive offsets with one due time, which aren't added to the lane yet.
     run: Option<(Range<i64>, i64)>,
-    /// The first offset that goes on waiting, when the earliest is due, and how many there are.
-    waiting: Option<(i64, i64, u32)>,
-    /// How many records it has met that had waited in the stretch.
+    waiting: Option<Waiting>,
+    /// How many of the lane's records the pass has met, whether they are due or not.
     met: u32,
 }
 
 impl Live {
-    /// Sifts the batches that were read for a step. `covered` are the offsets of which they have
-    /// all records. Returns how many bytes it has looked at.
+    /// Sorts the records that were read for a step by their headers. `batches` has all records of
+    /// the `covered` offsets. Returns how many bytes were examined.
     pub fn sift<'a>(
         &mut self,
         env: &Env<'_>,
@@ -62,38 +95,45 @@ impl Live {
         if step.kind == Kind::Keys {
             return self.lanes[step.lane].read_keys(covered, batches);
         }
-        let priority = (step.lane, self.lanes.len() - 1);
+        let highest_lane = self.lanes.len() - 1;
         let (lane, now) = (&mut self.lanes[step.lane], env.now.wallclock.0);
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { lane.next };
-        // The stretch that is replaced.
+        // The stretch of delayed records that this pass replaces or extends.
         let old =
             if is_wake { lane.stretches.get_key_value(&start) } else { lane.growing(env, soon) };
         let old = old.map(|(first, stretch)| (*first, *stretch));
-        let woken = old.map(|(_, stretch)| stretch).filter(|_| is_wake);
-        // Another fetch may have been faster.
-        if !covered.contains(&start) || (is_wake && woken.is_none_or(|it| it.wake > now)) {
+        let woken = if is_wake { old.map(|(_, stretch)| stretch) } else { None };
+        // Another fetch may have sorted these records during the read.
+        if !covered.contains(&start) || (is_wake && woken.is_none_or(|stretch| stretch.wake > now))
+        {
             return 0;
         }
         let horizon = match old {
-            Some((_, it)) if is_wake => it.floor.max(soon),
-            // The floor of a stretch that grows must stay below the records that wait in it.
-            Some((_, it)) => it.floor.max(soon.min(it.wake.saturating_sub(1))),
+            Some((_, stretch)) if is_wake => stretch.floor.max(soon),
+            // When a stretch grows, its floor must stay below the due times of the records that
+            // wait in it.
+            Some((_, stretch)) => stretch.floor.max(soon.min(stretch.wake.saturating_sub(1))),
             None if env.rules.is_ordered => i64::MAX,
             None => soon,
         };
         lane.has_woken = is_wake;
-        // To stop right at the bound would split a stretch for each record that makes room.
+        // The pass may exceed the limit by a quarter. Stopping right at the limit would split a
+        // stretch each time that a record is finished.
         let room = (env.bounds.unfinished / 4 * 5).saturating_sub(lane.unfinished());
         let mut sieve = Sieve {
             lane,
             rules: &env.rules,
             bounds: env.bounds,
-            priority,
-            offsets: start..woken.map_or(covered.end, |it| it.end.min(covered.end)),
+            selection: Selection {
+                lane: step.lane,
+                highest_lane,
+                floor: woken.map(|stretch| stretch.floor),
+                has_due_times: env.rules.has_due_times,
+            },
+            offsets: start..woken.map_or(covered.end, |stretch| stretch.end.min(covered.end)),
             now,
-            floor: woken.map(|it| it.floor),
             horizon,
             room,
             run: None,
@@ -101,7 +141,7 @@ impl Live {
             met: 0,
         };
         let (mut stored, mut looked_at) = (0, 0);
-        for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
+        for (batch, header) in batches.filter(|(_, header)| !header.is_control()) {
             if looked_at >= TURN_DECOMPRESSED_BYTES {
                 sieve.offsets.end = sieve.offsets.end.min(header.base_offset);
             }
@@ -119,33 +159,29 @@ impl Live {
 }
 
 impl Sieve<'_> {
-    /// Returns how many bytes it has looked at.
+    /// Sorts the records of one batch. Returns how many bytes were examined.
     fn batch(&mut self, batch: &[u8], header: &BatchHeader) -> u64 {
         let (bytes, rest) = each_record(batch, header, |record| self.record(record));
         let rest = rest.start.max(self.offsets.start)..rest.end.min(self.offsets.end);
-        // The consumer decides about records that can't be read.
-        if !rest.is_empty() && self.floor.is_none() && self.priority.0 == 0 {
+        // Records that can't be decoded are delivered at the lowest priority, so that the consumer
+        // decides about them.
+        if !rest.is_empty() && self.selection.floor.is_none() && self.selection.lane == 0 {
             self.open(rest, 0);
         }
         bytes
     }
 
     fn record(&mut self, record: &Record<'_>) {
-        let (own, highest) = self.priority;
-        if !self.offsets.contains(&record.offset)
-            || (highest > 0 && priority_of(record).min(highest) != own)
-        {
+        if !self.offsets.contains(&record.offset) {
             return;
         }
-        let has_due = self.floor.is_some() || self.rules.has_due_times;
-        let due = if has_due { due_of(record) } else { 0 };
-        if self.floor.is_some_and(|floor| due <= floor) {
-            return;
-        }
+        let Some(due) = self.selection.due_if_selected(record) else { return };
         self.met += 1;
         if due > self.horizon {
-            let (_, wake, count) = self.waiting.get_or_insert((record.offset, due, 0));
-            (*wake, *count) = (due.min(*wake), *count + 1);
+            let first = Waiting { first: record.offset, wake: due, count: 0 };
+            let waiting = self.waiting.get_or_insert(first);
+            waiting.wake = waiting.wake.min(due);
+            waiting.count += 1;
         } else if self.rules.passes(record) {
             if let (Some(chains), Some(key)) = (&mut self.lane.chains, record.key) {
                 chains.append(record.offset, key);
@@ -174,17 +210,18 @@ impl Sieve<'_> {
         }
     }
 
-    /// Replaces the `old` stretch, after batches of so many bytes were sifted.
+    /// Ends the pass: replaces or extends the `old` stretch of delayed records. The sorted batches
+    /// had this many `bytes`.
     fn finish(mut self, old: Option<(i64, Stretch)>, bytes: u32) {
         self.end_run();
         let (end, floor, lane) = (self.offsets.end, self.horizon, self.lane);
         let size = STRETCH_SIZES * lane.stretches.len() / self.bounds.stretches;
         let bytes_max = self.bounds.stretch_bytes << size.min(STRETCH_SIZES - 1);
-        let mut new = self
-            .waiting
-            .map(|(first, wake, count)| (first, Stretch { end, floor, wake, count, bytes }));
+        let mut new = self.waiting.map(|Waiting { first, wake, count }| {
+            (first, Stretch { end, floor, wake, count, bytes })
+        });
         match old {
-            Some((first, old)) if self.floor.is_some() => {
+            Some((first, old)) if self.selection.floor.is_some() => {
                 lane.put_stretch(first, None);
                 if end < old.end {
                     let count = old.count.saturating_sub(self.met);
@@ -192,38 +229,47 @@ impl Sieve<'_> {
                 }
             }
             Some((first, old)) if (old.bytes + bytes) as usize <= bytes_max => {
-                let (wake, count) = new.map_or((old.wake, 0), |(_, it)| (it.wake, it.count));
+                let (wake, count) = new.map_or((old.wake, 0), |(_, new)| (new.wake, new.count));
                 let (wake, count) = (old.wake.min(wake), old.count + count);
                 new = Some((first, Stretch { end, floor, wake, count, bytes: old.bytes + bytes }));
             }
             _ => {}
         }
-        new.into_iter().for_each(|(first, stretch)| lane.put_stretch(first, Some(stretch)));
+        if let Some((first, stretch)) = new {
+            lane.put_stretch(first, Some(stretch));
+        }
         lane.pass(end);
     }
 }
 
-impl Lane {
-    /// The last stretch, if it may take the records from `next` on.
+impl PriorityLane {
+    /// The last stretch of delayed records, if it may be extended by the unread records.
     fn growing(&self, env: &Env<'_>, soon: i64) -> Option<(&i64, &Stretch)> {
-        // A small stretch is cheap to read again. So one that wakes soon only grows beside many.
+        // A small stretch is cheap to read again. So a stretch that is due soon is only extended if
+        // the lane already has many.
         let has_many = self.stretches.len() > env.bounds.stretches / 16;
         let makes_any = env.rules.has_due_times && !env.rules.is_ordered;
         let last = self.stretches.last_key_value();
-        last.filter(|(_, it)| makes_any && it.end == self.next && (it.wake > soon || has_many))
+        last.filter(|(_, stretch)| {
+            makes_any && stretch.end == self.next && (stretch.wake > soon || has_many)
+        })
     }
 
-    /// Puts listed records into their chains. Returns how many bytes it has looked at.
+    /// Reads the keys of listed records, and links the records by key. Returns how many bytes were
+    /// examined.
     fn read_keys<'a>(
         &mut self,
         mut covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
     ) -> u64 {
-        let is_next =
-            |unread: &Ranges<()>| unread.first().is_some_and(|it| covered.contains(&it.0.start));
-        let Some(chains) = self.chains.as_mut().filter(|it| is_next(&it.unread)) else { return 0 };
+        let is_next = |unread: &Ranges<()>| {
+            unread.first().is_some_and(|(first, _)| covered.contains(&first.start))
+        };
+        let Some(chains) = self.chains.as_mut().filter(|chains| is_next(&chains.unread)) else {
+            return 0;
+        };
         let (mut looked_at, mut followers, mut gone) = (0, Ranges::default(), Ranges::default());
-        for (batch, header) in batches.filter(|(_, it)| !it.is_control()) {
+        for (batch, header) in batches.filter(|(_, header)| !header.is_control()) {
             if looked_at >= TURN_DECOMPRESSED_BYTES {
                 covered.end = header.base_offset;
                 break;
@@ -238,13 +284,16 @@ impl Lane {
             chains.unread.take(rest);
             looked_at += bytes;
         }
-        chains.unread.take(covered).into_iter().for_each(|(offsets, ())| gone.put(offsets, ()));
+        for (offsets, ()) in chains.unread.take(covered) {
+            gone.put(offsets, ());
+        }
         for (offsets, ()) in followers.iter() {
             for (offsets, deliveries) in self.take_ready(offsets) {
                 self.on_due(offsets, deliveries, self.now);
             }
         }
-        // A later leader may not have compacted them yet, and would deliver them out of order.
+        // Listed records that compaction has removed are finished. A later leader may still have
+        // them, and would deliver them out of order.
         if gone.count() > 0 {
             self.finish(&gone);
         }
@@ -256,15 +305,16 @@ impl Rules<'_> {
     /// Whether the group's filter lets a record through.
     pub(super) fn passes(&self, record: &Record<'_>) -> bool {
         self.filter.is_none_or(|(name, values)| {
-            let is_listed = |value: &[u8]| values.iter().any(|it| it.as_bytes() == value);
+            let is_listed = |value: &[u8]| values.iter().any(|listed| listed.as_bytes() == value);
             let mut headers = record.headers;
             headers.any(|(key, value)| key == name.as_bytes() && value.is_some_and(is_listed))
         })
     }
 }
 
-/// Shows the records of a batch. Returns how many bytes it has looked at, and the offsets from the
-/// first record on that can't be read. Only a topic that doesn't check compressed batches has such.
+/// Calls `show` for each record of a batch. Returns how many bytes were examined, and the offsets
+/// from the first undecodable record on. Only a topic that doesn't check compressed batches can
+/// have undecodable records.
 pub(super) fn each_record(
     batch: &[u8],
     header: &BatchHeader,

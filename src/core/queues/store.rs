@@ -1,5 +1,5 @@
-//! The queues of one Raft group after all applied records. A checkpoint has them as the records
-//! that lead there.
+//! The queues of one Raft group after all applied records. A checkpoint stores them as the records
+//! that would rebuild this state.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use hutong_protocol::model::codec::DecodeError;
 pub struct Queue {
     /// See [`Record::Begin`].
     pub number: u64,
-    /// From the lowest priority up. There is at least one.
+    /// The state of each priority, from the lowest up. There is at least one.
     pub(super) lanes: Vec<StoredLane>,
-    /// It outlasts a reset.
+    /// Set if a mirror has given the queue its state. It outlasts a reset of the queue.
     pub copied: Option<Copied>,
 }
 
@@ -25,12 +25,19 @@ pub(super) struct StoredLane {
     pub stretches: BTreeMap<i64, Stretch>,
 }
 
+/// The number of spans and stretches that queues keep, which decides how much memory they take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    pub spans: usize,
+    pub stretches: usize,
+}
+
 /// All queues of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     queues: BTreeMap<QueueId, Queue>,
-    /// How many spans and stretches they have together.
-    places: (usize, usize),
+    /// How many spans and stretches all queues have together.
+    places: Footprint,
 }
 
 impl Queue {
@@ -48,17 +55,17 @@ impl Queue {
         starts.flatten().min().expect("it has a lane")
     }
 
-    /// How many records before `end` aren't finished. Where no lane has looked yet, each offset
-    /// counts.
+    /// How many records before `end` aren't finished. Each unread offset is taken to have a record.
     pub fn lag(&self, end: i64) -> i64 {
         let unseen = self.lanes.iter().map(|lane| end - lane.next).fold(0, i64::max);
         (unseen + self.listed()).min(end - self.start()).max(0)
     }
 
-    /// How many records wait in its spans and stretches.
+    /// How many unfinished records the queue lists or sums up as delayed.
     pub(super) fn listed(&self) -> i64 {
         let listed = self.lanes.iter().map(|lane| {
-            let delayed: u64 = lane.stretches.values().map(|it| u64::from(it.count)).sum();
+            let delayed: u64 =
+                lane.stretches.values().map(|stretch| u64::from(stretch.count)).sum();
             (lane.spans.offsets() + delayed) as i64
         });
         listed.sum()
@@ -72,8 +79,9 @@ impl Queue {
     /// The edits that lead from an empty queue to this one.
     pub(super) fn edits(&self) -> Vec<(u8, Edit)> {
         let edits = self.lanes.iter().zip(0..).flat_map(|(lane, index)| {
-            let spans = lane.spans.iter().map(|(offsets, it)| Edit::Span(offsets, Some(it)));
-            let stretches = lane.stretches.iter().map(|(at, it)| Edit::Stretch(*at, Some(*it)));
+            let spans = lane.spans.iter().map(|(offsets, span)| Edit::Span(offsets, Some(span)));
+            let stretches =
+                lane.stretches.iter().map(|(at, stretch)| Edit::Stretch(*at, Some(*stretch)));
             let all = spans.chain(stretches).chain([Edit::Next(lane.next)]);
             all.map(move |edit| (index, edit))
         });
@@ -85,14 +93,16 @@ impl Queue {
         let (number, lanes) = (self.number, self.lanes.len() as u8);
         Record::Begin { id, number, lanes, offset: 0 }.encode(out);
         Record::Change(id, self.edits()).encode(out);
-        self.copied.into_iter().for_each(|copied| Record::Copied(id, copied).encode(out));
+        if let Some(copied) = self.copied {
+            Record::Copied(id, copied).encode(out);
+        }
     }
 
-    pub(super) fn places(&self) -> (usize, usize) {
-        let add = |(spans, stretches), lane: &StoredLane| {
-            (spans + lane.spans.count(), stretches + lane.stretches.len())
-        };
-        self.lanes.iter().fold((0, 0), add)
+    pub(super) fn places(&self) -> Footprint {
+        Footprint {
+            spans: self.lanes.iter().map(|lane| lane.spans.count()).sum(),
+            stretches: self.lanes.iter().map(|lane| lane.stretches.len()).sum(),
+        }
     }
 
     pub(super) fn edit(&mut self, (lane, edit): (u8, Edit)) -> Result<(), DecodeError> {
@@ -105,7 +115,9 @@ impl Queue {
                     copied.has_run |= matches!(span, Some(Span::Open { deliveries: 1.., .. }));
                 }
                 lane.spans.remove(offsets.clone());
-                span.into_iter().for_each(|span| lane.spans.put(offsets.clone(), span));
+                if let Some(span) = span {
+                    lane.spans.put(offsets, span);
+                }
             }
             Edit::Stretch(start, Some(stretch)) => drop(lane.stretches.insert(start, stretch)),
             Edit::Stretch(start, None) => drop(lane.stretches.remove(&start)),
@@ -125,13 +137,13 @@ impl Store {
         self.queues.iter().map(|(id, queue)| (*id, queue))
     }
 
-    /// The ids of the queues from one on.
+    /// The ids of the queues from `first` on.
     pub(crate) fn ids_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
         self.queues.range(first..).map(|(id, _)| *id)
     }
 
     /// How many spans all queues have together, and how many stretches.
-    pub(crate) fn places(&self) -> (usize, usize) {
+    pub(crate) fn places(&self) -> Footprint {
         self.places
     }
 
@@ -166,12 +178,13 @@ impl Store {
             }
         }
         let after = self.places_of(id);
-        self.places = (self.places.0 + after.0 - before.0, self.places.1 + after.1 - before.1);
+        self.places.spans = self.places.spans + after.spans - before.spans;
+        self.places.stretches = self.places.stretches + after.stretches - before.stretches;
         applied
     }
 
-    pub(super) fn places_of(&self, id: QueueId) -> (usize, usize) {
-        self.get(id).map_or((0, 0), Queue::places)
+    pub(super) fn places_of(&self, id: QueueId) -> Footprint {
+        self.get(id).map_or(Footprint::default(), Queue::places)
     }
 
     /// Fits the queues to a catalog of this version, which has lost its later commands. Otherwise a
@@ -183,7 +196,9 @@ impl Store {
         }
         for queue in self.queues.values_mut() {
             queue.number = queue.number.min(version);
-            queue.copied.iter_mut().for_each(|it| it.number = it.number.min(version));
+            if let Some(copied) = &mut queue.copied {
+                copied.number = copied.number.min(version);
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::members::Members;
+use super::members::{CoordinatorStart, Members};
 use super::ranges::Ranges;
 use super::record::Span;
 use super::*;
@@ -41,7 +41,7 @@ enum Action {
     Produce(Vec<(i64, usize)>),
     /// A consumer asks for so many records. A read ends after so many batches.
     Fetch(u64, usize, usize),
-    /// A consumer judges each of its records by a bit of this.
+    /// A consumer accepts or releases each of its records, depending on one bit of this number.
     Judge(u64, u32),
     Disconnect(u64),
     /// Both clocks move, or only the time of day goes back.
@@ -54,7 +54,8 @@ fn action() -> impl Strategy<Value = Action> {
     let record = (prop_oneof![Just(0), 0..9000_i64], 0..3_usize);
     prop_oneof![
         3 => prop::collection::vec(record, 1..6).prop_map(Action::Produce),
-        6 => (0..3_u64, 1..9_usize, 1..4_usize).prop_map(|(a, b, c)| Action::Fetch(a, b, c)),
+        6 => (0..3_u64, 1..9_usize, 1..4_usize)
+            .prop_map(|(owner, records, batches)| Action::Fetch(owner, records, batches)),
         4 => (0..3_u64, any::<u32>()).prop_map(|(owner, bits)| Action::Judge(owner, bits)),
         1 => (0..3_u64).prop_map(Action::Disconnect),
         4 => (-2000..3000_i64).prop_map(Action::Wait),
@@ -87,8 +88,8 @@ struct World {
 impl World {
     fn new(lanes: u8, is_ordered: bool) -> World {
         let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
-        let mut leader = Leader::recover(&store, Members::new((Time(0), 0)), BOUNDS);
-        assert!(leader.begin(&store, ID, (1, lanes, 0)));
+        let mut leader = Leader::recover(&store, Members::new(CoordinatorStart::default()), BOUNDS);
+        assert!(leader.begin(&store, ID, 1, lanes, 0));
         let (batches, model) = Default::default();
         World { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
     }
@@ -108,7 +109,7 @@ impl World {
             parked: 0,
             log_start: self.log_start,
             end: self.end(),
-            places: (0, 0),
+            places: Footprint::default(),
             bounds: BOUNDS,
         };
         let done =
@@ -130,31 +131,39 @@ impl World {
             [text(DELIVER_AT, (now + delay).to_string()), text(PRIORITY, priority.to_string())]
         });
         let headers: Vec<_> = headers.collect();
-        let records = headers
-            .iter()
-            .map(|it| (NewRecord { key: it[1].1.as_deref(), ..NewRecord::default() }, &it[..]));
+        let records = headers.iter().map(|headers| {
+            (NewRecord { key: headers[1].1.as_deref(), ..NewRecord::default() }, &headers[..])
+        });
         let mut batch = build_full_batch(records, now, Producer::NONE, 0).unwrap();
         set_base_offset_and_epoch(&mut batch, first, 0);
         let header = BatchHeader::read(&batch).unwrap();
         self.batches.push((batch, header));
     }
 
-    /// Returns how many records it has acquired.
+    /// Fetches records for a consumer. Returns how many were acquired.
     fn fetch(&mut self, owner: u64, records: usize, batches_max: usize) -> usize {
         let acquired = self.with(|live, env, batches| {
             let (mut want, mut acquired) = (Want::new(records, false), Vec::new());
             while let Some(mut step) = live.step(env, &want) {
-                let read = batches.iter().filter(|(_, it)| it.last_offset() >= step.offsets.start);
                 let read =
-                    read.take_while(|(_, it)| it.base_offset < step.offsets.end).take(batches_max);
+                    batches.iter().filter(|(_, header)| header.last_offset() >= step.offsets.start);
+                let read = read
+                    .take_while(|(_, header)| header.base_offset < step.offsets.end)
+                    .take(batches_max);
                 let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
                 match step.kind {
                     Kind::Sift | Kind::Wake | Kind::Keys => {
-                        _ = live.sift(env, &step, covered, read.map(|(a, b)| (&a[..], *b)));
+                        _ = live.sift(
+                            env,
+                            &step,
+                            covered,
+                            read.map(|(batch, header)| (&batch[..], *header)),
+                        );
                     }
                     _ => drop(live.acquire(
                         env,
-                        (Owner(owner), &mut want),
+                        Owner(owner),
+                        &mut want,
                         &mut step,
                         covered,
                         &mut acquired,
@@ -163,20 +172,24 @@ impl World {
             }
             acquired
         });
-        let all =
-            acquired.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.deliveries)));
+        let all = acquired
+            .iter()
+            .flat_map(|run| run.offsets.clone().map(|offset| (offset, run.deliveries)));
         for (offset, deliveries) in all.clone() {
-            let is_first = self.model.range(..offset).all(|it| it.1.key != self.model[&offset].key);
+            let is_first = self
+                .model
+                .range(..offset)
+                .all(|(_, earlier)| earlier.key != self.model[&offset].key);
             assert!(is_first || !self.is_ordered, "{offset} is out of order");
             let record = self.model.get_mut(&offset).expect("it isn't finished");
             assert!(record.lock.is_none() && record.due <= self.latest, "{offset}: {record:?}");
             assert_eq!(deliveries, record.deliveries + 1);
             assert!(
                 u32::from(deliveries) < RULES.deliveries_max
-                    || all.clone().all(|it| u32::from(it.1) >= RULES.deliveries_max)
+                    || all.clone().all(|(_, other)| u32::from(other) >= RULES.deliveries_max)
             );
-            (record.deliveries, record.lock) =
-                (deliveries, Some((owner, self.now.time.after_ms(RULES.lock_ms))));
+            record.deliveries = deliveries;
+            record.lock = Some((owner, self.now.time.after_ms(RULES.lock_ms)));
         }
         all.count()
     }
@@ -195,7 +208,7 @@ impl World {
 
     fn judge(&mut self, owner: u64, bits: u32) {
         let is_released = |offset: i64| bits >> (offset % 32) & 1 == 1;
-        let is_own = |record: &Modelled| record.lock.is_some_and(|lock| lock.0 == owner);
+        let is_own = |record: &Modelled| record.lock.is_some_and(|(holder, _)| holder == owner);
         let own = self.model.iter().filter(|(_, record)| is_own(record)).map(|(offset, _)| {
             (
                 *offset..offset + 1,
@@ -203,9 +216,9 @@ impl World {
             )
         });
         let own: Vec<_> = own.collect();
-        self.with(|live, env, _| live.acknowledge(env, (Owner(owner), owner), 0, &own)).unwrap();
+        self.with(|live, env, _| live.acknowledge(env, Owner(owner), owner, 0, &own)).unwrap();
         self.model.retain(|offset, record| !is_own(record) || is_released(*offset));
-        self.fail(|_, lock| lock.0 == owner);
+        self.fail(|_, (holder, _)| holder == owner);
     }
 
     fn act(&mut self, action: &Action) {
@@ -218,14 +231,14 @@ impl World {
             Action::Judge(owner, bits) => self.judge(owner, bits),
             Action::Disconnect(owner) => {
                 self.with(|live, env, _| live.release_all(env, Owner(owner), Some(owner)));
-                self.fail(|_, lock| lock.0 == owner);
+                self.fail(|_, (holder, _)| holder == owner);
             }
             Action::Wait(ms) => {
                 self.now.wallclock.0 += ms;
                 self.now.time = self.now.time.after_ms(ms.max(0) as u32);
                 self.with(|live, env, _| live.expire(env));
                 let now = self.now.time;
-                self.fail(|_, lock| lock.1 <= now);
+                self.fail(|_, (_, until)| until <= now);
             }
             Action::DeleteRecords(count) => {
                 self.log_start = self.end().min(self.log_start + count);
@@ -237,7 +250,8 @@ impl World {
                 self.store.encode(&mut bytes);
                 loaded.load(&bytes).unwrap();
                 assert_eq!(loaded, self.store);
-                self.leader = Leader::recover(&self.store, Members::new((Time(0), 0)), BOUNDS);
+                self.leader =
+                    Leader::recover(&self.store, Members::new(CoordinatorStart::default()), BOUNDS);
                 self.model.values_mut().for_each(|record| record.lock = None);
             }
         }
@@ -269,7 +283,7 @@ proptest! {
             let offsets = start..start + count;
             let seen = Vec::from_iter(ranges.within(offsets.clone()));
             prop_assert_eq!(&ranges.take(offsets.clone()), &seen);
-            let each = seen.into_iter().flat_map(|(it, value)| it.map(move |at| (at, value)));
+            let each = seen.into_iter().flat_map(|(run, value)| run.map(move |at| (at, value)));
             prop_assert!(each.eq(model.extract_if(offsets.clone(), |_, _| true)));
             if value > 0 {
                 ranges.put(offsets.clone(), value);
@@ -299,7 +313,8 @@ proptest! {
         }
         prop_assert!(world.model.is_empty(), "{:?}", world.model);
         let (queue, end) = (world.store.get(ID).unwrap(), world.end());
-        prop_assert_eq!((queue.start(), queue.lag(end), world.store.places()), (end, 0, (0, 0)));
+        prop_assert_eq!((queue.start(), queue.lag(end)), (end, 0));
+        prop_assert_eq!(world.store.places(), Footprint::default());
     }
 }
 
