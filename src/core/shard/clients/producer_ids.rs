@@ -4,9 +4,9 @@
 //! Each shard takes blocks of ids from the catalog and gives them to producers. If the node
 //! restarts, the rest of a block is never used.
 //!
-//! From level 4 on, a cluster's ids begin at a random high number. A producer that comes from
-//! another cluster keeps its id. If a producer here had the same, the batches of one would count as
-//! repetitions of the other's.
+//! From feature level 4 on, a cluster's ids begin at a random high number. A producer that comes
+//! from another cluster keeps its id. If a producer here had the same id, the batches of one would
+//! be taken for repetitions of the other's.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(crate) struct ProducerIds {
     asked: bool,
     /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
-    /// Chooses where this shard's first block lies.
+    /// A random number that chooses where this shard's first block of ids lies.
     random: u64,
 }
 
@@ -56,12 +56,12 @@ impl ProducerIds {
         self.left > 0
     }
 
-    /// Asks for more ids in the next turn, unless that was done already.
+    /// Asks for more ids in the next turn, unless a request for them is already under way.
     pub(crate) fn want_block(&mut self) {
         self.wanted = !self.asked;
     }
 
-    /// Whether that turn is still to come.
+    /// Whether the next turn must ask the catalog for more ids.
     pub(crate) fn wants_block(&self) -> bool {
         self.wanted
     }
@@ -72,7 +72,8 @@ impl ProducerIds {
             self.want_block();
             return None;
         }
-        (self.next, self.left) = (self.next + 1, self.left - 1);
+        self.next += 1;
+        self.left -= 1;
         Some(self.next - 1)
     }
 
@@ -105,7 +106,8 @@ impl ProducerIds {
     ) {
         let has_own = control.catalog.level() >= FeatureLevel::MOVES;
         if self.has_one() && self.next < OWN_PRODUCER_IDS.start && has_own {
-            // The block is from before the level rose.
+            // The rest of the block is dropped, because it has low ids from before the feature
+            // level rose.
             self.left = 0;
             self.want_block();
         }
@@ -119,7 +121,8 @@ impl ProducerIds {
             connections.respond(ticket, &response);
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
-            (self.asked, self.wanted) = (true, false);
+            self.asked = true;
+            self.wanted = false;
             let count = PRODUCER_IDS_PER_BLOCK;
             // Two restores of one backup have the same catalog, so each start skips some ids.
             let random = if self.next < OWN_PRODUCER_IDS.start { self.random } else { 0 };
@@ -143,7 +146,7 @@ impl ProducerIds {
                 self.next = *first;
                 self.left = *count;
             }
-            // Kafka has the same error while it has no block. Producers ask again after it.
+            // Kafka gives this error while it has no block of ids. Producers ask again after it.
             Err(CatalogError::NoLeader) => {
                 self.refuse_all(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, connections);
             }

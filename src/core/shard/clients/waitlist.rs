@@ -15,7 +15,7 @@ pub(crate) struct Waiting<Reply> {
     pub reply: Reply,
     /// The groups that it waits for. A group is listed once for each missing answer.
     pub missing: Vec<RaftGroupId>,
-    /// Its deadline, or `Time::NEVER` if the leaders answer in time by themselves.
+    /// The request's deadline, or `Time::NEVER` if the leaders answer in time by themselves.
     pub until: Time,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Waitlist<Reply> {
     pub requests: BTreeMap<Caller, Waiting<Reply>>,
     next_caller: u64,
     /// No request has an earlier deadline.
-    next_look: Time,
+    next_check: Time,
     /// The groups whose leaders have gone, each with the first caller that came after that.
     deposed: Vec<(RaftGroupId, Caller)>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Waitlist<Reply> {
 impl<Reply> Default for Waitlist<Reply> {
     fn default() -> Self {
         let (requests, deposed) = (BTreeMap::new(), Vec::new());
-        Waitlist { requests, next_caller: 0, next_look: Time::NEVER, deposed }
+        Waitlist { requests, next_caller: 0, next_check: Time::NEVER, deposed }
     }
 }
 
@@ -46,7 +46,7 @@ impl<Reply> Waitlist<Reply> {
     pub(super) fn add(&mut self, waiting: Waiting<Reply>) -> Caller {
         let caller = self.next_caller();
         self.next_caller += 1;
-        self.next_look = self.next_look.min(waiting.until);
+        self.next_check = self.next_check.min(waiting.until);
         self.requests.insert(caller, waiting);
         caller
     }
@@ -76,7 +76,8 @@ impl<Reply> Waitlist<Reply> {
     pub(super) fn take_orphans(&mut self) -> Vec<Waiting<Reply>> {
         let mut orphans = Vec::new();
         for (group, before) in self.deposed.drain(..) {
-            let lost = self.requests.extract_if(..before, |_, it| it.missing.contains(&group));
+            let lost =
+                self.requests.extract_if(..before, |_, waiting| waiting.missing.contains(&group));
             orphans.extend(lost.map(|(_, waiting)| waiting));
         }
         orphans
@@ -84,17 +85,18 @@ impl<Reply> Waitlist<Reply> {
 
     /// Removes the requests whose time is up.
     pub(super) fn take_late(&mut self, now: Time) -> Vec<Waiting<Reply>> {
-        if self.next_look > now {
+        if self.next_check > now {
             return Vec::new();
         }
         let late = self.requests.extract_if(.., |_, waiting| waiting.until <= now);
         let late = late.map(|(_, waiting)| waiting).collect();
-        self.next_look = self.requests.values().map(|it| it.until).fold(Time::NEVER, Time::min);
+        self.next_check =
+            self.requests.values().map(|waiting| waiting.until).fold(Time::NEVER, Time::min);
         late
     }
 
     /// When to call `take_late`.
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        Some(self.next_look).filter(|at| *at != Time::NEVER)
+        Some(self.next_check).filter(|at| *at != Time::NEVER)
     }
 }

@@ -25,12 +25,13 @@ use hutong_protocol::security::{oauthbearer, plain};
 
 /// How long a failed login waits for its error, as in Kafka.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
-/// The same for an address that has had more than `FAILURES_FEW` within `FAILURES_TIME`.
+/// How long a failed login waits for its error if its address has had more than `FAILURES_FEW`
+/// failures within `FAILURES_TIME`.
 const FAILURE_DELAY_LONG: Duration = Duration::from_secs(1);
 const FAILURES_FEW: u32 = 10;
 const FAILURES_TIME: Duration = Duration::from_secs(60);
 
-/// What a client has shown so far.
+/// The evidence of its identity that a client has shown so far.
 #[derive(Default)]
 pub(super) enum Proof {
     #[default]
@@ -46,7 +47,7 @@ pub(super) enum Proof {
     Invalid,
 }
 
-/// What a shard keeps across logins.
+/// A shard's state of the checks of passwords and tokens, which outlasts single logins.
 #[derive(Debug, Default)]
 pub struct Checks {
     waiting: VecDeque<ConnectionId>,
@@ -93,10 +94,12 @@ impl Login<'_> {
                 let check = LoginCheck::Password { password, credential };
                 Proof::Checking { token, user: Some(user.to_owned()), check }
             }),
-            (Proof::None, Mechanism::OauthBearer) => oauthbearer::read(bytes).map(|(user, it)| {
-                let check = LoginCheck::Token { token: it, now: self.audit.now.wallclock };
-                Proof::Checking { token, user, check }
-            }),
+            (Proof::None, Mechanism::OauthBearer) => {
+                oauthbearer::read(bytes).map(|(user, secret)| {
+                    let check = LoginCheck::Token { token: secret, now: self.audit.now.wallclock };
+                    Proof::Checking { token, user, check }
+                })
+            }
             (Proof::Scram(server), _) => {
                 let proved = server.finish(bytes);
                 return match self.is_current(&server.user, &server.credential).and(proved) {
@@ -112,10 +115,15 @@ impl Login<'_> {
         }
     }
 
-    fn begin_scram(&mut self, token: Token, hash: Hash, it: &[u8]) -> Result<Proof, &'static str> {
+    fn begin_scram(
+        &mut self,
+        token: Token,
+        hash: Hash,
+        first: &[u8],
+    ) -> Result<Proof, &'static str> {
         let random = self.sessions.random();
         let credential_of = |user: &str| self.access.credential_or_decoy(user, hash);
-        let (server, answer) = ScramServer::begin(it, random.expose(), credential_of)?;
+        let (server, answer) = ScramServer::begin(first, random.expose(), credential_of)?;
         self.answer(token, &answer, None);
         Ok(Proof::Scram(server))
     }

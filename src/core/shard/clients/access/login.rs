@@ -128,7 +128,7 @@ impl Login<'_> {
     }
 
     /// Answers a SaslHandshake request.
-    pub fn handshake(&mut self, ticket: Ticket, it: &SaslHandshakeRequest) {
+    pub fn handshake(&mut self, ticket: Ticket, request: &SaslHandshakeRequest) {
         let (connection, now) = (ticket.connection(), self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let listener = self.audit.config.access.listeners.get(session.client.listener.0 as usize);
@@ -139,7 +139,7 @@ impl Login<'_> {
         };
         let names: Vec<_> = listener.mechanisms.iter().map(|offered| offered.name()).collect();
         response.mechanisms = names.iter().map(|name| StrBytes::from_static_str(name)).collect();
-        let asked = listener.mechanisms.iter().find(|own| own.name() == it.mechanism.as_str());
+        let asked = listener.mechanisms.iter().find(|own| own.name() == request.mechanism.as_str());
         let is_bare = ticket.version() == 0;
         let (code, why) = match (asked.copied(), session.logged_in) {
             (None, _) => (

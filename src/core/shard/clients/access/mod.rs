@@ -42,11 +42,11 @@ pub struct Sessions {
     staleness: Staleness,
     /// The slot of the session whose requests are being read.
     entered: usize,
-    /// The first bits of its [`Writable`] when it was entered. They save most requests a lookup.
+    /// The first bits of the entered session's [`Writable`]. They save most requests a lookup.
     entered_writable: u64,
-    /// Whether each of these requests must be looked at before it is handled.
+    /// Whether each request of the entered session must be inspected before it is handled.
     pub inspects: bool,
-    /// Whether ACLs count for these requests.
+    /// Whether ACLs apply to the requests of the entered session.
     pub checks_writes: bool,
     /// The client whose request is being handled.
     pub asker: Option<Asker>,
@@ -63,7 +63,7 @@ pub struct Sessions {
 #[derive(Clone, Debug)]
 pub struct Client {
     pub principal: String,
-    /// Its IP address.
+    /// The client's IP address.
     pub host: String,
     pub listener: ListenerId,
 }
@@ -71,17 +71,17 @@ pub struct Client {
 struct Session {
     connection: ConnectionId,
     client: Rc<Client>,
-    /// Whether it has shown a certificate of the nodes' CA.
+    /// Whether the client has shown a certificate of the nodes' CA.
     is_node: bool,
-    /// Whether the limits for its address were applied.
+    /// Whether the connection was counted towards the limit for its address.
     is_counted: bool,
     step: Step,
     logged_in: Option<LoggedIn>,
-    /// From then on, the client must log in again before any other request.
+    /// From this time on, the client must log in again before any other request.
     expires: Time,
     /// When the connection is closed.
     deadline: Option<Time>,
-    /// Its rights in the peer protocol, if it speaks that.
+    /// The connection's rights in the peer protocol, if it speaks that.
     link: Option<Trust>,
     writable: Writable,
 }
@@ -143,7 +143,7 @@ impl Sessions {
                 Rc::make_mut(&mut session.client).principal = principal_of(name);
             }
             (Step::Done, _) => {}
-            // The certificate only lets the client in. SASL says who it is (KIP-684).
+            // The certificate only lets the client in. Its identity comes from SASL (KIP-684).
             _ => self.close_at(connection, Some(now + LOGIN_TIME)),
         }
     }
@@ -200,9 +200,10 @@ impl Sessions {
         });
     }
 
-    /// Lets all frames be inspected while this node's catalog is out of date.
+    /// Has all requests inspected while this node's catalog is out of date.
     pub(crate) fn follow_staleness(&mut self, staleness: Staleness) {
-        (self.staleness, self.inspects) = (staleness, staleness != Staleness::Current);
+        self.staleness = staleness;
+        self.inspects = staleness != Staleness::Current;
     }
 
     /// The rights of the client whose request is being handled.
@@ -211,14 +212,15 @@ impl Sessions {
         Rights::new(self, catalog.access())
     }
 
-    /// Who is at the other end of a connection.
+    /// The client at the other end of a connection.
     pub fn client(&self, connection: ConnectionId) -> Option<&Rc<Client>> {
         self.get(connection).map(|session| &session.client)
     }
 
-    /// Who is at the other end of a connection, unless its first login is still to come.
+    /// The client at the other end of a connection, unless its first login is still to come.
     pub(crate) fn known_client(&self, connection: ConnectionId) -> Option<&Rc<Client>> {
-        let is_known = |it: &&Session| matches!(it.step, Step::Done) || it.logged_in.is_some();
+        let is_known =
+            |session: &&Session| matches!(session.step, Step::Done) || session.logged_in.is_some();
         self.get(connection).filter(is_known).map(|session| &session.client)
     }
 

@@ -1,8 +1,9 @@
 //! Holds clients to their quotas, over all shards of the node.
 //!
-//! What a client uses costs time: 1 MB at 10 MB/s costs 0.1 s. Each *budget* knows until when it is
-//! spent. A connection whose budget is spent gets its response at once, and isn't read until then.
-//! Shards tell each other what they have spent, so each has the budgets of the whole node.
+//! A client's usage is converted to time: 1 MB at 10 MB/s costs 0.1 s. Each *budget* knows until
+//! when it is spent. A connection whose budget is spent gets its response at once, and isn't read
+//! until then. Shards tell each other what they have spent, so each has the budgets of the whole
+//! node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +43,7 @@ const OWNER_BITS: u64 = 0xffff;
 pub struct Quotas {
     spent_until: FxHashMap<u64, Time>,
     meters: FxHashMap<ConnectionId, Meter>,
-    /// What this shard has spent since it last told the others.
+    /// The quota that this shard's clients have used since the shard last told the other shards.
     untold: BTreeMap<u64, Duration>,
     tell_at: Option<Time>,
     sweep_at: Time,

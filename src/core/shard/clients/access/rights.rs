@@ -1,4 +1,4 @@
-//! What the client of a request may do.
+//! Decides what the client of a request may do.
 //!
 //! A handler only names the resource. The operation comes from the table in `needs`. While ACLs
 //! count, everything is denied that has no client or no entry there.
@@ -123,7 +123,8 @@ impl<'a> Rights<'a> {
         }
     }
 
-    /// Those of the operations `possible` that the client may do, as Kafka's responses have them.
+    /// The operations among `possible` that the client may do, as the bit field of Kafka's
+    /// responses.
     pub(crate) fn authorized(self, possible: i32, kind: ResourceKind, name: &str) -> i32 {
         let allowed = self.operations(kind, name);
         if allowed & Operation::Describe.bit() == 0 { 0 } else { possible & i32::from(allowed) }
@@ -133,7 +134,9 @@ impl<'a> Rights<'a> {
     pub(crate) fn writes_any_topic(self) -> bool {
         let acls = &self.access.acls;
         self.operations(ResourceKind::Topic, WILDCARD) & Operation::Write.bit() != 0
-            || self.client().is_some_and(|it| acls.allows_any_write(&it.principal, &it.host))
+            || self
+                .client()
+                .is_some_and(|client| acls.allows_any_write(&client.principal, &client.host))
     }
 
     /// Whether the client is a super user of the cluster or of this node.
@@ -165,7 +168,7 @@ impl<'a> Rights<'a> {
         format!("This needs {} on the {kind}.", self.operation_on(kind).unwrap_or(Operation::All))
     }
 
-    /// Who the client is.
+    /// The identity of the request's client.
     pub fn client(self) -> Option<&'a Rc<Client>> {
         self.sessions.client(self.asker?.connection)
     }

@@ -57,8 +57,9 @@ impl Sessions {
     /// The rights of the entered session in a Produce request.
     pub(crate) fn rights_of_writer<'a>(&'a self, catalog: &'a Catalog) -> Rights<'a> {
         let (rights, session) = (self.rights(catalog), self.slots.get(self.entered));
-        session
-            .map_or(rights, |it| rights.of(Asker { connection: it.connection, api: PRODUCE_KEY }))
+        session.map_or(rights, |session| {
+            rights.of(Asker { connection: session.connection, api: PRODUCE_KEY })
+        })
     }
 
     /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
@@ -96,7 +97,8 @@ mod tests {
     #[test]
     fn only_the_noted_slots_are_writable_and_none_after_a_change() {
         let mut writable = Writable::default();
-        let slots = |it: &Writable| (0..400).filter(|slot| it.contains(*slot)).collect::<Vec<_>>();
+        let slots =
+            |set: &Writable| (0..400).filter(|slot| set.contains(*slot)).collect::<Vec<_>>();
         [200, 1, 64, 63, 130].into_iter().for_each(|slot| writable.insert(slot));
         assert_eq!(slots(&writable), [1, 63, 64, 130, 200]);
         writable.follow(1);

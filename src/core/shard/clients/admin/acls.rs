@@ -30,7 +30,8 @@ use hutong_protocol::security::acl::{
     Acl, AclFilter, Operation, Pattern, Permission, ResourceKind,
 };
 
-/// Messages are short and static, because a response may repeat them many times.
+/// The error code and message for a refused ACL. Messages are short and static, because a response
+/// may repeat them many times.
 type Refusal = (ErrorCode, &'static str);
 
 const UNKNOWN_CODE: Refusal =
@@ -39,7 +40,8 @@ const TOO_MANY: Refusal = (ErrorCode::INVALID_REQUEST, "Too many ACLs for one re
 const BAD_FIELD: Refusal = (ErrorCode::INVALID_REQUEST, "The field of a mirror can't be read.");
 const PENDING: i16 = ErrorCode::REQUEST_TIMED_OUT.code();
 
-/// The filter in a message. Two messages have the same fields for it.
+/// Builds the ACL filter of a DescribeAcls or DeleteAcls message. It is a macro because the two
+/// have different types with the same fields.
 macro_rules! filter_of {
     ($message:expr) => {
         Some(AclFilter {
@@ -164,16 +166,16 @@ impl Admin<'_> {
     }
 }
 
-/// Fills in the result of a request's command.
+/// Fills the result of a CreateAcls command into all entries that were still pending.
 pub(super) fn fill_created(response: &mut CreateAclsResponse, outcome: &(i16, Option<StrBytes>)) {
-    for result in response.results.iter_mut().filter(|it| it.error_code == PENDING) {
+    for result in response.results.iter_mut().filter(|result| result.error_code == PENDING) {
         (result.error_code, result.error_message) = outcome.clone();
     }
 }
 
-/// Fills in the result of a request's command.
+/// Fills the result of a DeleteAcls command into all entries that were still pending.
 pub(super) fn fill_deleted(response: &mut DeleteAclsResponse, outcome: &(i16, Option<StrBytes>)) {
-    for result in response.filter_results.iter_mut().filter(|it| it.error_code == PENDING) {
+    for result in response.filter_results.iter_mut().filter(|result| result.error_code == PENDING) {
         (result.error_code, result.error_message) = outcome.clone();
         if result.error_code != 0 {
             result.matching_acls.clear();

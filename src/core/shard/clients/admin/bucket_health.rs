@@ -6,11 +6,12 @@ use crate::shard::clients::admin::AdminRequests;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
-/// Uploads that are later than this are a problem.
+/// Uploads to the bucket that are more than this many milliseconds late are reported as a problem.
 const PACK_DELAY_MS_MAX: u64 = 1_800_000;
 
 impl AdminRequests {
-    /// The findings of the node's own threads, and those of this shard's groups.
+    /// The problems with the bucket that the node's own threads and this shard's Raft groups have
+    /// found.
     pub(crate) fn bucket_health(
         &self,
         state: BucketState,
@@ -27,23 +28,23 @@ impl AdminRequests {
                 Some((log.stores.packs.name(log.id, *number)?, lost.loss))
             })
         });
-        health.problems.extend(lost.next().map(|(name, loss)| {
-            format!(
+        if let Some((name, loss)) = lost.next() {
+            health.problems.push(format!(
                 "the object {name} was found {} in the last half hour ({} lost in all): the log \
                  says what to do, and 'hutong cluster verify' whether it is back",
                 loss.name(),
                 1 + lost.count()
-            )
-        }));
+            ));
+        }
         let delays = logs().map(|log| (log.settled.metrics.pack_delay_ms, log.id));
-        health.problems.extend(delays.max().filter(|(ms, _)| *ms > PACK_DELAY_MS_MAX).map(
-            |(ms, group)| {
-                format!(
-                    "the uploads of group {group} are {} minutes late: see the log",
-                    ms / 60_000
-                )
-            },
-        ));
+        if let Some((delay_ms, group)) = delays.max()
+            && delay_ms > PACK_DELAY_MS_MAX
+        {
+            health.problems.push(format!(
+                "the uploads of group {group} are {} minutes late: see the log",
+                delay_ms / 60_000
+            ));
+        }
         health
     }
 }

@@ -105,7 +105,7 @@ impl Admin<'_> {
         self.connections.respond(ticket, &response);
     }
 
-    /// Checks the request's right on a resource. That comes before anything is looked at.
+    /// Checks the request's right on a resource. This comes before the resource is looked up.
     fn may_use(&self, kind: i8, name: &str) -> Result<(), Refusal> {
         let allowed = match kind {
             TOPIC => self.rights().topic(name),
@@ -132,7 +132,7 @@ impl Admin<'_> {
                 }
                 Ok(all)
             }
-            // It doesn't matter whether the group exists: its settings may come before it.
+            // A group needn't exist, because its settings may be made before it.
             GROUP => {
                 check_group(name)?;
                 let catalog = &self.control.catalog;
@@ -182,10 +182,12 @@ impl Admin<'_> {
 
     /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults.
     pub fn alter_configs(&mut self, ticket: Ticket, request: &AlterConfigsRequest) {
-        let resources = request.resources.iter().map(|it| {
-            let changes =
-                it.configs.iter().map(|it| config_change(SET, &it.name, it.value.as_deref()));
-            (it.resource_type, &it.resource_name, changes)
+        let resources = request.resources.iter().map(|resource| {
+            let changes = resource
+                .configs
+                .iter()
+                .map(|config| config_change(SET, &config.name, config.value.as_deref()));
+            (resource.resource_type, &resource.resource_name, changes)
         });
         let (results, commands) = self.alter_all(resources, true);
         let response =
@@ -199,20 +201,19 @@ impl Admin<'_> {
         ticket: Ticket,
         request: &IncrementalAlterConfigsRequest,
     ) {
-        let resources = request.resources.iter().map(|it| {
-            let changes = it
-                .configs
-                .iter()
-                .map(|it| config_change(it.config_operation, &it.name, it.value.as_deref()));
-            (it.resource_type, &it.resource_name, changes)
+        let resources = request.resources.iter().map(|resource| {
+            let changes = resource.configs.iter().map(|config| {
+                config_change(config.config_operation, &config.name, config.value.as_deref())
+            });
+            (resource.resource_type, &resource.resource_name, changes)
         });
         let (results, commands) = self.alter_all(resources, false);
-        let results = results.into_iter().map(|it| {
+        let results = results.into_iter().map(|result| {
             incremental::AlterConfigsResourceResponse::default()
-                .with_resource_type(it.resource_type)
-                .with_resource_name(it.resource_name)
-                .with_error_code(it.error_code)
-                .with_error_message(it.error_message)
+                .with_resource_type(result.resource_type)
+                .with_resource_name(result.resource_name)
+                .with_error_code(result.error_code)
+                .with_error_message(result.error_message)
         });
         let response = IncrementalAlterConfigsResponse::default().with_responses(results.collect());
         let response = Response::IncrementalAlterConfigs(response);
@@ -301,7 +302,7 @@ impl Admin<'_> {
         }))
     }
 
-    /// The change of the ACLs' settings, if these changes of broker settings are one.
+    /// If these changes of broker settings concern the settings for ACLs, returns that change.
     fn access_change(
         &self,
         changes: &mut Vec<(String, ConfigChange)>,
@@ -317,7 +318,7 @@ impl Admin<'_> {
         if !changes.iter().any(|(name, _)| settings::is_access_setting(name)) {
             return Ok(None);
         }
-        // These settings can give any right, just as a new ACL can.
+        // The settings for ACLs can give any right, just as a new ACL can.
         let rights = self.rights().for_api(ApiKey::CreateAcls);
         rights.cluster().map_err(|code| (code, rights.message(code)))?;
         let refused = |why: &str| (ErrorCode::INVALID_CONFIG, why.to_owned());

@@ -48,12 +48,27 @@ const SOFTWARE_NAME_FROM: i16 = 3;
 /// The first version of Metadata whose clients know LISTENER_NOT_FOUND.
 const LISTENER_ERROR_FROM: i16 = 6;
 
-/// What the description of a partition depends on, besides the partition.
+/// The brokers that have a partition.
+struct Replicas {
+    all: Vec<BrokerId>,
+    in_sync: Vec<BrokerId>,
+    offline: Vec<BrokerId>,
+}
+
+/// A partition's leader as one client is told it.
+struct ToldLeader {
+    error: ErrorCode,
+    /// -1 if there is no leader that the client can reach.
+    id: BrokerId,
+    epoch: i32,
+}
+
+/// The facts about a client on which the description of a partition depends.
 #[derive(Clone, Copy)]
 struct Asker {
     /// The client's listener.
     listener: ListenerId,
-    /// The error if the leader doesn't have that listener.
+    /// The error for a partition whose leader doesn't have the client's listener.
     unreached: ErrorCode,
 }
 
@@ -100,9 +115,9 @@ impl Admin<'_> {
                 let mut told = BTreeSet::new();
                 // If there is an id, it decides, whatever the name is. Java's client sends an empty
                 // name with it.
-                let asked = topics.iter().map(|topic| {
-                    let by_name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil());
-                    by_name.ok_or(TopicId(*topic.topic_id.as_bytes()))
+                let asked = topics.iter().map(|topic| match &topic.name {
+                    Some(name) if topic.topic_id.is_nil() => Ok(name),
+                    _ => Err(TopicId(*topic.topic_id.as_bytes())),
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
@@ -112,14 +127,17 @@ impl Admin<'_> {
                 described.collect()
             }
         };
-        for topic in topics.iter_mut().filter(|_| request.include_topic_authorized_operations) {
-            let name = topic.name.as_ref().map_or("", |name| name.as_str());
-            topic.topic_authorized_operations = self.topic_operations(name);
+        if request.include_topic_authorized_operations {
+            for topic in &mut topics {
+                let name = topic.name.as_ref().map_or("", |name| name.as_str());
+                topic.topic_authorized_operations = self.topic_operations(name);
+            }
         }
         if request.unknown_tagged_fields.contains_key(&SOURCE_TAG) {
             topics.iter_mut().for_each(|topic| self.add_mirror_source(topic));
         }
-        // Tools that go on to ask every broker name no topic. A lost node would make them fail.
+        // A request that names no topic isn't told of nodes that were just lost. Tools that go on
+        // to ask every broker send such requests, and a lost node would make them fail.
         let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
         let at = if names_topics { self.connections.now() } else { Time::NEVER };
         let brokers = self.cluster.brokers_at(listener, at).map(|broker| {
@@ -155,8 +173,8 @@ impl Admin<'_> {
         }
     }
 
-    /// Whether this shard leads group 0. A follower that hears its leader will do for clients that
-    /// can't reach that one.
+    /// Whether this shard has the current catalog, because it leads group 0. A current follower
+    /// that hears its leader also qualifies, for clients that can't reach the leader.
     fn is_up_to_date(&self) -> bool {
         self.groups.get(CATALOG_GROUP).is_some_and(|group| match group.log.replica.is_leader() {
             true => group.log.is_serving(),
@@ -168,6 +186,8 @@ impl Admin<'_> {
         })
     }
 
+    /// The cluster's feature level, for a mirror. If `with_topics` is set, it also lists the
+    /// topics that were promoted here.
     fn memory(&self, with_topics: bool) -> Memory {
         let all = self.control.catalog.mirrored().promoted().take_while(|_| with_topics);
         let visible = all.filter(|(name, _)| self.rights().sees_topic(name));
@@ -176,10 +196,13 @@ impl Admin<'_> {
     }
 
     fn add_mirror_source(&self, told: &mut MetadataResponseTopic) {
-        let topic = self.control.catalog.topic_by_id(&TopicId(*told.topic_id.as_bytes()));
-        let source =
-            topic.filter(|_| told.error_code == 0).and_then(|it| it.config.mirror_source());
-        told.unknown_tagged_fields.extend(source.map(|it| (SOURCE_TAG, it.clone().into())));
+        if told.error_code == 0
+            && let Some(topic) =
+                self.control.catalog.topic_by_id(&TopicId(*told.topic_id.as_bytes()))
+            && let Some(source) = topic.config.mirror_source()
+        {
+            told.unknown_tagged_fields.insert(SOURCE_TAG, source.clone().into());
+        }
     }
 
     /// The topics that the client may know of.
@@ -244,8 +267,8 @@ impl Admin<'_> {
 
     fn describe_topic(&self, topic: &Topic, asker: Asker) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions).map(|(number, placement)| {
-            let (error, leader, epoch) = self.leader_of(placement, asker);
-            let (replicas, in_sync, offline) = self.replicas_of(placement);
+            let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
+            let Replicas { all: replicas, in_sync, offline } = self.replicas_of(placement);
             MetadataResponsePartition::default()
                 .with_error_code(error.code())
                 .with_partition_index(number)
@@ -261,31 +284,26 @@ impl Admin<'_> {
             .with_partitions(partitions.collect())
     }
 
-    /// All replicas of a partition, then the ones that are in sync, and the ones that are offline.
-    fn replicas_of(
-        &self,
-        placement: &PartitionPlacement,
-    ) -> (Vec<BrokerId>, Vec<BrokerId>, Vec<BrokerId>) {
+    fn replicas_of(&self, placement: &PartitionPlacement) -> Replicas {
         let (cluster, group) = (self.cluster, placement.group);
         let brokers = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect::<Vec<_>>();
-        let (all, offline) = (cluster.replicas(group), cluster.offline_replicas(group));
-        (brokers(all), brokers(cluster.in_sync_replicas(group)), brokers(offline))
+        Replicas {
+            all: brokers(cluster.replicas(group)),
+            in_sync: brokers(cluster.in_sync_replicas(group)),
+            offline: brokers(cluster.offline_replicas(group)),
+        }
     }
 
-    fn leader_of(
-        &self,
-        placement: &PartitionPlacement,
-        asker: Asker,
-    ) -> (ErrorCode, BrokerId, i32) {
+    fn leader_of(&self, placement: &PartitionPlacement, asker: Asker) -> ToldLeader {
         // As in Kafka, a partition without a leader keeps its epoch.
         let epoch =
             self.cluster.last_term(placement.group).map_or(-1, |term| placement.epoch(term));
         match self.cluster.leader(placement.group) {
             Some((leader, _)) if !self.cluster.has_listener(leader, asker.listener) => {
-                (asker.unreached, BrokerId(-1), epoch)
+                ToldLeader { error: asker.unreached, id: BrokerId(-1), epoch }
             }
-            Some((leader, _)) => (ErrorCode::NONE, BrokerId(leader), epoch),
-            None => (ErrorCode::LEADER_NOT_AVAILABLE, BrokerId(-1), epoch),
+            Some((leader, _)) => ToldLeader { error: ErrorCode::NONE, id: BrokerId(leader), epoch },
+            None => ToldLeader { error: ErrorCode::LEADER_NOT_AVAILABLE, id: BrokerId(-1), epoch },
         }
     }
 
@@ -383,8 +401,8 @@ impl Admin<'_> {
         };
         let partitions = topic.partitions.iter().enumerate().skip(from).take(room);
         let partitions = partitions.map(|(number, placement)| {
-            let (error, leader, epoch) = self.leader_of(placement, asker);
-            let (replicas, in_sync, offline) = self.replicas_of(placement);
+            let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
+            let Replicas { all: replicas, in_sync, offline } = self.replicas_of(placement);
             with_group(DescribeTopicPartitionsResponsePartition::default(), placement.group)
                 .with_error_code(error.code())
                 .with_partition_index(number as i32)

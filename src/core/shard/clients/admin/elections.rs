@@ -36,13 +36,14 @@ impl Admin<'_> {
         let (catalog, denied) = (&self.control.catalog, self.rights().cluster().err());
         let asked: Vec<(TopicName, Vec<i32>)> = match &request.topic_partitions {
             Some(named) => {
-                named.iter().map(|it| (it.topic.clone(), it.partitions.clone())).collect()
+                named.iter().map(|topic| (topic.topic.clone(), topic.partitions.clone())).collect()
             }
             None if denied.is_some() => Vec::new(),
             // As in Kafka, a request for all partitions leaves out those that need no election.
             None => Vec::from_iter(catalog.topics().map(|topic| {
                 let all = (0..).zip(&topic.partitions);
-                let needed = all.filter(|(_, it)| self.needs_election(it.group, request));
+                let needed =
+                    all.filter(|(_, placement)| self.needs_election(placement.group, request));
                 (TopicName(text(&topic.name)), needed.map(|(number, _)| number).collect())
             })),
         };
@@ -50,11 +51,12 @@ impl Admin<'_> {
         for (name, numbers) in asked.into_iter().filter(|(_, numbers)| !numbers.is_empty()) {
             let (topic, mut results) = (catalog.topic(name.as_bytes()), Vec::new());
             for number in numbers {
-                let group = topic.and_then(|topic| place(topic, number)).map(|it| it.group);
+                let group =
+                    topic.and_then(|topic| place(topic, number)).map(|placement| placement.group);
                 let (code, why) = match (denied, group) {
                     (Some(code), _) => (code, None),
                     (_, None) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
-                    (_, Some(it)) if !self.needs_election(it, request) => {
+                    (_, Some(group)) if !self.needs_election(group, request) => {
                         (ErrorCode::ELECTION_NOT_NEEDED, None)
                     }
                     _ if request.election_type == UNCLEAN => {
@@ -65,7 +67,7 @@ impl Admin<'_> {
                             .cluster
                             .holders(group)
                             .first()
-                            .is_some_and(|it| self.cluster.is_up(*it))
+                            .is_some_and(|node| self.cluster.is_up(*node))
                         {
                             election.groups.insert(group);
                             election.partitions.push((topics.len(), results.len(), group));
@@ -98,17 +100,20 @@ impl Admin<'_> {
         }
     }
 
-    /// Notes the groups that have got their preferred leaders since the last look.
-    pub(crate) fn look_at_elections(&mut self) {
+    /// Notes the groups that have got their preferred leaders since the last check.
+    pub(crate) fn check_elections(&mut self) {
         for (id, mut election) in std::mem::take(&mut self.requests.elections) {
-            for group in election.groups.extract_if(.., |it| self.cluster.is_led_as_preferred(*it))
+            for group in
+                election.groups.extract_if(.., |group| self.cluster.is_led_as_preferred(*group))
             {
                 self.requests.done(id, self.connections, |response| {
                     let Response::ElectLeaders(response) = response else { return };
-                    for (topic, at, _) in election.partitions.iter().filter(|it| it.2 == group) {
+                    for (topic, at, _) in election.partitions.iter().filter(|(.., of)| *of == group)
+                    {
                         let result =
                             &mut response.replica_election_results[*topic].partition_result[*at];
-                        (result.error_code, result.error_message) = (0, None);
+                        result.error_code = 0;
+                        result.error_message = None;
                     }
                 });
             }

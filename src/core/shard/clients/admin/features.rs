@@ -26,7 +26,7 @@ const ONE_RESULT_FROM: i16 = 2;
 /// Kafka's number for an update that may only raise a feature.
 const UPGRADE: i8 = 1;
 
-/// What an update of a feature takes.
+/// The action that an update of a feature requires.
 enum Step {
     Raise(FeatureLevel),
     Propose(Command),

@@ -66,9 +66,10 @@ impl Admin<'_> {
                 let described = DescribeLogDirsPartition::default()
                     .with_partition_index(number)
                     .with_partition_size(log.kept(partition).bytes as i64);
-                Some(
-                    log.tiered_size(partition).into_iter().fold(described, |it, size| size.tag(it)),
-                )
+                Some(match log.tiered_size(partition) {
+                    Some(size) => size.tag(described),
+                    None => described,
+                })
             });
             let partitions: Vec<_> = partitions.collect();
             if !partitions.is_empty() {
@@ -90,7 +91,8 @@ impl Admin<'_> {
 
     fn health(&self) -> NodeHealth {
         let (overview, own) = (&self.cluster.overview, self.config.node);
-        // The overview only knows the links of shard 0.
+        // The cluster's overview only knows the links of shard 0, so those of this shard's groups
+        // are added.
         let unlinked = self.groups.iter().flat_map(|group| group.unlinked(self.now.time));
         let unreached = BTreeSet::from_iter(unlinked.chain(overview.unreached_by(own).to_vec()));
         NodeHealth {

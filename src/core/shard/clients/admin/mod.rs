@@ -90,10 +90,10 @@ pub struct AdminRequests {
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
     log_dirs: Vec<(Ticket, DescribeLogDirsRequest)>,
-    /// The findings of the node's threads that look after the bucket. Only shard 0 gets them.
+    /// The problems that the node's threads for the bucket have found. Only shard 0 gets them.
     pub(crate) bucket: BucketHealth,
     quorum: QuorumRequests,
-    /// What the ElectLeaders requests among `requests` wait for.
+    /// The elections for which the ElectLeaders requests among `requests` wait.
     elections: BTreeMap<usize, elections::Election>,
 }
 
@@ -101,7 +101,8 @@ pub struct AdminRequests {
 struct AdminRequest {
     ticket: Ticket,
     deadline: Time,
-    /// It is filled in part by part. Parts that aren't done yet have the error REQUEST_TIMED_OUT.
+    /// The response, which is filled in part by part. Parts that aren't done yet have the error
+    /// REQUEST_TIMED_OUT.
     response: Response,
     missing: usize,
 }
@@ -302,7 +303,7 @@ impl Admin<'_> {
         self.now.time + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
     }
 
-    /// The deadline of a request that names none.
+    /// The deadline of an admin request that has no field for a timeout.
     fn config_deadline(&self) -> Time {
         self.now.time + CONFIG_TIMEOUT
     }
@@ -374,7 +375,10 @@ fn each_once<T, K: Ord>(
                 place.insert(once.len());
                 once.push((item, false));
             }
-            Entry::Occupied(place) => once[*place.get()].1 = true,
+            Entry::Occupied(place) => {
+                let (_, is_repeated) = &mut once[*place.get()];
+                *is_repeated = true;
+            }
         }
     }
     once
@@ -383,9 +387,10 @@ fn each_once<T, K: Ord>(
 /// Why a part of a request was refused.
 type Refusal = (ErrorCode, String);
 
+const NAMED_TWICE: &str = "the request names this more than once: name it once";
+
 fn named_twice() -> Refusal {
-    let why = "the request names this more than once: name it once";
-    (ErrorCode::INVALID_REQUEST, why.to_owned())
+    (ErrorCode::INVALID_REQUEST, NAMED_TWICE.to_owned())
 }
 
 /// Whether a request may change this many credentials or quotas.

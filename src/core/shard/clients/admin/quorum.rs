@@ -103,9 +103,10 @@ impl Admin<'_> {
     pub(crate) fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
         let requests = &mut self.requests.quorum.waiting;
         let Some(waiting) = requests.get_mut(&request) else { return };
-        let topics = waiting.topics.iter_mut().filter(|it| &**it.topic_name == GROUPS_TOPIC);
+        let topics = waiting.topics.iter_mut().filter(|topic| &**topic.topic_name == GROUPS_TOPIC);
         for partition in topics.flat_map(|topic| &mut topic.partitions) {
-            let better = told.iter().find(|it| it.partition_index == partition.partition_index);
+            let better =
+                told.iter().find(|other| other.partition_index == partition.partition_index);
             if let Some(better) = better {
                 partition.clone_from(better);
             }
@@ -134,7 +135,10 @@ impl Admin<'_> {
             [] if &**asked.topic_name == GROUPS_TOPIC => {
                 let layout = self.control.catalog.layout();
                 let groups = (0..self.control.catalog.groups()).map(RaftGroupId);
-                groups.filter(|it| !layout.is_given_up(*it)).map(|it| it.0 as i32).collect()
+                groups
+                    .filter(|group| !layout.is_given_up(*group))
+                    .map(|group| group.0 as i32)
+                    .collect()
             }
             partitions => partitions.iter().map(|asked| asked.partition_index).collect(),
         }

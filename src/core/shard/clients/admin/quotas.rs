@@ -63,7 +63,11 @@ impl Admin<'_> {
         let count = request.entries.len();
         let allowed = self.allowed(self.rights().cluster()).and(within_limit(count));
         let entries = each_once(&request.entries, |entry| {
-            entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name)).collect::<Vec<_>>()
+            entry
+                .entity
+                .iter()
+                .map(|part| (&part.entity_type, &part.entity_name))
+                .collect::<Vec<_>>()
         });
         let mut response = AlterClientQuotasResponse::default();
         let mut commands = Vec::new();
@@ -99,7 +103,8 @@ impl Admin<'_> {
         command: &Command,
         may_refuse: bool,
     ) -> Result<(), CatalogError> {
-        let count = |id| self.control.catalog.topic_by_id(id).map_or(0, |it| it.partitions.len());
+        let count =
+            |id| self.control.catalog.topic_by_id(id).map_or(0, |topic| topic.partitions.len());
         let partitions = match command {
             Command::CreateTopic { partitions, .. } => *partitions as usize,
             Command::CreatePartitions { id, total, .. } => *total as usize - count(id),
@@ -163,8 +168,9 @@ fn command_of(entry: &EntryData) -> Result<Command, Refusal> {
     }
     // Nobody has this quota, so there is nothing to remove. Strimzi asks that in each request.
     let is_for_clients = entry.entity.iter().all(|part| part.entity_type.as_str() != "ip");
-    let is_void =
-        |it: &OpData| it.remove && is_for_clients && it.key.as_str() == REQUEST_PERCENTAGE;
+    let is_void = |change: &OpData| {
+        change.remove && is_for_clients && change.key.as_str() == REQUEST_PERCENTAGE
+    };
     let rates = entry.ops.iter().filter(|change| !is_void(change)).map(|change| {
         let key = QuotaKey::ALL.into_iter().find(|key| key.name() == change.key.as_str());
         let known = || QuotaKey::ALL.map(QuotaKey::name).join(", ");

@@ -63,7 +63,7 @@ impl Admin<'_> {
         let response = Response::DeleteRecords(response);
         let mut deadline = self.deadline_after(request.timeout_ms);
         let is_alone =
-            |id| self.groups.get(id).is_some_and(|it| it.log.replica.members().len() == 1);
+            |id| self.groups.get(id).is_some_and(|group| group.log.replica.members().len() == 1);
         if moves.iter().all(|(_, group, ..)| is_alone(*group)) {
             deadline = deadline.max(self.now.time + OWN_TIME);
         }

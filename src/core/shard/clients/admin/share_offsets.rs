@@ -29,8 +29,8 @@ impl Admin<'_> {
         let checked = self.check_empty(&request.group_id);
         for asked in request.topics.iter().filter(|_| checked.is_ok()) {
             let topic = self.readable(&asked.topic_name);
-            let partitions = asked.partitions.iter().map(|it| {
-                let (number, offset) = (it.partition_index, it.start_offset);
+            let partitions = asked.partitions.iter().map(|partition| {
+                let (number, offset) = (partition.partition_index, partition.start_offset);
                 let code = match topic {
                     Err(code) => code,
                     Ok(topic) if place(topic, number).is_none() => {
@@ -54,8 +54,9 @@ impl Admin<'_> {
         }
         let mut change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
-            // The queues follow as images. An altered offset would count as an operator's reset.
-            change = change.map(|it| ShareChange::Subscribe(it.topics()));
+            // A mirror's request only subscribes, and the queues' state follows later. An altered
+            // offset would be taken for an operator's reset.
+            change = change.map(|change| ShareChange::Subscribe(change.topics()));
         }
         let (command, code, message) =
             split(checked.map(|_| command_of(&request.group_id, change)));

@@ -21,7 +21,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::configs::{no_value, source_number};
 use crate::shard::clients::admin::{
-    Admin, Refusal, Response, each_once, named_twice, outcome, text,
+    Admin, NAMED_TWICE, Refusal, Response, each_once, named_twice, outcome, text,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::TopicId;
@@ -60,7 +60,8 @@ impl Admin<'_> {
                         && !rights.has(ResourceKind::Topic, &topic.name)
                     {
                         result.configs = Some(Vec::new());
-                        (result.num_partitions, result.replication_factor) = (-1, -1);
+                        result.num_partitions = -1;
+                        result.replication_factor = -1;
                         result.topic_config_error_code =
                             ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
                     }
@@ -131,7 +132,8 @@ impl Admin<'_> {
     /// many copies are possible. But all brokers of a node use the same disk, so they can only have
     /// one copy together.
     ///
-    /// Clients ask for two copies so that a topic outlasts a node. A majority takes three for that.
+    /// A request for two replicas usually gets three. Clients ask for two so that a topic outlasts
+    /// a node, and a Raft majority needs three for that.
     fn copies_for(&self, factor: i16) -> i16 {
         let nodes = self.control.catalog.layout().count_members();
         let asked = usize::try_from(factor).unwrap_or(0);
@@ -145,12 +147,15 @@ impl Admin<'_> {
         }
     }
 
-    /// An upgrade must not change how much room the topics of an application take.
+    /// Whether the cluster was formed at a feature level at which a replication factor of 2 gives
+    /// two replicas. It keeps that rule, since an upgrade must not change how much room topics
+    /// take.
     pub(super) fn was_formed_with_exact_factors(&self) -> bool {
         self.config.formed_level < FeatureLevel::THIRD_REPLICA
     }
 
-    /// The number of copies for an assignment: that of its longest list, as far as there are nodes.
+    /// The number of replicas for an explicit assignment: the length of its longest list of
+    /// brokers, but at most the number of nodes.
     fn copies_listed(&self, topic: &CreatableTopic) -> i16 {
         let lengths = topic.assignments.iter().map(|assignment| assignment.broker_ids.len());
         let nodes = self.control.catalog.layout().count_members();
@@ -214,7 +219,7 @@ impl Admin<'_> {
         let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
         let wanted: Vec<(Option<TopicName>, TopicId)> = if ticket.version() >= DELETE_BY_ID_FROM {
             let states = request.topics.iter();
-            states.map(|t| (t.name.clone(), TopicId(*t.topic_id.as_bytes()))).collect()
+            states.map(|state| (state.name.clone(), TopicId(*state.topic_id.as_bytes()))).collect()
         } else {
             request.topic_names.iter().map(by_name).collect()
         };
@@ -224,11 +229,11 @@ impl Admin<'_> {
                 Some(name) => self.control.catalog.topic(name.as_bytes()),
                 None => self.control.catalog.topic_by_id(&id),
             };
-            let known = topic.map(|topic| &*topic.name).or(name.as_ref().map(|it| it.as_str()));
+            let known = topic.map(|topic| &*topic.name).or(name.as_ref().map(|name| name.as_str()));
             let allowed = known.map_or(Ok(()), |name| self.rights().topic(name));
             // The response must not tell the id or the name of a topic that the client can't see.
-            let topic = topic.filter(|it| {
-                allowed.is_ok() || name.is_none() && self.rights().sees_topic(&it.name)
+            let topic = topic.filter(|topic| {
+                allowed.is_ok() || name.is_none() && self.rights().sees_topic(&topic.name)
             });
             (topic, name, id, allowed.is_ok())
         });
@@ -243,7 +248,7 @@ impl Admin<'_> {
         for ((topic, name, id, is_allowed), again) in found {
             let (code, message) = match (topic, &name) {
                 _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
-                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
+                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(NAMED_TWICE))),
                 (Some(_), _) => (ErrorCode::REQUEST_TIMED_OUT, None),
                 (None, Some(_)) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
                 (None, None) => (ErrorCode::UNKNOWN_TOPIC_ID, None),
@@ -257,7 +262,7 @@ impl Admin<'_> {
                     .with_error_code(code.code())
                     .with_error_message(message),
             );
-            let topic = topic.filter(|_| is_allowed && !again);
+            let topic = if is_allowed && !again { topic } else { None };
             commands.push(
                 topic.map(|topic| Command::DeleteTopic { id: topic.id, terms: terms.clone() }),
             );
@@ -277,11 +282,11 @@ impl Admin<'_> {
             let is_allowed = self.rights().topic(&wanted.name).is_ok();
             let (code, message) = match topic {
                 _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
-                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
+                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(NAMED_TWICE))),
                 Some(_) => (ErrorCode::REQUEST_TIMED_OUT, None),
                 None => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
             };
-            let topic = topic.filter(|_| is_allowed && !again);
+            let topic = if is_allowed && !again { topic } else { None };
             results.push(
                 CreatePartitionsTopicResult::default()
                     .with_name(wanted.name.clone())

@@ -22,7 +22,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::scram::{Credential, Hash};
 use hutong_protocol::security::secret::Secret;
 
-/// What a request says about one user: the mechanisms to delete, and the credentials to set.
+/// A request's changes for one user: the mechanisms to delete, and the credentials to set.
 type Asked<'a> = (Vec<i8>, Vec<&'a ScramCredentialUpsertion>);
 
 impl Admin<'_> {

@@ -49,8 +49,8 @@ impl Read {
 /// How much memory is reserved for the responses of a turn at most, before there are any.
 const TAIL_BYTES_RESERVED_MAX: usize = 64 << 10;
 
-/// How often connections are checked within the time after which an idle one is closed.
-const LOOKS_FOR_IDLE: u32 = 16;
+/// How many times connections are checked within one idle timeout.
+const CHECKS_PER_IDLE_TIMEOUT: u32 = 16;
 
 /// All client connections of a shard.
 #[derive(Debug)]
@@ -73,8 +73,8 @@ pub struct Connections {
     order: Order,
     /// Connections that are idle for this long are closed. `None` means that none are.
     idle_max: Option<Duration>,
-    /// When connections are next checked for that.
-    next_look: Time,
+    /// When the connections are next checked for whether they are idle.
+    next_idle_check: Time,
 }
 
 /// How long responses had to wait for those of earlier requests on the same connection.
@@ -83,6 +83,13 @@ struct Order {
     /// When this turn began.
     now: Time,
     waited: Histogram<u64>,
+}
+
+/// The state of a connection at its last check for idleness.
+#[derive(Clone, Copy, Debug)]
+struct IdleSample {
+    next_request: u64,
+    idle_since: Time,
 }
 
 /// A response that waits for earlier ones.
@@ -105,7 +112,7 @@ struct Connection {
     early: BTreeMap<u64, Early>,
     /// Responses in the right order, which are sent at the end of the turn.
     parts: Vec<ResponseSlice>,
-    /// The last part of them, to which more responses are appended.
+    /// The last buffer of the responses to send, to which more responses are appended.
     tail: Vec<u8>,
     /// The size of the previous tail in bytes. The next one will probably be as large.
     last_tail_bytes: usize,
@@ -118,10 +125,8 @@ struct Connection {
     throttled_until: Option<Time>,
     paused: bool,
     closing: bool,
-    /// The number of the next request when the connection was last checked, and since when it has
-    /// been idle.
-    looked_at: Option<(u64, Time)>,
-    /// Whether a part of a request has arrived since that check.
+    idle_sample: Option<IdleSample>,
+    /// Whether a part of a request has arrived since the last check for idleness.
     is_sending: bool,
 }
 
@@ -141,7 +146,7 @@ impl Connections {
             traffic: Traffic::default(),
             order: Order { now: Time(0), waited: durations() },
             idle_max,
-            next_look: Time(0),
+            next_idle_check: Time(0),
         }
     }
 
@@ -149,7 +154,7 @@ impl Connections {
     pub fn begin_turn(&mut self, now: Time) {
         self.order.now = now;
         self.end_throttles(now);
-        if now >= self.next_look {
+        if now >= self.next_idle_check {
             self.close_idle(now);
         }
     }
@@ -161,31 +166,34 @@ impl Connections {
 
     /// When connections are next checked for whether they are idle, or a throttled one may go on.
     pub fn next_deadline(&self) -> Option<Time> {
-        let look = (self.idle_max.is_some() && !self.slots.is_empty()).then_some(self.next_look);
-        let Some((until, _)) = self.throttled.first() else { return look };
-        Some(look.map_or(*until, |look| look.min(*until)))
+        let check =
+            (self.idle_max.is_some() && !self.slots.is_empty()).then_some(self.next_idle_check);
+        let Some((until, _)) = self.throttled.first() else { return check };
+        Some(check.map_or(*until, |check| check.min(*until)))
     }
 
     /// Whether a turn that begins now closes idle connections.
-    pub(crate) fn looks_for_idle(&self, now: Time) -> bool {
-        now >= self.next_look && self.idle_max.is_some()
+    pub(crate) fn is_idle_check_due(&self, now: Time) -> bool {
+        now >= self.next_idle_check && self.idle_max.is_some()
     }
 
     /// Lets a connection's idle time begin again.
     pub(crate) fn note_busy(&mut self, id: ConnectionId) {
         if let Some(slot) = self.by_id.get(&id) {
-            self.slots[*slot].looked_at = None;
+            self.slots[*slot].idle_sample = None;
         }
     }
 
-    /// Closes connections that have had no request and no pending response for a long time. It
-    /// compares the requests' numbers with those at the last check, so requests themselves cost
-    /// nothing extra.
+    /// Closes the connections that have had no request and no pending response for the idle
+    /// timeout. It compares the requests' numbers with those at the last check, so requests
+    /// themselves cost nothing extra.
     fn close_idle(&mut self, now: Time) {
         let Some(idle_max) = self.idle_max else { return };
-        self.next_look = now + idle_max / LOOKS_FOR_IDLE;
+        self.next_idle_check = now + idle_max / CHECKS_PER_IDLE_TIMEOUT;
         let connections = self.slots.iter_mut().map(|(_, connection)| connection);
-        let idle = connections.filter_map(|it| (it.silence(now) >= idle_max).then_some(it.id));
+        let idle = connections.filter_map(|connection| {
+            (connection.silence(now) >= idle_max).then_some(connection.id)
+        });
         for id in idle.collect::<Vec<_>>() {
             self.close(id);
         }
@@ -206,13 +214,13 @@ impl Connections {
     /// A client's address in the form that Kafka uses.
     pub fn host(&self, id: ConnectionId) -> Rc<str> {
         let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
-        connection.map_or_else(|| Rc::from(""), |it| it.host.clone())
+        connection.map_or_else(|| Rc::from(""), |connection| connection.host.clone())
     }
 
     /// The listener to which a client has connected.
     pub fn listener(&self, id: ConnectionId) -> ListenerId {
         let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
-        connection.map_or_else(ListenerId::default, |it| it.listener)
+        connection.map_or_else(ListenerId::default, |connection| connection.listener)
     }
 
     fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
@@ -505,7 +513,7 @@ impl Connections {
         }
     }
 
-    /// Does the same with all connections.
+    /// Closes all connections, each once its responses so far have been sent.
     pub(crate) fn close_all(&mut self) {
         for id in Vec::from_iter(self.slots.iter().map(|(_, connection)| connection.id)) {
             self.close(id);
@@ -571,7 +579,7 @@ impl Connection {
             throttled_until: None,
             paused: false,
             closing: false,
-            looked_at: None,
+            idle_sample: None,
             is_sending: false,
         }
     }
@@ -583,11 +591,11 @@ impl Connection {
             && self.backlog.is_empty()
             && self.unsent_bytes == 0
             && !std::mem::take(&mut self.is_sending);
-        let since = match self.looked_at {
-            Some((requests, since)) if rests && requests == self.next_request => since,
+        let since = match self.idle_sample {
+            Some(last) if rests && last.next_request == self.next_request => last.idle_since,
             _ => now,
         };
-        self.looked_at = Some((self.next_request, since));
+        self.idle_sample = Some(IdleSample { next_request: self.next_request, idle_since: since });
         now.since(since)
     }
 

@@ -23,7 +23,8 @@ impl Connections {
 
     /// Lets a connection go on.
     pub(crate) fn end_throttle(&mut self, id: ConnectionId) {
-        if let Some(until) = self.find(id).and_then(|it| it.throttled_until.take()) {
+        if let Some(until) = self.find(id).and_then(|connection| connection.throttled_until.take())
+        {
             self.throttled.remove(&(until, id));
             self.runnable.push(id);
         }

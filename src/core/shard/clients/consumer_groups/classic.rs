@@ -132,7 +132,9 @@ impl Coordination<'_> {
             protocol_type: owned(&request.protocol_type),
             protocol: owned(&request.protocol_name),
             assignments: assignments
-                .map(|a| (a.member_id.to_string(), Bytes::copy_from_slice(&a.assignment)))
+                .map(|member| {
+                    (member.member_id.to_string(), Bytes::copy_from_slice(&member.assignment))
+                })
                 .collect(),
         };
         self.with_env(raft_group, |coordinator, context, env| coordinator.sync(context, env, sync));

@@ -112,7 +112,8 @@ impl Coordination<'_> {
         let told = state.describe(settings.default_assignor());
         let members = told.members.iter().map(|member| self.describe_member(version, member));
         let members: Vec<Member> = members.collect();
-        let assigned = members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+        let assigned =
+            members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
         let allowed = assigned
             .flat_map(|assignment| &assignment.topic_partitions)
             .try_for_each(|topic| self.rights.topic(&topic.topic_name));

@@ -61,7 +61,8 @@ impl Coordination<'_> {
         self.connections.respond(ticket, &response);
     }
 
-    /// Tells a mirror the offsets that were copied last.
+    /// Adds to a mirror's OffsetFetch response the offset that the mirror last committed in each
+    /// partition.
     fn add_copied(&self, stored: &StoredGroup, topic: &mut OffsetFetchResponseTopics) {
         for told in &mut topic.partitions {
             let key = self.key_of(&topic.name, told.partition_index).ok();
@@ -116,7 +117,8 @@ impl Coordination<'_> {
         if let Some(state) = stored.and_then(StoredGroup::modern) {
             state.check_fetch(member, epoch).map_err(|error| code_of(error.into()))?;
         }
-        let mut keys = stored.into_iter().flat_map(|it| it.offsets.keys().chain(it.staged.keys()));
+        let mut keys =
+            stored.into_iter().flat_map(|group| group.offsets.keys().chain(group.staged.keys()));
         let is_unheard_of = |key: &PartitionKey| {
             self.catalog.partition(*key).is_none() && !self.catalog.was_deleted(*key)
         };

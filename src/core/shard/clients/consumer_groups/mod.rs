@@ -55,10 +55,10 @@ mod topics;
 #[derive(Debug, Default)]
 pub struct ConsumerGroups {
     pub(crate) waitlist: Waitlist<Reply>,
-    /// When committed offsets are next checked for whether they are too old.
+    /// When committed offsets are next checked for expiry.
     next_retention: Time,
-    /// The consumer group with which that check goes on.
-    retention: Option<(RaftGroupId, String)>,
+    /// The consumer group with which the running check for expired offsets goes on.
+    retention: Option<retention::Cursor>,
 }
 
 /// The response that is sent once nothing is missing.
@@ -80,7 +80,7 @@ pub(crate) enum Reply {
 /// The parts of the shard that the handlers need.
 pub(crate) struct Coordination<'a> {
     pub now: Now,
-    /// What the node was started with. A setting of the cluster overrides it.
+    /// The delay that the node was started with. A setting of the cluster overrides it.
     pub initial_rebalance_delay_ms: u32,
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
@@ -104,7 +104,7 @@ pub(crate) fn append(groups: &mut RaftGroups) -> bool {
     for log in groups.iter_mut().map(|group| &mut group.log) {
         // Most turns have no decisions, so that is asked first.
         let is_drained =
-            log.leaders.consumer_groups.leader.as_ref().is_none_or(|it| it.is_drained());
+            log.leaders.consumer_groups.leader.as_ref().is_none_or(|leader| leader.is_drained());
         any |= !is_drained && !log.refuses_decisions() && log.take_decisions::<Coordinator>();
     }
     any
@@ -116,11 +116,12 @@ impl Coordination<'_> {
     pub(crate) fn follow_leadership(&mut self) {
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
             let has_gone = log.lead(|log, _| {
-                // Otherwise offsets would never expire while leaders change between the checks.
+                // A new coordinator checks its offsets soon. Otherwise they would never expire if
+                // leaders kept changing between the checks.
                 let soon = self.now.time + RETENTION_INTERVAL;
                 self.state.next_retention = self.state.next_retention.min(soon);
                 let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
-                let topics = &Known(self.catalog, self.rights);
+                let topics = &Known { catalog: self.catalog, rights: self.rights };
                 let env = Env { now: self.now.time, topics, settings: &settings };
                 let of = |id: &str| modern_settings(&self.catalog.consumer_group_config(id));
                 Coordinator::recover(&log.stores.consumer_groups, &env, of)
@@ -179,7 +180,7 @@ impl Coordination<'_> {
         if id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { self.route(id) }
     }
 
-    /// What the client may do with a consumer group, if it has asked for that.
+    /// The operations that the client may do on a consumer group, if it has `asked` for them.
     fn operations_on(&self, id: &str, asked: bool) -> i32 {
         told_if(asked, self.rights.authorized(GROUP_OPERATIONS, ResourceKind::Group, id))
     }
@@ -202,7 +203,7 @@ impl Coordination<'_> {
         let config = &self.catalog.broker_config().consumer_groups;
         let settings = group_settings(config, self.initial_rebalance_delay_ms, self.memory);
         let modern = modern_settings(config);
-        let topics = &Known(self.catalog, self.rights);
+        let topics = &Known { catalog: self.catalog, rights: self.rights };
         let env = Env { now: self.now.time, topics, settings: &modern };
         let log = &mut self.groups.get_mut(raft_group).expect("route has found it").log;
         let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
@@ -237,7 +238,11 @@ impl Coordination<'_> {
     }
 
     fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
-        if self.state.waitlist.answered(raft_group, caller).is_none_or(|it| !it.missing.is_empty())
+        if self
+            .state
+            .waitlist
+            .answered(raft_group, caller)
+            .is_none_or(|waiting| !waiting.missing.is_empty())
         {
             return;
         }
@@ -312,7 +317,7 @@ fn group_of(groups: &RaftGroups, raft_group: RaftGroupId) -> &RaftGroup {
     groups.get(raft_group).expect("coordinators go with their groups")
 }
 
-/// A negative number counts as 0.
+/// A duration of `ms` milliseconds. A negative number is taken as 0.
 fn millis(ms: impl TryInto<u64>) -> Duration {
     Duration::from_millis(ms.try_into().unwrap_or(0))
 }

@@ -78,8 +78,8 @@ impl Coordination<'_> {
             Ok(raft_group) => {
                 let caller = self.wait(ticket, Reply::Commit(response), vec![raft_group]);
                 let group = request.group_id.to_string();
-                return self.record_offsets(ticket, raft_group, caller, |it, context| {
-                    it.commit(context, caller, group, offsets)
+                return self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
+                    coordinator.commit(context, caller, group, offsets)
                 });
             }
             Err(code) => refuse_commit(&mut response, code),
@@ -167,14 +167,15 @@ impl Coordination<'_> {
     /// recorded. So it includes everything that was committed before, on any connection.
     pub fn fetch_offsets(&mut self, ticket: Ticket, request: OffsetFetchRequest) {
         let mut groups: BTreeSet<&str> =
-            request.groups.iter().map(|g| g.group_id.as_str()).collect();
+            request.groups.iter().map(|group| group.group_id.as_str()).collect();
         if ticket.version() < super::fetch::MANY_GROUPS_FROM {
             groups.insert(&request.group_id);
         }
         let raft_groups: BTreeSet<RaftGroupId> =
             groups.into_iter().filter_map(|group| self.route(group).ok()).collect();
         let drained = |raft_group: &RaftGroupId| {
-            let is_drained = self.coordinator(*raft_group).is_none_or(|it| it.is_drained());
+            let is_drained =
+                self.coordinator(*raft_group).is_none_or(|coordinator| coordinator.is_drained());
             // Decisions that wait for room on a full disk haven't been acknowledged to anybody, so
             // they can be ignored.
             is_drained || group_of(self.groups, *raft_group).log.refuses_decisions()

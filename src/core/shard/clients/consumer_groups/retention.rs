@@ -18,43 +18,56 @@ use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, Stored
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::{Time, Wallclock};
 
-/// The same as the default of Kafka's `offsets.retention.check.interval.ms`.
+/// How often committed offsets are checked for expiry. It is the default of Kafka's
+/// `offsets.retention.check.interval.ms`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The next consumer group that a check for expired offsets visits.
+#[derive(Debug)]
+pub(super) struct Cursor {
+    raft_group: RaftGroupId,
+    id: String,
+}
+
 impl ConsumerGroups {
-    /// Whether it is time for a check.
+    /// Whether it is time to check for expired offsets.
     pub(crate) fn is_retention_due(&self, now: Time) -> bool {
         now >= self.next_retention
     }
 
-    /// Begins a check, whose steps `apply_offset_retention` takes.
+    /// Begins a check for expired offsets. `apply_offset_retention` does it in steps.
     pub(crate) fn begin_retention(&mut self, now: Time) {
         self.next_retention = now + CHECK_INTERVAL;
-        self.retention = Some((RaftGroupId(0), String::new()));
+        self.retention = Some(Cursor { raft_group: RaftGroupId(0), id: String::new() });
     }
 }
 
 impl Coordination<'_> {
-    /// Records that old offsets have expired, as of the shard's evidence. Nothing expires while
-    /// retention is held. Returns whether the check has more than these items left.
+    /// Does one step of the check for expired offsets, which covers about `items` offsets and
+    /// members. It uses the time that the cluster has confirmed, and nothing expires while
+    /// retention is held. Returns whether another step must follow.
     pub(crate) fn apply_offset_retention(&mut self, mut items: usize) -> bool {
         if self.agreed_time().is_none() {
-            // The check goes on with the next evidence.
+            // The check goes on once the cluster has confirmed the time again.
             return false;
         }
-        let is_held = self.catalog.broker_config().holds_retention;
-        let Some(from) = self.state.retention.take().filter(|_| !is_held) else { return false };
+        let Some(from) = self.state.retention.take() else { return false };
+        if self.catalog.broker_config().holds_retention {
+            return false;
+        }
         let mut expired = Vec::new();
         for (group, coordinator) in self.groups.coordinators() {
             let log = &group.log;
-            // If the disk is full, the next check will do it.
-            if log.id < from.0 || log.refuses_records(0) || self.state.retention.is_some() {
+            // A Raft group whose disk is full is left to the next check.
+            if log.id < from.raft_group || log.refuses_records(0) || self.state.retention.is_some()
+            {
                 continue;
             }
-            let (first, mut records) = (if log.id == from.0 { &*from.1 } else { "" }, Vec::new());
+            let first = if log.id == from.raft_group { from.id.as_str() } else { "" };
+            let mut records = Vec::new();
             for (id, stored) in log.stores.consumer_groups.groups_from(first) {
                 if items == 0 {
-                    self.state.retention = Some((log.id, id.to_owned()));
+                    self.state.retention = Some(Cursor { raft_group: log.id, id: id.to_owned() });
                     break;
                 }
                 items = items.saturating_sub(stored.items());
@@ -103,8 +116,8 @@ impl Coordination<'_> {
     fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(PartitionKey, i64)> {
         let empty_since = stored.classic().map(|state| state.changed_at);
         self.old(&stored.offsets, |_, offset| {
-            // An administrator may have committed the offset after the last member left. Then the
-            // commit counts.
+            // An administrator may have committed the offset after the last member left. The
+            // retention time then begins at that commit.
             let since = empty_since.map_or(offset.committed_at, |at| at.max(offset.committed_at));
             self.is_past(offset, since)
         })

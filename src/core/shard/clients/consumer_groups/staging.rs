@@ -1,7 +1,8 @@
 //! The request TxnOffsetCommit: offsets that count once a transaction commits.
 //!
-//! It takes three steps. `may_stage` checks the consumer group. Then the shard makes the Raft group
-//! a member of the transaction, which can take a while. `stage_offsets` records the offsets.
+//! Committing offsets in a transaction takes three steps. `may_stage` checks the consumer group.
+//! Then the shard makes the Raft group a member of the transaction, which can take a while.
+//! `stage_offsets` records the offsets.
 
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -35,7 +36,7 @@ impl Coordination<'_> {
     ) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(&request.transactional_id)?;
         let raft_group =
-            self.route_recorded(&request.group_id).map_err(|it| in_version(it, version))?;
+            self.route_recorded(&request.group_id).map_err(|code| in_version(code, version))?;
         let catalog = self.catalog;
         if !catalog.offers_transactions() {
             // A producer that has come this far knows more than this node's catalog.
@@ -49,11 +50,12 @@ impl Coordination<'_> {
         };
         let topics = request.topics.iter().filter_map(|asked| {
             let topic = catalog.topic(asked.name.as_bytes())?.id;
-            let numbers = asked.partitions.iter().map(|it| it.partition_index);
+            let numbers = asked.partitions.iter().map(|partition| partition.partition_index);
             Some(numbers.map(move |partition| TopicPartition { topic, partition }))
         });
-        let may =
-            self.with(raft_group, |it, context| it.may_stage(context, &member, topics.flatten()));
+        let may = self.with(raft_group, |coordinator, context| {
+            coordinator.may_stage(context, &member, topics.flatten())
+        });
         may.map(|()| raft_group).map_err(code_of)
     }
 
@@ -70,7 +72,7 @@ impl Coordination<'_> {
         let own = self.rights.of(ticket.into());
         let other = std::mem::replace(&mut self.rights, own);
         let admitted =
-            admitted.and_then(|it| self.may_stage(ticket.version(), request).and(Ok(it)));
+            admitted.and_then(|number| self.may_stage(ticket.version(), request).and(Ok(number)));
         let allowed = admitted.map(drop).map_err(|code| in_version(code, ticket.version()));
         let (response, offsets) = self.offsets_to_stage(request, allowed);
         self.rights = other;
@@ -86,8 +88,8 @@ impl Coordination<'_> {
         let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
         let record = Record::OffsetsStaged { group, producer_id, number, offsets };
         let caller = self.wait(ticket, Reply::Stage(response), vec![raft_group]);
-        self.record_offsets(ticket, raft_group, caller, |it, context| {
-            it.stage(context, caller, record)
+        self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
+            coordinator.stage(context, caller, record)
         });
     }
 

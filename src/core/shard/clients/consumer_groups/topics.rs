@@ -8,34 +8,38 @@ use crate::shard::clients::access::rights::Rights;
 use hutong_protocol::model::ids::TopicId;
 
 /// The topics in this shard's catalog, and the rights of the client that asks.
-pub(super) struct Known<'a>(pub(super) &'a Catalog, pub(super) Rights<'a>);
+pub(super) struct Known<'a> {
+    pub catalog: &'a Catalog,
+    pub rights: Rights<'a>,
+}
 
 impl Topics for Known<'_> {
     fn version(&self) -> u64 {
-        self.0.version
+        self.catalog.version
     }
 
     fn partitions(&self) -> usize {
-        self.0.partition_count()
+        self.catalog.partition_count()
     }
 
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        let topic = self.0.topic(name.as_bytes())?;
+        let topic = self.catalog.topic(name.as_bytes())?;
         Some((topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)))
     }
 
     fn name(&self, id: &TopicId) -> Option<String> {
-        self.0.topic_by_id(id).map(|topic| topic.name.to_string())
+        self.catalog.topic_by_id(id).map(|topic| topic.name.to_string())
     }
 
     fn each_name(&self, see: &mut dyn FnMut(&str)) {
-        let visible = self.0.topics().filter(|topic| self.1.sees_topic(&topic.name));
+        let visible = self.catalog.topics().filter(|topic| self.rights.sees_topic(&topic.name));
         visible.for_each(|topic| see(&topic.name));
     }
 
     fn can_list(&self) -> bool {
         use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, SyncGroup};
         let of_members = [ConsumerGroupHeartbeat, Heartbeat, JoinGroup, SyncGroup];
-        !self.0.access().authorizer || of_members.map(|it| Some(it as i16)).contains(&self.1.api())
+        !self.catalog.access().authorizer
+            || of_members.map(|api| Some(api as i16)).contains(&self.rights.api())
     }
 }

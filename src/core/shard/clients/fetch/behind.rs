@@ -12,16 +12,23 @@ use std::collections::BinaryHeap;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
-/// A group, the position in its journal where a part continues, and the part's index.
-type Place = (RaftGroupId, Position, usize);
+/// A partition of a fetch, and where in its group's journal it continues. The one that is
+/// furthest behind sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LaggingPart {
+    group: RaftGroupId,
+    position: Position,
+    /// The partition's index in its job.
+    part: usize,
+}
 
 /// The parts of a fetch that are behind the cache.
 #[derive(Debug, Default)]
 pub struct Behind {
     /// Parts whose next chunk may be in memory.
-    moving: BinaryHeap<Reverse<Place>>,
+    moving: BinaryHeap<Reverse<LaggingPart>>,
     /// Parts whose next chunk must be read first.
-    waiting: Vec<Place>,
+    waiting: Vec<LaggingPart>,
     /// The chunk that is being read.
     reading: Option<(RaftGroupId, Position)>,
     chunks_read: u32,
@@ -30,7 +37,7 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// Whether there are no such parts.
+    /// Whether no partition of the fetch is behind the cache.
     pub fn is_empty(&self) -> bool {
         self.moving.is_empty() && self.waiting.is_empty()
     }
@@ -38,16 +45,16 @@ impl Behind {
     /// Adds a part that needs the chunk at a position. `in_memory` says whether that chunk may be
     /// in memory.
     pub fn put(&mut self, part: usize, group: RaftGroupId, position: Position, in_memory: bool) {
-        let place = (group, position, part);
+        let lagging = LaggingPart { group, position, part };
         match in_memory {
-            true => self.moving.push(Reverse(place)),
-            false => self.waiting.push(place),
+            true => self.moving.push(Reverse(lagging)),
+            false => self.waiting.push(lagging),
         }
     }
 
     /// Takes the part that is furthest behind, out of those that needn't wait for a read.
     pub(crate) fn furthest(&mut self) -> Option<usize> {
-        self.moving.pop().map(|Reverse((_, _, part))| part)
+        self.moving.pop().map(|Reverse(lagging)| lagging.part)
     }
 
     /// Notes that a part needs no more chunks. If it `is_full`, the other parts stop as well and
@@ -68,10 +75,10 @@ impl Behind {
         // from which they got nothing last time. Such a partition must not wait until the others
         // have caught up with it.
         let next = match self.chunks_read {
-            0 => self.waiting.iter().min_by_key(|(_, _, part)| *part),
+            0 => self.waiting.iter().min_by_key(|lagging| lagging.part),
             _ => self.waiting.iter().min(),
         };
-        self.reading = next.map(|&(group, position, _)| (group, position));
+        self.reading = next.map(|lagging| (lagging.group, lagging.position));
         self.chunks_read += u32::from(self.reading.is_some());
         self.reading
     }
@@ -89,13 +96,14 @@ impl Behind {
 
     /// The parts that needed the chunk whose read has failed.
     pub fn failed(&self) -> Vec<usize> {
-        let needed = |place: &&Place| Some((place.0, place.1)) == self.reading;
-        self.waiting.iter().filter(needed).map(|(_, _, part)| *part).collect()
+        let needed =
+            |lagging: &&LaggingPart| Some((lagging.group, lagging.position)) == self.reading;
+        self.waiting.iter().filter(needed).map(|lagging| lagging.part).collect()
     }
 
     /// Removes and returns all waiting parts. They get nothing in this response.
     pub fn give_up(&mut self) -> Vec<usize> {
-        self.waiting.drain(..).map(|(_, _, part)| part).collect()
+        self.waiting.drain(..).map(|lagging| lagging.part).collect()
     }
 }
 

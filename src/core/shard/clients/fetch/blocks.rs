@@ -1,4 +1,4 @@
-//! Blocks of dense files that are read for consumers, and those that were read last.
+//! Reads blocks of dense files for consumers, and caches those that were read last.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::PartId;
 use crate::shard::clients::fetch::progress::Reads;
-use crate::shard::clients::fetch::sweeps::Sweeps;
+use crate::shard::clients::fetch::sweeps::{SweepRead, Sweeps};
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
@@ -26,33 +26,39 @@ pub struct BlockOf {
     pub block: Block,
 }
 
-pub(super) type Place = (RaftGroupId, (DenseId, u64));
+/// Identifies a block among those of all Raft groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BlockKey {
+    group: RaftGroupId,
+    file: DenseId,
+    at: u64,
+}
 
 impl BlockOf {
-    pub(super) fn place(&self) -> Place {
-        (self.group, self.block.place())
+    pub(super) fn cache_key(&self) -> BlockKey {
+        BlockKey { group: self.group, file: self.block.file, at: self.block.at }
     }
 }
 
 /// The purpose of a read.
 #[derive(Debug)]
 enum Reading {
-    /// A block, or the list of a scattered one.
+    /// A whole block, or the list of runs of a scattered block.
     Extent(BlockOf),
-    /// Some runs of the sweep with this number.
+    /// Some runs of scattered blocks, for the sweep with this number.
     Runs(u64, Read),
 }
 
 /// The blocks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
 pub struct Blocks {
-    kept: BTreeMap<Place, Page>,
+    kept: BTreeMap<BlockKey, Page>,
     /// The kept blocks, oldest first, and when each expires.
-    order: VecDeque<(Place, Time)>,
+    order: VecDeque<(BlockKey, Time)>,
     kept_bytes: usize,
     kept_bytes_max: usize,
     reads_max: usize,
-    waiters: BTreeMap<Place, Vec<PartId>>,
+    waiters: BTreeMap<BlockKey, Vec<PartId>>,
     queued: VecDeque<BlockOf>,
     sweeps: Sweeps,
     reads: BTreeMap<u64, Reading>,
@@ -65,7 +71,7 @@ impl Blocks {
         !self.reads.is_empty()
     }
 
-    /// Keeps this many bytes, and reads as many at the same time.
+    /// A cache of `bytes_max` bytes. Reads of as many bytes may be under way at once.
     pub fn new(bytes_max: usize) -> Self {
         Blocks {
             kept: BTreeMap::new(),
@@ -93,16 +99,17 @@ impl Blocks {
 
     #[cold]
     fn drop_oldest(&mut self) {
-        let page = self.order.pop_front().and_then(|(place, _)| self.kept.remove(&place));
-        self.kept_bytes -= page.map_or(0, |it| it.bytes().len());
+        let page = self.order.pop_front().and_then(|(key, _)| self.kept.remove(&key));
+        self.kept_bytes -= page.map_or(0, |page| page.bytes().len());
     }
 
     /// The intact bytes of a block, if it is in memory.
     pub fn get(&self, of: &BlockOf) -> Option<&Page> {
-        self.kept.get(&of.place())
+        self.kept.get(&of.cache_key())
     }
 
-    /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
+    /// Reads a block for the `waiter`. Without a waiter it is a read-ahead, which is skipped if the
+    /// disk is busy.
     pub fn read(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output>) {
         let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
         if waiter.is_some() || (!is_busy && self.get(&of).is_none()) {
@@ -110,8 +117,9 @@ impl Blocks {
         }
     }
 
-    /// Adds blocks to the sweeps for which the `parts` of one job have just begun to wait. Beside
-    /// other jobs it adds none, since their blocks would push these out before they are used.
+    /// Adds `blocks` as a read-ahead to the sweeps for which one job has just begun to wait. It
+    /// adds none while other jobs wait for blocks, since their blocks would evict these before they
+    /// are used.
     pub(crate) fn join_sweeps(
         &mut self,
         blocks: impl Iterator<Item = BlockOf>,
@@ -132,34 +140,40 @@ impl Blocks {
     }
 
     fn queue(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output>) {
-        if !self.waiters.contains_key(&of.place()) {
+        if !self.waiters.contains_key(&of.cache_key()) {
             self.queued.push_back(of);
             if of.block.is_scattered() {
                 self.sweeps.expect(&of);
             }
         }
-        self.waiters.entry(of.place()).or_default().extend(waiter);
+        self.waiters.entry(of.cache_key()).or_default().extend(waiter);
         self.begin_reads(outputs);
     }
 
     fn begin_reads(&mut self, outputs: &mut VecDeque<Output>) {
         while self.reads.len() < self.reads_max {
-            let ((group, file), (at, bytes), reading) = match self.sweeps.next_read() {
-                Some((name, sweep, read)) => {
-                    (name, (read.at, read.bytes), Reading::Runs(sweep, read))
-                }
-                None => {
-                    let Some(of) = self.queued.pop_front() else { return };
-                    ((of.group, of.block.file), of.block.extent(), Reading::Extent(of))
-                }
-            };
+            let (group, file, at, bytes, reading);
+            if let Some(SweepRead { name, sweep, read }) = self.sweeps.next_read() {
+                (group, file) = name;
+                at = read.at;
+                bytes = read.bytes;
+                reading = Reading::Runs(sweep, read);
+            } else if let Some(of) = self.queued.pop_front() {
+                group = of.group;
+                file = of.block.file;
+                (at, bytes) = of.block.extent();
+                reading = Reading::Extent(of);
+            } else {
+                return;
+            }
             self.last_read += 1;
             self.reads.insert(self.last_read, reading);
             outputs.push_back(Output::ReadDense { group, file, read: self.last_read, at, bytes });
         }
     }
 
-    /// A read is over. Returns the blocks that it completes, each with its bytes if it is intact.
+    /// Handles a finished read of a dense file. Returns the blocks that it completes, each with its
+    /// bytes if it is intact.
     pub(crate) fn on_read(
         &mut self,
         read: u64,
@@ -182,20 +196,23 @@ impl Blocks {
         whole.into_iter().chain(gathered)
     }
 
-    /// Keeps a block that was read. Returns who has waited for it.
+    /// Caches a block that was read. Returns the parts of jobs that have waited for it.
     pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<Page>) -> Vec<PartId> {
-        if let Some(page) = page.filter(|_| self.get(of).is_none()) {
+        if let Some(page) = page
+            && self.get(of).is_none()
+        {
             self.kept_bytes += page.bytes().len();
             while self.kept_bytes > self.kept_bytes_max && !self.order.is_empty() {
                 self.drop_oldest();
             }
-            self.order.push_back((of.place(), now + KEPT_FOR));
-            self.kept.insert(of.place(), page);
+            self.order.push_back((of.cache_key(), now + KEPT_FOR));
+            self.kept.insert(of.cache_key(), page);
         }
-        self.waiters.remove(&of.place()).unwrap_or_default()
+        self.waiters.remove(&of.cache_key()).unwrap_or_default()
     }
 
-    /// Drops the blocks in memory. A group that returns to this node numbers its files anew.
+    /// Empties the cache of blocks. This is needed when a Raft group leaves the node, because it
+    /// numbers its files anew if it returns.
     pub fn forget(&mut self) {
         self.kept.clear();
         self.order.clear();

@@ -1,14 +1,15 @@
 //! Pieces of the journal that are read from disk for consumers that lag behind.
 //!
-//! A chunk begins at an entry and holds complete entries. Each is checked once, and the chunk ends
-//! before a stale one. So a reader finds no record in it that was cut off. Readers that follow
-//! one another through the journal ask for chunks at the same positions, so one read serves them
-//! all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
+//! A chunk begins at an entry and holds complete entries. Each entry is checked once, and the chunk
+//! ends before a stale one. So a reader finds no record in it that Raft has cut off. Readers that
+//! follow one another through the journal ask for chunks at the same positions, so one read serves
+//! them all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
 //! There are only a few, because chunks that are read too early would push out others that are
 //! still needed.
 //!
-//! A bad sector fails the read of a whole chunk. Each entry there is then read by itself. The one
-//! that fails again counts as damaged, and a sector behind a segment's last entry harms nothing.
+//! A bad sector fails the read of a whole chunk. Each entry there is then read by itself. An entry
+//! that fails again is treated as damaged, while a bad sector behind a segment's last entry harms
+//! nothing.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -42,18 +43,18 @@ pub struct Chunk {
     /// How far this chunk was read ahead of one that is in use, counted in chunks. It is 0 once the
     /// chunk itself is in use.
     ahead: u32,
-    /// Whether it has no entries, and only stands for one that the disk can't read.
+    /// Whether the chunk is an empty placeholder for a journal entry that the disk can't read.
     is_unreadable: bool,
 }
 
-/// What follows the complete entries of a chunk.
+/// The state of the journal behind the complete entries of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     /// Another chunk, which must have at least this many bytes.
     More { bytes: usize },
     /// Nothing more in this segment.
     NextSegment,
-    /// An entry with a wrong checksum. It may also be the remains of an older entry, if it doesn't
+    /// An entry with a wrong checksum. It may also be left over from an older entry, if it doesn't
     /// follow the entry before it.
     Damaged(Damaged),
 }
@@ -83,20 +84,21 @@ pub struct Chunks {
     next_read: u64,
     /// Chunks that should be read ahead.
     wanted: Vec<Ahead>,
-    /// The latest reads that have met a bad sector. Each entry in them is read by itself.
+    /// The journal ranges of the latest reads that have met a bad sector. Each entry in them is
+    /// read by itself.
     careful: VecDeque<(RaftGroupId, Range<Position>)>,
 }
 
-/// A chunk that no reader needs yet.
+/// A chunk of the journal to read ahead, which no reader needs yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Ahead {
     pub group: RaftGroupId,
     pub position: Position,
-    /// How far it is ahead of a chunk that is in use, counted in chunks.
+    /// How far the chunk is ahead of one that is in use, counted in chunks.
     ahead: u32,
 }
 
-/// What a chunk is read for.
+/// The purpose of a chunk's read: a job that waits for it, or a read-ahead.
 #[derive(Clone, Copy, Debug)]
 pub enum For {
     Job(JobId),
@@ -107,7 +109,7 @@ pub enum For {
 struct Reading {
     start: Position,
     end: Position,
-    /// Whether it reads a single entry, or its head.
+    /// Whether the read covers a single entry or only its head, to get around a bad sector.
     is_careful: bool,
     /// No entry that begins in the chunk ends after this position.
     until: Position,
@@ -119,15 +121,20 @@ struct Reading {
 
 impl Default for Chunks {
     fn default() -> Self {
-        let (kept, reads) = (VecDeque::new(), FxHashMap::default());
-        let (wanted, careful) = (Vec::new(), VecDeque::new());
-        Chunks { kept, kept_max: READ_CHUNKS_KEPT, reads, next_read: 1, wanted, careful }
+        Chunks {
+            kept: VecDeque::new(),
+            kept_max: READ_CHUNKS_KEPT,
+            reads: FxHashMap::default(),
+            next_read: 1,
+            wanted: Vec::new(),
+            careful: VecDeque::new(),
+        }
     }
 }
 
 impl Chunks {
-    /// The chunk that has a complete entry at `position`. It may also be the chunk that ends there,
-    /// if the reason isn't that more must be read.
+    /// The cached chunk that has a complete entry at `position`. It may also be a chunk that ends
+    /// there, at damage or at the end of its segment.
     pub fn find(&mut self, group: RaftGroupId, position: Position) -> Option<&Chunk> {
         let at = self.kept.iter().position(|chunk| {
             let within = chunk.start <= position && position < chunk.end;
@@ -198,7 +205,7 @@ impl Chunks {
         let is_careful =
             self.careful.iter().any(|(of, failed)| *of == group && failed.contains(&position));
         let end = journal.chunk_end(position).filter(|end| {
-            // If the known end is nearer than that, no entry begins there any more.
+            // If the chunk's known end is nearer than `bytes_min`, no entry begins there any more.
             end.0 - position.0 >= bytes_min as u64 && !is_careful
         });
         if let (For::Later(later), Some(position)) = (wanted_by, end)
@@ -255,7 +262,10 @@ impl Chunks {
                 return (reading.readers, Err((reading.start, failure)));
             }
         };
-        let Some(judge) = judge.filter(|_| !reading.stale) else {
+        if reading.stale {
+            return (reading.readers, Ok(()));
+        }
+        let Some(judge) = judge else {
             return (reading.readers, Ok(()));
         };
         let chunk = Chunk::check(&judge, reading.start, reading.until, reading.ahead, page);
@@ -272,7 +282,8 @@ impl Chunks {
         (reading.readers, Ok(()))
     }
 
-    /// Narrows the next reads down, or notes the entry that can't be read.
+    /// Handles a read that has met a bad sector. The entries of a whole chunk are then read one by
+    /// one, and a single entry is noted as unreadable.
     #[cold]
     fn on_bad_sector(&mut self, group: RaftGroupId, reading: &Reading) {
         let Reading { start, end, is_careful, .. } = *reading;
@@ -282,7 +293,8 @@ impl Chunks {
             }
             return self.careful.push_back((group, start..end));
         }
-        // If the entry's head was read, it leads readers of other partitions around the entry.
+        // If the entry's head could be read earlier, it tells readers of other partitions where the
+        // next entry begins.
         let mut before =
             self.kept.iter().filter(|chunk| chunk.group == group && chunk.end == start);
         let head = before.find_map(|chunk| {
@@ -345,8 +357,9 @@ impl Chunk {
         let at = (position.0 - self.start.0) as usize;
         let bytes = &self.page.bytes()[at..];
         let entry = match sure {
-            // Its checksum was checked when the chunk was read. But a stale entry without
-            // records may lie across the place that an index names.
+            // The entry's checksum was checked when the chunk was read. Its head is still checked,
+            // because a stale entry without records may lie across the position that an index
+            // names.
             true => EntryHead::read(bytes, position).map(|_| Entry::of_page(bytes, position))?,
             false => Entry::read(bytes, position)?,
         };

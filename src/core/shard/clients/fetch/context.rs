@@ -15,7 +15,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, MemorySizes};
 use hutong_protocol::model::ids::ConnectionId;
 
-/// The state that jobs need.
+/// The parts of the shard that fetches need.
 pub(crate) struct FetchContext<'a> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
@@ -28,7 +28,7 @@ pub(crate) struct FetchContext<'a> {
     pub outputs: &'a mut VecDeque<Output>,
 }
 
-/// The state that reading needs. Nothing in it can reach a client.
+/// The parts of the shard that reading records needs. None of them can send anything to a client.
 pub(crate) struct ReadContext<'a> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
@@ -38,7 +38,7 @@ pub(crate) struct ReadContext<'a> {
 }
 
 impl FetchContext<'_> {
-    /// How many bytes of records a client may get that asks for so many.
+    /// How many bytes of records a response may have, for a client that has `asked` for this many.
     pub(crate) fn response_bytes(&self, connection: ConnectionId, asked: i32) -> usize {
         // Clients that don't read their responses still take up memory. So when the unread
         // responses of all clients are large, new responses become smaller. That limits the memory,

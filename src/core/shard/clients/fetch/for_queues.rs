@@ -16,7 +16,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// Who gets the result of a read.
+/// The receiver of a queue's read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadFor {
     /// A ShareFetch request.
@@ -32,7 +32,7 @@ pub(crate) enum ReadFor {
 pub(crate) struct Read {
     pub place: PartitionPlacement,
     pub offsets: Range<i64>,
-    /// With a limit, the read may end early once it has a batch.
+    /// With this limit, the read may end early once it has one batch.
     pub bytes_max: Option<usize>,
     pub committed_only: bool,
     /// If set, only the first batches with this timestamp or a later one are wanted.
@@ -42,7 +42,7 @@ pub(crate) struct Read {
 /// The result of a read.
 #[derive(Debug)]
 pub(crate) struct Found {
-    /// The offsets of which it has all batches, except aborted ones if those weren't wanted.
+    /// The offsets for which the read has all batches, except aborted ones if those weren't wanted.
     pub covered: Range<i64>,
     pub pieces: Vec<Piece>,
 }
@@ -66,7 +66,7 @@ impl Found {
         }
     }
 
-    /// Its batches, in their order.
+    /// The batches that were read, in the order of their offsets.
     pub(crate) fn batches(&self) -> impl Iterator<Item = (&[u8], BatchHeader)> {
         self.pieces.iter().map(Piece::bytes).flat_map(|bytes| {
             record_batch::batches(bytes).map(|(place, header)| (&bytes[place], header))
@@ -75,7 +75,8 @@ impl Found {
 }
 
 impl Fetches {
-    /// Begins a read. If it needs the disk, its result comes with a later `take_found`.
+    /// Begins a read for a queue. Returns `None` if it needs the disk, and its result then comes
+    /// from [`Fetches::take_found`].
     pub(crate) fn read_for_queue(
         &mut self,
         now: Time,

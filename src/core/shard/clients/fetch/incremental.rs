@@ -22,16 +22,17 @@ use hutong_protocol::model::time::Time;
 /// The ways in which a request is answered.
 #[derive(Clone, Copy, Debug)]
 pub enum Route {
-    /// Its partitions are read, without a session.
+    /// The request's own partitions are read, without a session.
     Alone,
     /// The partitions of this session are read.
     Session(i32),
-    /// It is answered at once, with this code, and without partitions and session.
+    /// The request is answered at once with this code, without partitions and without a session.
     Empty(ErrorCode),
 }
 
 impl Fetches {
-    /// Does what a request asks of its session. A throttled request opens none, as in Kafka.
+    /// Opens, continues or closes the fetch session that a request names. A throttled request opens
+    /// none, as in Kafka.
     pub(super) fn route(
         &mut self,
         now: Time,
@@ -44,11 +45,13 @@ impl Fetches {
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return Route::Alone;
         }
-        let owner = context.sessions.client(ticket.connection()).map_or("", |it| &it.principal);
+        let owner =
+            context.sessions.client(ticket.connection()).map_or("", |client| &client.principal);
         let by_id = ticket.version() >= FETCH_TOPIC_IDS_FROM;
         let slots = context.catalog.broker_config().fetch_session_slots();
         // No topic has a longer name, and a session would have to keep it.
-        let has_names = request.topics.iter().all(|it| it.topic.len() <= TOPIC_NAME_BYTES_MAX);
+        let has_names =
+            request.topics.iter().all(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let cache = &mut self.session_cache;
         let found = cache.get_mut(id).filter(|(session, _)| session.owner == owner);
         let found = found.map(|(session, _)| (session.epoch, session.by_id));
@@ -56,7 +59,7 @@ impl Fetches {
             if found.is_some() {
                 cache.close(id);
             }
-            let size: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+            let size: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
             if size == 0 && id != NO_SESSION {
                 // Java's consumer waits for this response when it is closed.
                 return Route::Empty(ErrorCode::NONE);
@@ -119,7 +122,7 @@ impl Fetches {
         session.job = Some(id);
         let job = &mut self.jobs[id];
         let awake: Vec<_> = session.awake().collect();
-        for of_topic in awake.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
+        for of_topic in awake.chunk_by(|((topic, _), _), ((next, _), _)| topic == next) {
             let ((named, _), _) = of_topic[0];
             let partitions = of_topic.iter().map(|((_, partition), wanted)| (*partition, *wanted));
             job.add_topic(named.clone(), partitions, request, context);
@@ -142,7 +145,7 @@ impl Fetches {
     #[inline(never)]
     fn rouse_sleepers(&mut self, key: PartitionKey) {
         while let Some((&(_, session_id), (name, group_id))) =
-            self.session_cache.sleepers.range((key, 0)..).next().filter(|(at, _)| at.0 == key)
+            self.session_cache.sleepers.range((key, 0)..).next().filter(|((of, _), _)| *of == key)
         {
             let (name, place) = (name.clone(), (key, *group_id));
             let (session, sleepers) = self.session_cache.get_mut(session_id).expect("a session");
@@ -150,7 +153,8 @@ impl Fetches {
             let Some(id) = session.job else { continue };
             let job = &mut self.jobs[id];
             if let Purpose::Fetch(fetch) = &mut job.purpose {
-                push_partition(&mut fetch.topics, &name.0);
+                let (topic, _) = &name;
+                push_partition(&mut fetch.topics, topic);
                 job.progress.parts.push(part);
                 self.park_last_part(id);
             }
@@ -164,7 +168,8 @@ impl Fetches {
         keys.into_iter().for_each(|key| self.rouse(key));
     }
 
-    /// Leaves only the news for its session in a finished job.
+    /// Removes the partitions from a finished job about which its fetch session has nothing new to
+    /// tell.
     ///
     /// # Errors
     /// The code for the response, if the session has ended or has gone on with a later request.
@@ -184,7 +189,8 @@ impl Fetches {
                 session.keep_news(&mut fetch.topics, &mut job.progress.parts, context, sleepers);
             }
             Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
-            // The first job has all partitions, so it can do without the session.
+            // A session's first job has all its partitions, so it can be answered without the
+            // session.
             None if fetch.opens_session => fetch.session_id = NO_SESSION,
             None => return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
         }

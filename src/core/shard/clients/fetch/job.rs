@@ -27,7 +27,7 @@ pub struct Job {
     pub progress: Progress,
     /// Whether the request waits until more records are committed.
     pub parked: bool,
-    /// Until when it waits for the bucket.
+    /// Until when the request waits for blocks from the bucket.
     pub cold_until: Option<Time>,
 }
 
@@ -45,14 +45,15 @@ pub struct Fetch {
     pub ticket: Ticket,
     /// Each topic with its number of partitions, in the order of the job's parts.
     pub topics: Vec<(Named, usize)>,
-    /// Its fetch session, or `NO_SESSION`.
+    /// The request's fetch session, or `NO_SESSION`.
     pub session_id: i32,
-    /// Whether it is the first request of that session.
+    /// Whether this is the first request of its fetch session.
     pub opens_session: bool,
-    /// Whether its consumer may be reading from a follower, and wouldn't leave that at an error.
+    /// Whether the consumer may be reading from a follower, and is too old to go back to the leader
+    /// after an error.
     pub stays_at_follower: bool,
     pub deadline: Time,
-    /// How many more bytes must be committed before it is worth checking again.
+    /// How many more bytes must be committed before it is worth checking the request again.
     pub missing: i64,
 }
 
@@ -64,7 +65,7 @@ pub(crate) enum Named {
 }
 
 impl Named {
-    /// The one of the two fields that the request's version has.
+    /// The topic's id or its name, whichever the request's version uses.
     pub fn new(by_id: bool, name: &str, id: &[u8; 16]) -> Named {
         if by_id { Named::Id(TopicId(*id)) } else { Named::Name(name.into()) }
     }
@@ -95,7 +96,8 @@ impl Named {
     }
 }
 
-/// Nodes never fetch like Kafka's followers. A client that does needs their right.
+/// Whether a fetch claims to come from a follower broker. Hutong's nodes never fetch that way, so
+/// it is a client, which then needs the right that Kafka's followers have.
 pub(crate) fn is_follower(request: &FetchRequest) -> bool {
     request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0
 }
@@ -118,7 +120,8 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    /// Returns a function that copies them from the partitions of a request.
+    /// Returns a function that copies the wanted offset and limits from a partition of this
+    /// request.
     pub fn of(request: &FetchRequest) -> impl Fn(&fetch_request::FetchPartition) -> Wanted {
         let is_delayed = !request.unknown_tagged_fields.contains_key(&UNDELAYED_TAG);
         move |partition| Wanted {
@@ -177,21 +180,21 @@ impl Job {
         });
         let budget = Budget {
             bytes_max,
-            // It is limited to what fits into a response, because more could never come together.
-            // One batch always fits.
+            // The minimum is limited to what fits into a response, because more could never come
+            // together. One batch always fits.
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
         };
         Job::new(purpose, Progress::new(Vec::new(), Some(budget)))
     }
 
-    /// Adds the partitions that its request names.
+    /// Adds the partitions that the job's request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
         let wanted = Wanted::of(request);
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
-            let partitions = topic.partitions.iter().map(|it| (it.partition, wanted(it)));
+            let partitions = topic.partitions.iter().map(|asked| (asked.partition, wanted(asked)));
             self.add_topic(named, partitions, request, context);
         }
     }
@@ -223,12 +226,7 @@ impl Job {
             if !rack.is_empty()
                 && let Some(placement) = placement
             {
-                check_rack(
-                    &mut part,
-                    (placement, wanted.leader_epoch),
-                    (rack, connection),
-                    context,
-                );
+                check_rack(&mut part, placement, wanted.leader_epoch, rack, connection, context);
             }
             part
         }));

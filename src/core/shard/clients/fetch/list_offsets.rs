@@ -1,4 +1,5 @@
-//! The requests ListOffsets and OffsetForLeaderEpoch: at which offset something is.
+//! The requests ListOffsets and OffsetForLeaderEpoch, which ask for offsets by time or by leader
+//! epoch.
 //!
 //! As in Kafka, a search by time may find a marker or an aborted record. For a reader of committed
 //! records, the log ends at the stable offset, and a search that ends behind it finds nothing.
@@ -23,7 +24,7 @@ use crate::partition::Partition;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
-use crate::shard::clients::fetch::lookups::{Lookup, Lookups, Wanted, name_epoch};
+use crate::shard::clients::fetch::lookups::{Lookup, Lookups, Search, Wanted, name_epoch};
 use crate::shard::clients::fetch::progress::readable_end;
 use crate::shard::clients::fetch::reader::Goal;
 use crate::shard::log::settled::Settled;
@@ -33,19 +34,20 @@ use hutong_protocol::kafka::records_end;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Time;
 
-/// Timestamps that stand for a place in the log.
+/// Kafka's special timestamps, which stand for a place in the log.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const LARGEST_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// The result for a partition, or where to look for it.
+/// The result of ListOffsets for a partition, or the offsets in which to search for it.
 enum Found {
     /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
     /// epoch of the next one.
     Offset(Offset, i32),
-    /// The same for the latest offset, and where the records end.
+    /// The latest offset, the current leader epoch, and the offset at which the records end if
+    /// trailing transaction markers are left out.
     Latest(Offset, i32, Offset),
     Lookup(Wanted, Goal, Range<Offset>),
     Nothing,
@@ -62,7 +64,7 @@ pub(crate) fn on_list_offsets(
 ) {
     let committed_only = request.isolation_level == READ_COMMITTED;
     let mut lookups = Vec::new();
-    let mut places = Vec::new();
+    let mut searches = Vec::new();
     let mut topics = Vec::new();
     for (topic_at, asked) in request.topics.iter().enumerate() {
         let allowed = context.sessions.rights(context.catalog).topic(&asked.name);
@@ -93,7 +95,7 @@ pub(crate) fn on_list_offsets(
                 Found::Lookup(wanted, goal, Range { start: from, end }) => {
                     lookups.push(Lookup { topic: topic_at, partition: partition_at, wanted, end });
                     let placement = placement.expect("it was found");
-                    places.push((placement, goal, from));
+                    searches.push(Search { placement, goal, from });
                 }
             }
             partitions.push(answer);
@@ -105,11 +107,11 @@ pub(crate) fn on_list_offsets(
         );
     }
     let response = ListOffsetsResponse::default().with_topics(topics);
-    if places.is_empty() {
+    if searches.is_empty() {
         context.connections.respond(ticket, &response);
     } else {
         let lookups = Lookups::new(response, lookups, ticket.version());
-        fetches.on_list_offsets(now, ticket, lookups, places, context);
+        fetches.on_list_offsets(now, ticket, lookups, searches, context);
     }
 }
 
@@ -156,8 +158,8 @@ fn find_in(
         },
         LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
         LARGEST_TIMESTAMP => {
-            // The last record mostly has the largest timestamp, so it is a good guess if nothing is
-            // known.
+            // The last record mostly has the largest timestamp, so it is a good guess if the
+            // partition doesn't know its largest one.
             let last = Offset(partition.high_watermark().0 - 1);
             let (largest, offset) =
                 largest_known(partition, &settled.manifest).unwrap_or((i64::MIN, last));
@@ -183,7 +185,8 @@ pub(crate) fn search_from(
 ) -> Option<Offset> {
     let mut next = settled.packed.search_from(partition.key, partition.log_start(), timestamp);
     for block in settled.manifest.blocks_from(partition.key, next) {
-        // The record may be among missing ones. Then the search ends with an error.
+        // The wanted record may be among missing ones. The search then begins there, and ends with
+        // an error.
         if block.first > next || block.max_timestamp >= timestamp {
             return Some(next);
         }
@@ -202,7 +205,7 @@ fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Off
     if manifest.cleaned(key).is_none() || manifest.find(key, offset).is_none() {
         return Some((largest, offset));
     }
-    // Compaction may have dropped that record.
+    // Compaction may have dropped the record with the largest timestamp, so the blocks decide.
     let blocks = manifest.blocks_from(key, start);
     let journal_from = blocks.last()?.next;
     let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());

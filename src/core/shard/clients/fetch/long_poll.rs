@@ -39,10 +39,13 @@ pub fn missing(wanted: usize, parts: &[FetchPartition], context: &FetchContext<'
     missing as i64
 }
 
-/// How soon a batch is due that the delay of its topic has kept from one of these parts.
+/// How soon the first batch is due that its topic's delay has kept from one of these partitions.
 pub fn due_in(parts: &[FetchPartition]) -> Option<Duration> {
     let readers = parts.iter().filter_map(|part| part.reader.as_ref());
-    readers.filter_map(|it| Some(it.young?.abs_diff(it.latest))).min().map(Duration::from_millis)
+    readers
+        .filter_map(|reader| Some(reader.young?.abs_diff(reader.latest)))
+        .min()
+        .map(Duration::from_millis)
 }
 
 impl Fetches {
@@ -53,7 +56,8 @@ impl Fetches {
         self.parked_parts += job.progress.parts.len();
         for (number, part) in job.progress.parts.iter_mut().enumerate() {
             part.reader = None;
-            (part.lacks, part.is_cold) = (None, false);
+            part.lacks = None;
+            part.is_cold = false;
             let parked = self.parked_on.entry(part.asked.key).or_default();
             join(parked, PartId { job: id, part: number });
         }
@@ -66,10 +70,12 @@ impl Fetches {
         }
     }
 
-    /// If a job waits, it now also waits for the part that was just added to it.
+    /// Makes a waiting long poll also wait for the partition that was just added to it.
     pub(super) fn park_last_part(&mut self, id: JobId) {
         let job = &self.jobs[id];
-        if let Some(part) = job.progress.parts.last().filter(|_| job.parked) {
+        if job.parked
+            && let Some(part) = job.progress.parts.last()
+        {
             self.parked_parts += 1;
             let parked = self.parked_on.entry(part.asked.key).or_default();
             join(parked, PartId { job: id, part: job.progress.parts.len() - 1 });
@@ -131,9 +137,9 @@ impl Fetches {
                 continue;
             }
             if job.progress.parts[waiter.part].held_at.is_some() {
-                self.stirred.push(*waiter);
+                self.maybe_moved.push(*waiter);
             } else {
-                // Further records must not wake it a second time.
+                // Further records must not wake the fetch a second time.
                 fetch.missing = i64::MAX;
                 self.ready.push(waiter.job);
             }
@@ -144,7 +150,7 @@ impl Fetches {
     /// stable offset.
     pub(crate) fn on_log_start(&mut self, key: PartitionKey) {
         self.rouse(key);
-        self.stirred.extend(self.parked_on.get(&key).into_iter().flatten());
+        self.maybe_moved.extend(self.parked_on.get(&key).into_iter().flatten());
     }
 
     /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
@@ -199,8 +205,8 @@ impl Fetches {
     /// Continues the long polls that may have enough records now, and those whose deadline has
     /// passed.
     pub fn advance(&mut self, now: Time, context: &mut FetchContext<'_>) {
-        if self.cold.next_look.is_some_and(|due| due <= now) {
-            self.look_at_cold(now, context);
+        if self.cold.next_check.is_some_and(|due| due <= now) {
+            self.check_cold_jobs(now, context);
         }
         let mut ready = std::mem::take(&mut self.ready);
         while let Some((deadline, id)) = self.deadlines.first().copied()
@@ -216,7 +222,7 @@ impl Fetches {
             }
         }
         self.ready = ready;
-        while let Some(waiter) = self.stirred.pop() {
+        while let Some(waiter) = self.maybe_moved.pop() {
             if self.has_moved(waiter, context) {
                 self.unpark(waiter.job);
                 self.run(waiter.job, now, context);
@@ -236,7 +242,7 @@ impl Fetches {
     /// The next deadline of a long poll, or of a job that waits for the bucket.
     pub fn next_deadline(&self) -> Option<Time> {
         let first = self.deadlines.first().map(|(deadline, _)| *deadline);
-        self.cold.next_look.map_or(first, |look| Some(look.min(first.unwrap_or(look))))
+        self.cold.next_check.map_or(first, |check| Some(check.min(first.unwrap_or(check))))
     }
 }
 

@@ -3,7 +3,8 @@
 use kafka_protocol::messages::ListOffsetsResponse;
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
-use crate::shard::clients::fetch::reader::Piece;
+use crate::metadata::PartitionPlacement;
+use crate::shard::clients::fetch::reader::{Goal, Piece};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::LOOKUP_BYTES_MAX;
@@ -12,13 +13,13 @@ use hutong_protocol::model::position::Offset;
 /// The first version of ListOffsets whose response has the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
 
-/// The response, and where in it the results of the lookups belong.
+/// A ListOffsets response that waits for searches in batches, and where in it their results belong.
 #[derive(Debug)]
 pub struct Lookups {
     response: ListOffsetsResponse,
     lookups: Vec<Lookup>,
     version: i16,
-    /// How much the lookups may still decompress.
+    /// How many more bytes the request's searches may decompress.
     bytes_left: u64,
 }
 
@@ -32,6 +33,22 @@ pub(super) struct Lookup {
     pub end: Offset,
 }
 
+/// The read that one lookup needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Search {
+    pub placement: PartitionPlacement,
+    pub goal: Goal,
+    pub from: Offset,
+}
+
+/// The record that a lookup has found.
+#[derive(Clone, Copy)]
+struct FoundRecord {
+    offset: i64,
+    timestamp: i64,
+    leader_epoch: i32,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wanted {
     From(i64),
@@ -43,8 +60,8 @@ impl Lookups {
         Lookups { response, lookups, version, bytes_left: LOOKUP_BYTES_MAX }
     }
 
-    /// Fills in the result of a lookup that has its batches, and drops them. A request may name
-    /// thousands of partitions, whose batches wouldn't fit into memory together.
+    /// Fills in the result of a lookup whose batches were read, and drops the batches. A request
+    /// may name thousands of partitions, whose batches wouldn't fit into memory together.
     #[cold]
     pub(super) fn conclude(&mut self, at: usize, from: Offset, pieces: Vec<Piece>) {
         let lookup = self.lookups[at];
@@ -52,10 +69,11 @@ impl Lookups {
             Wanted::From(since) => first_from(piece.bytes(), from.0, since, &mut self.bytes_left),
             Wanted::Largest => largest(piece.bytes(), from.0, &mut self.bytes_left),
         });
-        if let Some((offset, timestamp, epoch)) = found.filter(|it| it.0 < lookup.end.0) {
+        if let Some(record) = found.filter(|record| record.offset < lookup.end.0) {
             let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
-            (answer.offset, answer.timestamp) = (offset, timestamp);
-            name_epoch(answer, self.version, epoch);
+            answer.offset = record.offset;
+            answer.timestamp = record.timestamp;
+            name_epoch(answer, self.version, record.leader_epoch);
         }
     }
 
@@ -77,42 +95,50 @@ pub(super) fn name_epoch(answer: &mut ListOffsetsPartitionResponse, version: i16
     }
 }
 
-/// The first record from offset `from` on that has this timestamp or a later one. Returns its
-/// offset, its timestamp and its leader epoch.
+/// The first record from offset `from` on that has this timestamp or a later one.
 fn first_from(
     records: &[u8],
     from: i64,
     timestamp: i64,
     bytes_left: &mut u64,
-) -> Option<(i64, i64, i32)> {
+) -> Option<FoundRecord> {
     let dated =
         record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp >= timestamp);
     let found = dated.into_iter().find_map(|(range, batch)| {
         let found = record_batch::find_timestamp(&records[range], from, timestamp, bytes_left);
-        found.map(|(offset, at)| (offset, at, batch.leader_epoch))
+        found.map(|(offset, at)| FoundRecord {
+            offset,
+            timestamp: at,
+            leader_epoch: batch.leader_epoch,
+        })
     });
-    // Records without a timestamp count as old as their place in the log. So they are late enough
-    // here, because otherwise the index wouldn't have led to these batches.
+    // A record without a timestamp is taken to be as old as its place in the log. So it is late
+    // enough here, because otherwise the index wouldn't have led to these batches.
     found.or_else(|| {
-        let mut undated = record_batch::batches(records).filter(|(_, it)| it.max_timestamp < 0);
+        let mut undated =
+            record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp < 0);
         let (_, batch) = undated.find(|(_, batch)| batch.last_offset() >= from)?;
-        Some((batch.base_offset.max(from), timestamp, batch.leader_epoch))
+        let offset = batch.base_offset.max(from);
+        Some(FoundRecord { offset, timestamp, leader_epoch: batch.leader_epoch })
     })
 }
 
 /// The record with the largest timestamp from offset `from` on, or the first one of several. Only
 /// batches that can have a larger timestamp than the one found so far are searched.
-fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64, i32)> {
-    let mut best: Option<(i64, i64, i32)> = None;
+fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<FoundRecord> {
+    let mut best: Option<FoundRecord> = None;
     let mut batches: Vec<_> = record_batch::batches(records).collect();
     batches.sort_by_key(|(_, batch)| std::cmp::Reverse(batch.max_timestamp));
     for (range, batch) in batches {
-        if batch.max_timestamp < 0 || best.is_some_and(|best| best.1 >= batch.max_timestamp) {
+        if batch.max_timestamp < 0 || best.is_some_and(|best| best.timestamp >= batch.max_timestamp)
+        {
             break;
         }
         let found = record_batch::max_timestamp_record(&records[range], from, bytes_left);
-        if let Some((offset, at)) = found.filter(|found| best.is_none_or(|best| found.1 > best.1)) {
-            best = Some((offset, at, batch.leader_epoch));
+        if let Some((offset, at)) = found
+            && best.is_none_or(|best| at > best.timestamp)
+        {
+            best = Some(FoundRecord { offset, timestamp: at, leader_epoch: batch.leader_epoch });
         }
     }
     best

@@ -21,7 +21,7 @@
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
 //! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
-//! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch
+//! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
 //! - `for_queues`: reads for share groups, which answer by themselves
 
 use std::collections::BTreeSet;
@@ -31,7 +31,6 @@ use rustc_hash::FxHashMap;
 use slab::Slab;
 
 use crate::journal::page::Page;
-use crate::metadata::PartitionPlacement;
 use crate::metadata::access::quota::QuotaKey;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -40,9 +39,8 @@ use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::incremental::Route;
 use crate::shard::clients::fetch::job::{Job, Purpose};
-use crate::shard::clients::fetch::lookups::Lookups;
+use crate::shard::clients::fetch::lookups::{Lookups, Search};
 use crate::shard::clients::fetch::progress::{FetchPartition, Progress};
-use crate::shard::clients::fetch::reader::Goal;
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::clients::fetch::session_cache::SessionCache;
 use crate::shard::clients::fetch::source::RecordSource;
@@ -53,7 +51,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadId};
-use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
 mod behind;
@@ -82,7 +80,7 @@ mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
 pub(crate) use for_queues::{Found, Read, ReadFor};
-pub(crate) use pack_cache::Trouble;
+pub(crate) use pack_cache::PackReadFailure;
 pub(crate) use progress::readable_end;
 pub(crate) use reader::Piece;
 pub(crate) use response::Response;
@@ -104,8 +102,8 @@ pub(crate) struct Fetches {
     /// Waiting jobs that may have enough records now.
     ready: Vec<JobId>,
     /// Waiting parts whose stable offset or log start may have moved.
-    stirred: Vec<PartId>,
-    /// The reads for queues that are done.
+    maybe_moved: Vec<PartId>,
+    /// The finished reads for queues, until the share groups take them.
     found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
     /// The groups whose consumers were just sent to followers.
     sent_away: Vec<RaftGroupId>,
@@ -129,7 +127,7 @@ impl Fetches {
             deadlines: BTreeSet::new(),
             parked_of: FxHashMap::default(),
             ready: Vec::new(),
-            stirred: Vec::new(),
+            maybe_moved: Vec::new(),
             found: Vec::new(),
             sent_away: Vec::new(),
             cold: Default::default(),
@@ -180,7 +178,8 @@ impl Fetches {
             _ => self.attach(id, session_id, request, context),
         }
         if !request.rack_id.is_empty() {
-            let away = self.jobs[id].progress.parts.iter().filter(|it| it.preferred_replica >= 0);
+            let away =
+                self.jobs[id].progress.parts.iter().filter(|part| part.preferred_replica >= 0);
             self.sent_away.extend(away.filter_map(|part| part.group_id));
         }
         self.run(id, now, context);
@@ -201,20 +200,21 @@ impl Fetches {
         now: Time,
         ticket: Ticket,
         lookups: Lookups,
-        places: Vec<(PartitionPlacement, Goal, Offset)>,
+        searches: Vec<Search>,
         context: &mut FetchContext<'_>,
     ) {
         context.connections.hold(ticket.id);
         let of_lookup =
-            |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
-        let mut progress = Progress::new(places.into_iter().map(of_lookup).collect(), None);
+            |Search { placement, goal, from }| FetchPartition::of_lookup(placement, goal, from);
+        let mut progress = Progress::new(searches.into_iter().map(of_lookup).collect(), None);
         progress.lookups = Some(Box::new(lookups));
         let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket), progress));
         self.run(id, now, context);
     }
 
-    /// Whether memory is short, and the jobs that wait for the disk could fill it. A job holds its
-    /// pages while it waits for the next. So each is then answered after one block or chunk.
+    /// Whether memory is short, and the jobs that wait for the disk could fill it. A job holds the
+    /// pages that it has read while it waits for more. So each job is then answered after one block
+    /// or chunk.
     fn is_crowded(&self, memory: &MemorySizes) -> bool {
         let reading = self.jobs.len().saturating_sub(self.parked_of.len());
         memory.consumer_reads.is_some() && reading * memory.fetch_response > memory.unsent
@@ -249,7 +249,7 @@ impl Fetches {
             // A reader that has skipped the entry would report it as damaged again.
             let parts = self.jobs.iter_mut().flat_map(|(_, job)| &mut job.progress.parts);
             let parts = parts.filter(|part| part.group_id == Some(group_id));
-            parts.filter_map(|part| part.reader.as_mut()).for_each(|reader| reader.look_again());
+            parts.filter_map(|part| part.reader.as_mut()).for_each(|reader| reader.retry_skipped());
         }
         let mut woken = Vec::new();
         for id in self.source.on_repair(group_id, at, repaired) {
@@ -286,8 +286,8 @@ impl Fetches {
         let judge = context.groups.get(group_id).map(|group| group.judge());
         let (readers, done) = self.source.chunks.on_read(group_id, read, result, judge);
         let has_failed = done.is_err();
-        // If the position was deleted meanwhile, nobody needs it any more. Its readers continue
-        // after it.
+        // A failed read at a position that was deleted meanwhile is no error. Its readers continue
+        // behind that position.
         if let Err((position, failure)) = done
             && context
                 .groups
@@ -297,9 +297,11 @@ impl Fetches {
             let line = format!("group {group_id}: a journal read failed: {failure:?}");
             context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             // Around a bad sector, the readers go on as they do around any other damage.
-            for id in readers.iter().filter(|_| !failure.is_bad_sector()) {
-                if let Some(job) = self.jobs.get_mut(*id) {
-                    job.progress.on_unreadable();
+            if !failure.is_bad_sector() {
+                for id in &readers {
+                    if let Some(job) = self.jobs.get_mut(*id) {
+                        job.progress.on_unreadable();
+                    }
                 }
             }
         }
@@ -335,7 +337,9 @@ impl Fetches {
             if context.groups.get(of.group).is_none() {
                 self.source.blocks.forget();
             }
-            damaged.extend(has_failed.then_some(of));
+            if has_failed {
+                damaged.push(of);
+            }
         }
         damaged
     }

@@ -1,5 +1,8 @@
-//! The packed blocks that a shard keeps for consumers, or is reading from the bucket. Their memory
-//! is counted before the request. Nobody waits here, so a read goes on when its fetch has ended.
+//! Caches the blocks that a shard reads from packs in the bucket for its consumers.
+//!
+//! A block's memory is counted before its request is sent. A block is *reserved* while a job is
+//! expected to take it, and only blocks that aren't reserved are evicted. No job waits here, so a
+//! read goes on when its fetch has ended.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,35 +14,38 @@ use crate::journal::page::Page;
 use crate::packs::Name;
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::boundary::output::Output;
-use crate::shard::clients::fetch::blocks::{BlockOf, Place};
+use crate::shard::clients::fetch::blocks::{BlockKey, BlockOf};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// A block that nobody has taken keeps its memory for this long after it was last wanted.
+/// A cached block that no job has taken yet is protected from eviction for this long after it was
+/// last wanted.
 const RESERVED_FOR: Duration = Duration::from_secs(10);
 
-/// The same while another job has no memory at all.
+/// While a job gets no memory at all, cached blocks lose their protection from eviction this soon
+/// after they were last wanted.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a block stays after its reservation, for the next consumer. Without this limit, the
-/// cache would only grow, and be full for ever after one replay.
+/// How long a block stays cached for the next consumer, once no job needs it. Without this limit,
+/// the cache would stay full for ever after one replay.
 const KEPT_FOR: Duration = Duration::from_secs(20);
 
-/// How often the cache looks for blocks whose time is up.
+/// How often the cache searches for blocks whose time is up.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause after a failed read, and before a lost block is read again.
+/// How long to wait after a failed read from the bucket, and before a lost block is read again.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many blocks of a partition are read ahead, at most.
 pub(super) const DEPTH_MAX: usize = 16;
 
-/// Blocks that are at most this far apart share a request.
+/// Blocks of a pack that are at most this far apart are read with one request.
 const GAP_BYTES_MAX: u64 = 64 << 10;
 
-/// How many requests a shard has under way, and how many depths and readers it remembers.
+/// How many requests to the bucket a shard has under way at most.
 const READS_MAX: usize = 32;
+/// How many read-ahead depths the cache remembers, and how many clients.
 const REMEMBERED_MAX: usize = 16_384;
 
 /// The state of a block in the cache.
@@ -54,70 +60,123 @@ pub(super) enum Cached {
 struct Entry {
     cached: Cached,
     bytes: usize,
-    /// From this time on, it may make room for others.
+    /// From this time on, the block may be evicted to make room for others.
     reserved_until: Time,
 }
 
-/// A block that a job needs now or soon.
+/// A block in the bucket that a job needs now or soon.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wish {
+pub(super) struct Prefetch {
+    /// The pack that has the block.
     pub name: Name,
     pub of: BlockOf,
-    /// How many blocks of its partition come before it, and when that was last served. Lower ranks
-    /// are read first. So partitions advance together, as they lie in the packs, in whatever order
-    /// a client names them. A block without a rank is only read with its neighbours.
-    pub rank: Option<(usize, Time)>,
-    /// Whether the job would have taken it by now.
+    /// A block without a rank is only read together with a neighbour that has one.
+    pub rank: Option<Rank>,
+    /// Whether the job is waiting for this very block.
     pub is_awaited: bool,
+}
+
+/// The urgency of a block. Lower ranks are read first. So a client's partitions advance together,
+/// as they lie in the packs, in whatever order it names them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    /// How many blocks of the partition the job needs before this one.
+    pub blocks_before: usize,
+    /// When a job last finished a block of the partition.
+    pub served_at: Time,
+}
+
+/// How far to read ahead from an offset that a consumer has reached.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadAhead {
+    /// The number of blocks to read, including the one that has the offset.
+    pub depth: usize,
+    /// When the consumer finished the block before that offset.
+    pub served_at: Time,
+}
+
+impl ReadAhead {
+    /// No read-ahead, for a reader that isn't known to read in order.
+    pub const NONE: ReadAhead = ReadAhead { depth: 1, served_at: Time(0) };
+}
+
+/// The job that asks for blocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Requester {
+    /// Identifies the connection or the queue. Clients get equal shares of the cache.
+    pub client: u64,
+    /// Whether the job can't be answered before a block arrives.
+    pub has_nothing: bool,
+    /// Whether the job has already taken records from blocks of the bucket.
+    pub has_blocks: bool,
+}
+
+/// The memory of the cache that one client may use, in bytes.
+struct Share {
+    whole: usize,
+    left: usize,
+    /// Whether one of the blocks that the job wants is being read.
+    is_reading: bool,
 }
 
 /// Why a read of a pack has failed.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum PackReadFailure {
     Failure(ObjectFailure),
     Damage,
 }
 
-/// The packed blocks in a shard's memory.
+/// A read with damaged blocks is repeated once, since they may have been damaged on their way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    First,
+    Second,
+}
+
+/// A request to the bucket that is under way.
+#[derive(Debug)]
+struct PackRead {
+    /// Neighbouring blocks of one pack, in its order.
+    blocks: Vec<Prefetch>,
+    attempt: Attempt,
+}
+
+/// The blocks from the bucket in a shard's memory.
 #[derive(Debug)]
 pub(super) struct PackCache {
     now: Time,
-    /// When it next looks for blocks whose time is up. An empty cache doesn't.
+    /// When the cache next searches for blocks whose time is up. Never, if it is empty.
     next_expiry: Time,
-    /// Whether the last read has failed.
+    /// Whether the bucket couldn't be reached at the last read.
     pub is_failing: bool,
+    /// No read is begun before this time, because the bucket couldn't be reached.
     not_before: Time,
     bytes_max: usize,
-    entries: BTreeMap<Place, Entry>,
-    /// The blocks of each read, and whether it is the second attempt.
-    reads: BTreeMap<u64, (Vec<Wish>, bool)>,
+    entries: BTreeMap<BlockKey, Entry>,
+    reads: BTreeMap<u64, PackRead>,
     last_read: u64,
-    /// How many blocks are read ahead from an offset that a consumer has reached in order, and
-    /// when it got there.
-    depths: FxHashMap<(PartitionKey, Offset), (usize, Time)>,
-    /// Until when each client counts as one of those that share the memory.
+    /// The read-ahead from each offset that a consumer has reached by reading in order.
+    read_aheads: FxHashMap<(PartitionKey, Offset), ReadAhead>,
+    /// The clients that share the cache's memory, each with the time at which it stops doing so.
     readers: FxHashMap<u64, Time>,
 }
 
 impl PackCache {
     pub fn new(bytes_max: usize) -> Self {
-        let (now, not_before, entries, reads, depths, readers) = Default::default();
         PackCache {
-            now,
+            now: Time::default(),
             next_expiry: Time::NEVER,
             is_failing: false,
-            not_before,
+            not_before: Time::default(),
             bytes_max,
-            entries,
-            reads,
+            entries: BTreeMap::new(),
+            reads: BTreeMap::new(),
             last_read: 0,
-            depths,
-            readers,
+            read_aheads: FxHashMap::default(),
+            readers: FxHashMap::default(),
         }
     }
-}
 
-impl PackCache {
     #[inline]
     pub fn begin_turn(&mut self, now: Time) {
         self.now = now;
@@ -138,166 +197,236 @@ impl PackCache {
     }
 
     pub fn get(&self, of: &BlockOf) -> Option<&Cached> {
-        self.entries.get(&of.place()).map(|entry| &entry.cached)
+        self.entries.get(&of.cache_key()).map(|entry| &entry.cached)
     }
 
-    /// How many blocks are read from this one on, and when the block before it was taken.
-    pub fn depth(&self, of: &BlockOf) -> (usize, Time) {
-        self.depths.get(&(of.key, of.block.first)).copied().unwrap_or((1, Time(0)))
+    /// How far to read ahead from this block on.
+    pub fn read_ahead(&self, of: &BlockOf) -> ReadAhead {
+        self.read_aheads.get(&(of.key, of.block.first)).copied().unwrap_or(ReadAhead::NONE)
     }
 
-    /// A reader is done with a block. If it `goes_on`, twice as much is read ahead for it.
+    /// Notes that a reader is done with a block. If the reader `goes_on` in order, twice as many
+    /// blocks are read ahead for it.
     pub fn on_taken(&mut self, of: &BlockOf, goes_on: bool) {
-        self.entries.entry(of.place()).and_modify(|entry| entry.reserved_until = self.now);
+        if let Some(entry) = self.entries.get_mut(&of.cache_key()) {
+            entry.reserved_until = self.now;
+        }
         if goes_on {
-            let depth = DEPTH_MAX.min(2 * self.depth(of).0);
-            if self.depths.len() >= REMEMBERED_MAX {
-                self.depths.clear();
+            let depth = DEPTH_MAX.min(2 * self.read_ahead(of).depth);
+            if self.read_aheads.len() >= REMEMBERED_MAX {
+                self.read_aheads.clear();
             }
-            self.depths.insert((of.key, of.block.next), (depth, self.now));
+            let read_ahead = ReadAhead { depth, served_at: self.now };
+            self.read_aheads.insert((of.key, of.block.next), read_ahead);
         }
     }
 
-    /// Reads as many of a client's wishes as its share allows. The last quarter of the cache's
-    /// memory is kept for jobs that have nothing yet. A job gets at least the first block that it
-    /// awaits, unless it `is_fed` with other blocks or has a read under way. Then it waits for
-    /// room, since a single block costs a request.
-    pub fn wish(
+    /// Reads as many of a job's `wanted` blocks as its client's share of the cache allows.
+    pub fn prefetch(
         &mut self,
-        client: u64,
-        mut wishes: Vec<Wish>,
-        has_nothing: bool,
-        is_fed: bool,
+        requester: Requester,
+        mut wanted: Vec<Prefetch>,
         outputs: &mut VecDeque<Output>,
     ) {
-        let (now, until) = (self.now, self.now + RESERVED_FOR);
-        self.readers.retain(|_, until| now < *until);
-        self.readers.extend((self.readers.len() < REMEMBERED_MAX).then_some((client, until)));
-        let awaited = wishes.iter().find(|wish| wish.is_awaited).copied();
-        wishes.sort_unstable_by_key(|wish| wish.of.place());
-        wishes.dedup_by_key(|wish| wish.of.place());
-        let whole_share = self.bytes_max / 4 * 3 / self.readers.len();
-        let mut share = whole_share;
-        let cell_bytes = (self.bytes_max / 8).min(share / 2).max(1) as u64;
-        let mut is_reading = false;
-        wishes.retain(|wish| {
-            let Some(entry) = self.entries.get_mut(&wish.of.place()) else { return true };
-            if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share {
-                entry.reserved_until = until;
-            }
-            is_reading |= matches!(entry.cached, Cached::Reading);
-            share = share.saturating_sub(entry.bytes);
-            false
-        });
-        let reserved =
-            self.entries.values().filter(|it| now < it.reserved_until).map(|it| it.bytes);
-        let mut free = self.bytes_max.saturating_sub(reserved.sum());
-        // A pack is cut at fixed places, so that the parts of a job go on sharing their requests.
-        let runs = wishes.chunk_by(|a, b| {
-            let (one, next) = (a.of.block, b.of.block);
-            a.name == b.name
-                && one.at / cell_bytes == next.at / cell_bytes
-                && next.at <= one.at + u64::from(one.bytes) + GAP_BYTES_MAX
-        });
-        let rank_of = |run: &[Wish]| run.iter().filter_map(|wish| wish.rank).min();
-        let mut runs = Vec::from_iter(runs.filter_map(|run| Some((rank_of(run)?, run))));
-        runs.sort_by_key(|(rank, _)| *rank);
-        for (_, run) in runs {
-            let bytes: usize = run.iter().map(|wish| wish.of.block.read_bytes()).sum();
-            if self.reads.len() >= READS_MAX || now < self.not_before {
-                break;
-            } else if bytes <= share && bytes + self.bytes_max / 4 <= free {
-                (share, free, is_reading) = (share - bytes, free - bytes, true);
-                self.read(run.to_vec(), false, outputs);
-            } else if (is_fed || is_reading) && bytes <= whole_share {
-                break;
-            } else {
-                // Among many clients, a share is less than a block.
-                let kept = if has_nothing { 0 } else { self.bytes_max / 4 };
-                match awaited.filter(|it| self.get(&it.of).is_none()) {
-                    Some(awaited) if free > kept => self.read(vec![awaited], false, outputs),
-                    Some(_) if has_nothing => self.release_idle(),
-                    _ => {}
-                }
+        let mut share = self.share_of(requester.client);
+        let awaited = wanted.iter().find(|prefetch| prefetch.is_awaited).copied();
+        wanted.sort_unstable_by_key(|prefetch| prefetch.of.cache_key());
+        wanted.dedup_by_key(|prefetch| prefetch.of.cache_key());
+        self.reserve_cached(&mut wanted, &mut share);
+        let cell_bytes = (self.bytes_max / 8).min(share.whole / 2).max(1) as u64;
+        let mut free = self.unreserved_bytes();
+        for blocks in group_into_requests(&wanted, cell_bytes) {
+            if self.reads.len() >= READS_MAX || self.now < self.not_before {
                 break;
             }
+            let bytes: usize = blocks.iter().map(|prefetch| prefetch.of.block.read_bytes()).sum();
+            if bytes <= share.left && bytes + self.spare_bytes() <= free {
+                share.left -= bytes;
+                share.is_reading = true;
+                free -= bytes;
+                self.read(blocks.to_vec(), Attempt::First, outputs);
+                continue;
+            }
+            // A job that makes progress waits until its next request fits as a whole, since a
+            // single block would cost a request of its own.
+            let makes_progress = requester.has_blocks || share.is_reading;
+            let waits_for_room = makes_progress && bytes <= share.whole;
+            if !waits_for_room && let Some(awaited) = awaited {
+                self.read_awaited(awaited, requester, free, outputs);
+            }
+            break;
         }
         self.evict();
     }
 
-    /// Blocks that were only taken in part, and not wanted of late, must not starve other jobs.
+    /// The quarter of the cache that is kept for jobs which have no records yet.
+    fn spare_bytes(&self) -> usize {
+        self.bytes_max / 4
+    }
+
+    /// Counts a client among the cache's users. They divide three quarters of its memory equally.
+    fn share_of(&mut self, client: u64) -> Share {
+        self.readers.retain(|_, until| self.now < *until);
+        if self.readers.len() < REMEMBERED_MAX {
+            self.readers.insert(client, self.now + RESERVED_FOR);
+        }
+        let whole = self.bytes_max / 4 * 3 / self.readers.len();
+        Share { whole, left: whole, is_reading: false }
+    }
+
+    /// Removes the blocks from `wanted` that the cache already knows, and charges them to the
+    /// client's `share`. Those that fit into the share are protected from eviction again.
+    fn reserve_cached(&mut self, wanted: &mut Vec<Prefetch>, share: &mut Share) {
+        wanted.retain(|prefetch| {
+            let Some(entry) = self.entries.get_mut(&prefetch.of.cache_key()) else { return true };
+            if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share.left {
+                entry.reserved_until = self.now + RESERVED_FOR;
+            }
+            share.is_reading |= matches!(entry.cached, Cached::Reading);
+            share.left = share.left.saturating_sub(entry.bytes);
+            false
+        });
+    }
+
+    /// The memory that is free, or that evicting blocks would free.
+    fn unreserved_bytes(&self) -> usize {
+        let reserved = self.entries.values().filter(|entry| self.now < entry.reserved_until);
+        self.bytes_max.saturating_sub(reserved.map(|entry| entry.bytes).sum())
+    }
+
+    /// Reads just the block that a job waits for, even beyond its client's share. Among many
+    /// clients, a share may be less than one block. The cache has `free` unreserved bytes.
+    fn read_awaited(
+        &mut self,
+        awaited: Prefetch,
+        requester: Requester,
+        free: usize,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        if self.get(&awaited.of).is_some() {
+            return;
+        }
+        let kept_free = if requester.has_nothing { 0 } else { self.spare_bytes() };
+        if free > kept_free {
+            self.read(vec![awaited], Attempt::First, outputs);
+        } else if requester.has_nothing {
+            self.release_idle();
+        }
+    }
+
+    /// Allows the eviction of blocks that no job has wanted for a moment. Otherwise blocks that
+    /// were only taken in part could starve other jobs.
     fn release_idle(&mut self) {
         let idle = self.now + (RESERVED_FOR - IDLE_AFTER);
-        for entry in self.entries.values_mut().filter(|it| it.reserved_until < idle) {
+        for entry in self.entries.values_mut().filter(|entry| entry.reserved_until < idle) {
             entry.reserved_until = entry.reserved_until.min(self.now);
         }
     }
 
+    /// Drops blocks that no job needs, longest unused first, until the cache is within its size.
     fn evict(&mut self) {
         let mut bytes: usize = self.entries.values().map(|entry| entry.bytes).sum();
-        let spare = self
-            .entries
-            .iter()
-            .filter(|(_, it)| bytes > self.bytes_max && it.reserved_until <= self.now);
-        let mut spare = Vec::from_iter(spare.map(|(place, it)| (it.reserved_until, *place)));
-        spare.sort_unstable_by(|a, b| b.cmp(a));
-        while let Some((_, place)) = spare.pop().filter(|_| bytes > self.bytes_max) {
-            bytes -= self.entries.remove(&place).map_or(0, |entry| entry.bytes);
+        if bytes <= self.bytes_max {
+            return;
+        }
+        let unreserved = self.entries.iter().filter(|(_, entry)| entry.reserved_until <= self.now);
+        let mut unreserved =
+            Vec::from_iter(unreserved.map(|(key, entry)| (entry.reserved_until, *key)));
+        unreserved.sort_unstable();
+        for (_, key) in unreserved {
+            if bytes <= self.bytes_max {
+                break;
+            }
+            bytes -= self.entries.remove(&key).map_or(0, |entry| entry.bytes);
         }
     }
 
     fn put(&mut self, of: &BlockOf, cached: Cached, reserved_until: Time) {
         self.next_expiry = self.next_expiry.min(self.now + EXPIRY_PAUSE);
-        self.entries
-            .insert(of.place(), Entry { cached, bytes: of.block.read_bytes(), reserved_until });
+        let entry = Entry { cached, bytes: of.block.read_bytes(), reserved_until };
+        self.entries.insert(of.cache_key(), entry);
     }
 
-    fn read(&mut self, run: Vec<Wish>, is_second: bool, outputs: &mut VecDeque<Output>) {
-        run.iter().for_each(|wish| self.put(&wish.of, Cached::Reading, Time::NEVER));
-        let (name, (last, bytes)) = (run[0].name, run[run.len() - 1].of.block.extent());
-        let range = run[0].of.block.extent().0..last + bytes as u64;
+    /// Sends one request to the bucket for neighbouring blocks of a pack.
+    fn read(&mut self, blocks: Vec<Prefetch>, attempt: Attempt, outputs: &mut VecDeque<Output>) {
+        for prefetch in &blocks {
+            self.put(&prefetch.of, Cached::Reading, Time::NEVER);
+        }
+        let name = blocks[0].name;
+        let (start, _) = blocks[0].of.block.extent();
+        let (last_start, last_bytes) = blocks[blocks.len() - 1].of.block.extent();
+        let range = start..last_start + last_bytes as u64;
         self.last_read += 1;
-        self.reads.insert(self.last_read, (run, is_second));
-        outputs.push_back(Output::Bucket(Box::new(BucketRequest::Read {
-            name,
-            range,
-            read: self.last_read,
-        })));
+        self.reads.insert(self.last_read, PackRead { blocks, attempt });
+        let request = BucketRequest::Read { name, range, read: self.last_read };
+        outputs.push_back(Output::Bucket(Box::new(request)));
     }
 
-    /// A read is over. An answer is only judged by the seals of its blocks, and gets a second
-    /// chance, since it may have been damaged on its way.
+    /// Handles the bucket's answer to a read. Returns the pack's name and the failure, if there was
+    /// one. Returns `None` if the read is repeated, because some blocks had wrong checksums.
     pub fn on_read(
         &mut self,
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         outputs: &mut VecDeque<Output>,
-    ) -> Option<(Name, Option<Trouble>)> {
-        let (mut run, is_second) = self.reads.remove(&read)?;
-        let (name, start) = (run[0].name, run[0].of.block.extent().0);
+    ) -> Option<(Name, Option<PackReadFailure>)> {
+        let PackRead { mut blocks, attempt } = self.reads.remove(&read)?;
+        let name = blocks[0].name;
         self.is_failing = matches!(result, Err(ObjectFailure::Away(_)));
-        run.retain(|Wish { of, .. }| {
+        if let Ok(answer) = &result {
+            self.keep_intact(&mut blocks, answer);
+        }
+        if blocks.is_empty() {
+            return Some((name, None));
+        }
+        if self.is_failing {
+            self.not_before = self.now + FAILURE_PAUSE;
+            for prefetch in &blocks {
+                self.entries.remove(&prefetch.of.cache_key());
+            }
+        } else if result.is_ok() && attempt == Attempt::First {
+            self.read(blocks, Attempt::Second, outputs);
+            return None;
+        } else {
+            for prefetch in &blocks {
+                self.put(&prefetch.of, Cached::Lost, self.now + FAILURE_PAUSE);
+            }
+        }
+        let failure = result.map_or_else(PackReadFailure::Failure, |_| PackReadFailure::Damage);
+        Some((name, Some(failure)))
+    }
+
+    /// Caches the blocks that have the right checksum in the bucket's `answer`, and leaves only the
+    /// others in `blocks`.
+    fn keep_intact(&mut self, blocks: &mut Vec<Prefetch>, answer: &[u8]) {
+        let (start, _) = blocks[0].of.block.extent();
+        blocks.retain(|Prefetch { of, .. }| {
             let (at, bytes) = of.block.extent();
-            let extent =
-                result.as_ref().ok().and_then(|all| all.get((at - start) as usize..)?.get(..bytes));
-            let Some(extent) = extent.filter(|it| of.block.is_intact(of.key, it)) else {
+            let extent = answer.get((at - start) as usize..).and_then(|rest| rest.get(..bytes));
+            let Some(extent) = extent.filter(|extent| of.block.is_intact(of.key, extent)) else {
                 return true;
             };
             let page = Page::build(bytes, |into| into.copy_from_slice(extent));
             self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
             false
         });
-        if run.is_empty() {
-            return Some((name, None));
-        } else if self.is_failing {
-            self.not_before = self.now + FAILURE_PAUSE;
-            run.iter().for_each(|wish| _ = self.entries.remove(&wish.of.place()));
-        } else if result.is_ok() && !is_second {
-            self.read(run, true, outputs);
-            return None;
-        } else {
-            run.iter().for_each(|wish| self.put(&wish.of, Cached::Lost, self.now + FAILURE_PAUSE));
-        }
-        Some((name, Some(result.map_or_else(Trouble::Failure, |_| Trouble::Damage))))
     }
+}
+
+/// Divides sorted blocks into the groups that share one request, the most urgent group first.
+/// Groups in which no block has a rank are left out.
+///
+/// No request crosses a multiple of `cell_bytes` in its pack. With these fixed borders, the
+/// partitions of a job go on sharing their requests.
+fn group_into_requests(sorted: &[Prefetch], cell_bytes: u64) -> impl Iterator<Item = &[Prefetch]> {
+    let groups = sorted.chunk_by(|prefetch, next| {
+        let (block, next_block) = (prefetch.of.block, next.of.block);
+        let is_same_cell = block.at / cell_bytes == next_block.at / cell_bytes;
+        let is_near = next_block.at <= block.at + u64::from(block.bytes) + GAP_BYTES_MAX;
+        prefetch.name == next.name && is_same_cell && is_near
+    });
+    let rank_of = |group: &[Prefetch]| group.iter().filter_map(|prefetch| prefetch.rank).min();
+    let mut ranked = Vec::from_iter(groups.filter_map(|group| Some((rank_of(group)?, group))));
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, group)| group)
 }

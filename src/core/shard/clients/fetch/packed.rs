@@ -1,8 +1,8 @@
 //! Jobs with parts whose next records are only in the bucket. Such a part is *cold* until its block
 //! is in the cache, and holds no other part up.
 //!
-//! A fetch without any records waits as a long poll. Other jobs wait here, up to a deadline. All
-//! look again whenever a read ends.
+//! A fetch without any records waits as a long poll. Other jobs wait here, up to a deadline. All of
+//! them are checked again whenever a read from the bucket ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,36 +16,39 @@ use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::context::FetchContext;
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::job::Purpose;
-use crate::shard::clients::fetch::pack_cache::{DEPTH_MAX, Trouble, Wish};
+use crate::shard::clients::fetch::pack_cache::{
+    DEPTH_MAX, PackReadFailure, Prefetch, Rank, ReadAhead, Requester,
+};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
-/// How often waiting jobs look again, besides that. They may lack memory or the list of blocks.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// How often the jobs that wait for the bucket are checked even if no read ends. They may be
+/// waiting for memory, or for the list of the bucket's blocks.
+const CHECK_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a search by time waits. Clients give up after 30 seconds.
+/// How long a search by timestamp waits for the bucket. Clients give up after 30 seconds.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How many blocks of a job are considered at a time.
-const WISHES_MAX: usize = 4096;
+/// How many blocks from the bucket one job may ask for at a time.
+const PREFETCHES_MAX: usize = 4096;
 
 /// The jobs of a shard that wait for the bucket.
 #[derive(Debug, Default)]
 pub(crate) struct ColdJobs {
-    pub(super) next_look: Option<Time>,
-    /// These may have been answered meanwhile.
+    pub(super) next_check: Option<Time>,
+    /// The fetches that wait for the bucket as long polls. Some may have been answered meanwhile.
     long_polls: BTreeSet<JobId>,
-    /// The others, with their deadlines.
+    /// The searches and the reads for queues that wait for the bucket, with their deadlines.
     others: BTreeMap<JobId, Time>,
-    /// The groups whose lists of packed blocks were just needed.
+    /// The Raft groups whose lists of blocks in the bucket were just needed.
     pub groups: BTreeSet<RaftGroupId>,
 }
 
 impl Fetches {
-    /// Asks for the next packed blocks of a job that has taken all it can. Returns whether the job
-    /// waits for them.
+    /// Asks the bucket for the next blocks of a job that has taken all that is in memory. Returns
+    /// whether the job waits for them here.
     #[cold]
     pub(super) fn waits_for_bucket(
         &mut self,
@@ -53,7 +56,7 @@ impl Fetches {
         now: Time,
         context: &mut FetchContext<'_>,
     ) -> bool {
-        let wishes = self.wishes(id, context);
+        let prefetches = self.prefetches(id, context);
         let (job, cache) = (&mut self.jobs[id], &mut self.source.packs);
         let is_cold = job.progress.parts.iter().any(|part| part.is_cold);
         let has_nothing = is_cold && !job.progress.may_end_early();
@@ -63,25 +66,32 @@ impl Fetches {
         let (client, timeout) = match &job.purpose {
             Purpose::Fetch(fetch) => (fetch.ticket.connection().0, wait),
             Purpose::ListOffsets(ticket) => (ticket.connection().0, SEARCH_TIMEOUT),
-            // Other queues wait for their turns meanwhile.
+            // A queue waits only briefly for a failing bucket, because other queues wait for their
+            // turns meanwhile.
             Purpose::Queue(_) => (
                 !u64::from(job.progress.parts[0].asked.key.0),
-                if cache.is_failing { LOOK_PAUSE } else { wait },
+                if cache.is_failing { CHECK_PAUSE } else { wait },
             ),
         };
-        cache.wish(client, wishes, has_nothing, job.progress.reads.is_fed, context.outputs);
+        let requester =
+            Requester { client, has_nothing, has_blocks: job.progress.reads.has_blocks };
+        cache.prefetch(requester, prefetches, context.outputs);
         if !is_cold {
             return false;
         }
         let is_first = job.cold_until.is_none();
         let until = *job.cold_until.get_or_insert(now + timeout);
-        self.cold.next_look.get_or_insert(now + LOOK_PAUSE);
+        self.cold.next_check.get_or_insert(now + CHECK_PAUSE);
         let Purpose::Fetch(fetch) = &mut job.purpose else {
-            self.cold.others.extend(has_nothing.then_some((id, until)));
+            if has_nothing {
+                self.cold.others.insert(id, until);
+            }
             return has_nothing;
         };
-        // It is answered as soon as it has any records, and not before.
-        job.progress.budget.iter_mut().for_each(|budget| budget.bytes_min = 1);
+        // A fetch that waits for the bucket is answered as soon as it has any records.
+        if let Some(budget) = &mut job.progress.budget {
+            budget.bytes_min = 1;
+        }
         if is_first {
             fetch.deadline = fetch.deadline.max(until);
         }
@@ -89,45 +99,58 @@ impl Fetches {
         false
     }
 
-    /// The packed blocks from each part's next offset on, as far as the disk lacks them.
-    fn wishes(&mut self, id: JobId, context: &FetchContext<'_>) -> Vec<Wish> {
+    /// The blocks that a job needs from the bucket: those from each partition's next offset on that
+    /// the disk lacks.
+    fn prefetches(&mut self, id: JobId, context: &FetchContext<'_>) -> Vec<Prefetch> {
         let parts = &self.jobs[id].progress.parts;
-        let mut wishes = Vec::new();
-        let ahead_max = (WISHES_MAX / parts.len()).clamp(1, DEPTH_MAX + DEPTH_MAX / 2);
+        let mut prefetches = Vec::new();
+        let ahead_max = (PREFETCHES_MAX / parts.len()).clamp(1, DEPTH_MAX + DEPTH_MAX / 2);
         for part in parts {
             let group = part.group_id.and_then(|id| context.groups.get(id));
             let (Some(group), Some(reader)) = (group, &part.reader) else { continue };
             let (log, key, next) = (&group.log, part.asked.key, reader.next_offset());
             let goes_on = part.is_cold || (part.error.is_none() && !reader.is_search());
-            if !goes_on || !log.settled.is_only_packed(key, next) || wishes.len() >= WISHES_MAX {
+            if !goes_on
+                || !log.settled.is_only_packed(key, next)
+                || prefetches.len() >= PREFETCHES_MAX
+            {
                 continue;
             }
             self.cold.groups.insert(log.id);
-            let journal_from = log.partitions.by_key(key).map_or(next, |it| it.journal_from());
-            let blocks = log.settled.packed.list.iter().flat_map(|it| it.blocks_from(key, next));
-            let blocks = blocks.take_while(|it| {
-                let first = it.first.max(next);
+            let journal_from =
+                log.partitions.by_key(key).map_or(next, |partition| partition.journal_from());
+            let blocks =
+                log.settled.packed.list.iter().flat_map(|list| list.blocks_from(key, next));
+            let blocks = blocks.take_while(|block| {
+                let first = block.first.max(next);
                 first < journal_from && log.settled.is_only_packed(key, first)
             });
             let mut blocks = blocks.map(|&block| BlockOf { group: log.id, key, block }).peekable();
-            let Some(first) = blocks.peek().filter(|it| it.block.first <= next) else { continue };
-            let (depth, served) =
-                if reader.is_search() { (1, Time(0)) } else { self.source.packs.depth(first) };
+            let Some(first) = blocks.peek().filter(|first| first.block.first <= next) else {
+                continue;
+            };
+            let ReadAhead { depth, served_at } = if reader.is_search() {
+                ReadAhead::NONE
+            } else {
+                self.source.packs.read_ahead(first)
+            };
             for (nth, of) in blocks.take(if depth > 1 { ahead_max } else { 1 }).enumerate() {
-                let name =
-                    log.stores.packs.name(log.id, of.block.file.0).filter(|_| of.block.bytes > 0);
-                let (rank, is_awaited) =
-                    ((nth < depth).then_some((nth, served)), part.is_cold && nth == 0);
-                wishes.extend(name.map(|name| Wish { name, of, rank, is_awaited }));
+                if of.block.bytes > 0
+                    && let Some(name) = log.stores.packs.name(log.id, of.block.file.0)
+                {
+                    let rank = (nth < depth).then_some(Rank { blocks_before: nth, served_at });
+                    let is_awaited = part.is_cold && nth == 0;
+                    prefetches.push(Prefetch { name, of, rank, is_awaited });
+                }
             }
         }
-        wishes
+        prefetches
     }
 
-    /// Lets the waiting jobs take the blocks that have come, or give up.
+    /// Lets the jobs that wait for the bucket take the blocks that have arrived, or time out.
     #[cold]
-    pub(super) fn look_at_cold(&mut self, now: Time, context: &mut FetchContext<'_>) {
-        self.cold.next_look = None;
+    pub(super) fn check_cold_jobs(&mut self, now: Time, context: &mut FetchContext<'_>) {
+        self.cold.next_check = None;
         self.ready.extend(std::mem::take(&mut self.cold.long_polls));
         for (job, deadline) in std::mem::take(&mut self.cold.others) {
             let progress = &mut self.jobs[job].progress;
@@ -148,15 +171,15 @@ impl Fetches {
         }
     }
 
-    /// A read from the bucket is over. Returns its pack and what is wrong with that, unless the
-    /// read is repeated.
+    /// Handles a finished read from the bucket. Returns the pack's name and the failure, if there
+    /// was one. Returns `None` if the read is repeated.
     pub(crate) fn on_pack_read(
         &mut self,
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         context: &mut FetchContext<'_>,
-    ) -> Option<(Name, Option<Trouble>)> {
-        self.cold.next_look = Some(Time(0));
+    ) -> Option<(Name, Option<PackReadFailure>)> {
+        self.cold.next_check = Some(Time(0));
         self.source.packs.on_read(read, result, context.outputs)
     }
 }

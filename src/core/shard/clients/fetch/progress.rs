@@ -27,11 +27,12 @@ pub struct Progress {
     /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
     /// partitions.
     pub taken: usize,
-    /// The first part that has something to read. As in Kafka, it gets a batch of any size.
+    /// The index of the first partition that has something to read. As in Kafka, it gets a batch of
+    /// any size.
     pub first: usize,
     /// The parts whose records aren't in the cache, and how far they are.
     pub behind: Behind,
-    /// The blocks of dense files that it reads.
+    /// The job's reads of blocks from dense files and from the bucket.
     pub reads: Reads,
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
@@ -46,31 +47,30 @@ pub struct Budget {
     pub bytes_min: usize,
 }
 
-/// The blocks of one job.
+/// The state of one job's reads of blocks.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     /// How many parts wait for a block.
     pub waiting: usize,
     /// Whether a part has come to records that are only in the bucket.
     pub has_packed: bool,
-    /// Whether a part has taken some of those.
-    pub is_fed: bool,
-    /// The size of all blocks that it has used or waits for.
+    /// Whether a partition of the job has taken records from the bucket.
+    pub has_blocks: bool,
+    /// The size of all blocks that the job has used or waits for.
     pub bytes: usize,
 }
 
 impl Progress {
-    /// Nothing of these parts is read yet.
+    /// The progress of a job that hasn't read anything yet.
     pub fn new(parts: Vec<FetchPartition>, budget: Option<Budget>) -> Progress {
-        let (behind, reads) = Default::default();
         Progress {
             budget,
             parts,
             at: 0,
             taken: 0,
             first: usize::MAX,
-            behind,
-            reads,
+            behind: Behind::default(),
+            reads: Reads::default(),
             lacking: 0,
             lookups: None,
         }
@@ -78,8 +78,12 @@ impl Progress {
 
     /// Begins again from the first part. The parts must have dropped their readers.
     pub fn rewind(&mut self) {
-        (self.at, self.taken, self.lacking, self.first) = (0, 0, 0, usize::MAX);
-        (self.behind, self.reads) = Default::default();
+        self.at = 0;
+        self.taken = 0;
+        self.lacking = 0;
+        self.first = usize::MAX;
+        self.behind = Behind::default();
+        self.reads = Reads::default();
     }
 
     /// How many more bytes the budget wants at least.
@@ -87,13 +91,13 @@ impl Progress {
         self.budget.map_or(0, |budget| budget.bytes_min.saturating_sub(self.taken))
     }
 
-    /// Whether it may end with the records that it has.
+    /// Whether the job may be answered with the records that it already has.
     pub fn may_end_early(&self) -> bool {
         self.budget.is_some() && self.taken > 0
     }
 
-    /// Takes back the records of the other parts if the first one has used up the budget. They may
-    /// have come from the cache while the disk was read for it.
+    /// Drops the records of the other partitions if the first one has used up the response's
+    /// budget. They may have come from the cache while the disk was read for the first.
     pub(crate) fn make_way_for_first(&mut self) {
         if self.budget.is_none_or(|budget| self.taken <= budget.bytes_max) {
             return;
@@ -106,7 +110,8 @@ impl Progress {
         }
     }
 
-    /// Hands the batches that a part has just found to its lookup, if it is one.
+    /// Hands the batches that a partition has just found to its ListOffsets lookup, if the job is
+    /// for such a request.
     #[inline]
     pub(super) fn conclude(&mut self, at: usize) {
         if let Some(lookups) = &mut self.lookups
@@ -131,7 +136,7 @@ impl Progress {
         !reads
     }
 
-    /// Notes that the chunk that it waits for couldn't be read.
+    /// Notes that the chunk of the journal for which the job waits couldn't be read.
     pub fn on_unreadable(&mut self) {
         for at in self.behind.failed() {
             self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
@@ -145,21 +150,21 @@ pub struct FetchPartition {
     pub partition: i32,
     pub group_id: Option<RaftGroupId>,
     pub error: ErrorCode,
-    /// The follower that its consumer is sent to, or -1. The error then only keeps it from being
-    /// read.
+    /// The follower that the consumer is sent to, or -1. If it is set, `error` only serves to keep
+    /// the partition from being read.
     pub preferred_replica: i32,
     /// The reader is only created when there is something to read. A long poll may name 100,000
     /// partitions, and needs none.
     pub reader: Option<Box<PartitionReader>>,
-    /// The position of the damaged entry that it waits for.
+    /// The position of the damaged journal entry for whose repair the partition waits.
     pub lacks: Option<Position>,
-    /// The position of the last damaged entry that it waited for.
+    /// The position of the last damaged journal entry for whose repair the partition has waited.
     pub lacked: Option<Position>,
-    /// Whether a block is being read for it.
+    /// Whether a block is being read from the disk for this partition.
     pub needs_block: bool,
-    /// Whether its next block must come from the bucket.
+    /// Whether the partition's next block must come from the bucket.
     pub is_cold: bool,
-    /// The stable offset at its last step, if that kept records from it.
+    /// The stable offset at the partition's last read, if an open transaction held records back.
     pub held_at: Option<Offset>,
     pub asked: Asked,
 }
@@ -209,7 +214,7 @@ impl FetchPartition {
         }
     }
 
-    /// Its partition, if this shard has that.
+    /// The partition's state, if this shard has it.
     pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups) -> Option<&'a Partition> {
         groups.get(self.group_id?)?.log.partitions.by_key(self.asked.key)
     }
@@ -255,10 +260,11 @@ pub struct Asked {
     pub key: PartitionKey,
     pub offset: Offset,
     pub bytes_max: usize,
-    /// Whether records of open and aborted transactions are kept from it.
+    /// Whether records of open and aborted transactions are left out.
     pub committed_only: bool,
-    /// Whether the topic's delay keeps young batches from it. A queue minds delays by itself, and a
-    /// search for a timestamp must find young batches too.
+    /// Whether batches that are younger than the topic's delay are held back. It is false for a
+    /// queue, which handles delays by itself, and for a search by timestamp, which must find young
+    /// batches too.
     pub is_delayed: bool,
     /// For a queue, the offset from which on no batch is needed.
     pub until: Option<Offset>,

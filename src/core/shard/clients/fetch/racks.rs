@@ -1,5 +1,5 @@
-//! Consumers that name their rack (KIP-392). The leader sends them to a follower there, and that
-//! serves them as long as it keeps up.
+//! Consumers that name their rack (KIP-392). The leader sends them to a follower in that rack,
+//! which serves them as long as it keeps up.
 
 use crate::metadata::PartitionPlacement;
 use crate::shard::clients::fetch::context::{FetchContext, check_epoch};
@@ -9,11 +9,12 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::FetchPartitionHeader;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 
-/// Clients with this version of Fetch leave a follower at any error. Older ones, such as Java 3.2
-/// and librdkafka 2.0, keep asking it for minutes.
+/// From this version of Fetch on, clients go back from a follower to the leader at any error. Older
+/// ones, such as Java 3.2 and librdkafka 2.0, keep asking the follower for minutes.
 pub(super) const LEAVES_FOLLOWER_FROM: i16 = 14;
 
-/// Sends an older consumer back by naming the leader as its preferred replica.
+/// Sends an older consumer from a follower back to the leader, by naming the leader as its
+/// preferred replica.
 #[cold]
 pub(super) fn send_to_leader(
     header: &mut FetchPartitionHeader,
@@ -25,17 +26,22 @@ pub(super) fn send_to_leader(
         && let Some((leader, _)) = header.current_leader
         && cluster.has_listener(leader, listener)
     {
-        (header.error, header.preferred_replica) = (ErrorCode::NONE, leader);
+        header.error = ErrorCode::NONE;
+        header.preferred_replica = leader;
         header.current_leader = None;
     }
 }
 
-/// Checks a partition of a consumer in `rack` again, after the checks of a leader.
+/// Decides which replica serves a consumer in `rack`, after the usual checks of the partition. A
+/// follower in that rack takes the fetch, and a leader elsewhere sends the consumer to such a
+/// follower.
 #[cold]
 pub(super) fn check_rack(
     part: &mut FetchPartition,
-    (placement, epoch): (PartitionPlacement, i32),
-    (rack, connection): (&str, ConnectionId),
+    placement: PartitionPlacement,
+    epoch: i32,
+    rack: &str,
+    connection: ConnectionId,
     context: &FetchContext<'_>,
 ) {
     let Some(group) = context.groups.get(placement.group) else { return };
@@ -46,9 +52,12 @@ pub(super) fn check_rack(
         }
         return;
     }
-    // Only the leader can say that an offset is out of range.
-    let partition = part.partition_in(context.groups).filter(|_| part.error.is_none());
-    if !partition.is_some_and(|it| (it.log_start()..=it.high_watermark()).contains(&part.from())) {
+    if !part.error.is_none() {
+        return;
+    }
+    // A consumer whose offset is out of range stays here, because only the leader can tell it so.
+    let Some(partition) = part.partition_in(context.groups) else { return };
+    if !(partition.log_start()..=partition.high_watermark()).contains(&part.from()) {
         return;
     }
     let listener = context.connections.listener(connection);
@@ -56,6 +65,7 @@ pub(super) fn check_rack(
     let near = followers.filter(|node| cluster.rack_of(*node) == rack && cluster.is_up(*node));
     let mut brokers = near.map(|node| cluster.replica_of(placement.group, node));
     if let Some(broker) = brokers.find(|broker| cluster.has_listener(*broker, listener)) {
-        (part.error, part.preferred_replica) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, broker);
+        part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        part.preferred_replica = broker;
     }
 }

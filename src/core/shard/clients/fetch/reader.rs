@@ -17,7 +17,7 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 
-/// What a reader looks for.
+/// The records that a reader is after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// All batches up to the size limit.
@@ -33,11 +33,12 @@ pub struct PartitionReader {
     goal: Goal,
     /// The offset of the next record to read.
     next: Offset,
-    /// The offset before which it stops. It is set before each step.
+    /// The offset before which the reader stops. It is set before each step.
     pub end: Offset,
-    /// It stops at the first batch with a later timestamp, because the topic has a delay.
+    /// The reader stops at the first batch whose timestamp is later than this, because the topic
+    /// has a delay.
     pub latest: i64,
-    /// The timestamp of that batch, if it has stopped there.
+    /// The timestamp of the batch at which the topic's delay has stopped the reader, if it has.
     pub young: Option<i64>,
     /// Where in the journal to continue, if the next record isn't in the cache.
     scan: Option<Position>,
@@ -57,9 +58,11 @@ pub struct PartitionReader {
     /// Whether the first batch may be larger than the limit.
     first_at_any_size: bool,
     pub pieces: Vec<Piece>,
-    /// The size of all batches that it has taken, even if the sieve has left them out.
+    /// The size of all batches that the reader has taken, including aborted ones that are left out
+    /// of the response.
     pub bytes: usize,
-    /// It has all the pieces once the reader has met an aborted transaction.
+    /// Filters out aborted batches. Once the reader has met an aborted transaction, the sieve holds
+    /// all its pieces.
     pub sieve: Option<Box<Sieve>>,
 }
 
@@ -89,13 +92,14 @@ impl Piece {
     }
 }
 
-/// What a reader needs to continue.
+/// The outcome of one step of a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Done,
-    /// It needs the chunk at this position. That chunk isn't in memory, or it isn't the one that
-    /// the reader has just used. The readers of a request go through the journal chunk by chunk,
-    /// always the one first that is furthest behind. So each chunk is needed only once.
+    /// The reader needs the chunk of the journal at this position. That chunk isn't in memory, or
+    /// isn't the one that the reader has just used. The readers of a request go through the journal
+    /// chunk by chunk, and the one that is furthest behind goes first. So each chunk is needed only
+    /// once.
     Chunk {
         position: Position,
     },
@@ -138,7 +142,8 @@ impl PartitionReader {
         self.first_at_any_size = first_at_any_size;
     }
 
-    /// Whether it looks for a timestamp, and not for the batches from an offset on.
+    /// Whether the reader searches for a timestamp, rather than reading the batches from an offset
+    /// on.
     pub(crate) fn is_search(&self) -> bool {
         self.goal != Goal::Batches
     }
@@ -148,8 +153,9 @@ impl PartitionReader {
         self.next
     }
 
-    /// Leaves out the aborted batches among those that it has just taken, from an offset on. That
-    /// can't wait for the answer, because the partition may forget their transactions until then.
+    /// Leaves out the aborted batches among those that the reader has just taken, from offset
+    /// `from` on. This can't wait until the response is built, because the partition may forget
+    /// their transactions by then.
     pub(crate) fn sift(&mut self, from: Offset, partition: &Partition) {
         let meets_aborted = || {
             partition.aborted_count() > 0
@@ -186,8 +192,9 @@ impl PartitionReader {
             || self.crc_before_damage == Some(previous_crc)
     }
 
-    /// An entry doesn't follow the one before it. Returns whether the reader takes it all the same,
-    /// because the other one is the stale one. The offsets will show whether that hides records.
+    /// Handles a journal entry whose chain of checksums doesn't fit the entry before it. Returns
+    /// whether the reader takes it anyway, because the earlier entry is the stale one. The offsets
+    /// will show whether that entry hides records.
     #[cold]
     fn crosses_break(&mut self, group: &RaftGroup, entry: &Entry<'_>) -> bool {
         if self.passed.is_some() {
@@ -222,10 +229,12 @@ impl PartitionReader {
         self.scan = Some(next);
     }
 
-    /// Goes back to the place that it has skipped, if any, because that may be repaired now.
-    pub(super) fn look_again(&mut self) {
+    /// Goes back to the damaged place in the journal that the reader has skipped, if any, because
+    /// it may be repaired now.
+    pub(super) fn retry_skipped(&mut self) {
         if let Some(passed) = self.passed.take() {
-            (self.scan, self.previous_crc) = (Some(passed.position), passed.previous_crc);
+            self.scan = Some(passed.position);
+            self.previous_crc = passed.previous_crc;
             self.crc_before_damage = None;
         }
     }
@@ -243,7 +252,7 @@ impl PartitionReader {
         Step::Damaged(self.passed.take().unwrap_or(here))
     }
 
-    /// Whether it stopped because of the size limit.
+    /// Whether the reader has stopped because of the size limit.
     pub fn is_full(&self) -> bool {
         self.bytes > 0 && self.next < self.end
     }
@@ -333,18 +342,19 @@ impl PartitionReader {
     fn leave_what_is_gone(&mut self, group: &RaftGroup, scan: Position) -> bool {
         let start = group.log.journal.start();
         if scan < start {
-            (self.scan, self.previous_crc) = (Some(start), None);
+            self.scan = Some(start);
+            self.previous_crc = None;
         }
         scan < start
     }
 
-    /// How many more bytes it may take.
+    /// How many more bytes the reader may take.
     pub fn room(&self) -> usize {
         self.bytes_max.saturating_sub(self.bytes)
     }
 
-    /// Lets a search skip the records that `from` knows to be older than its timestamp. Returns
-    /// whether it has moved.
+    /// Lets a search by timestamp skip older records. `from` maps an offset and the timestamp to
+    /// the first offset that may be late enough. Returns whether the reader has moved.
     pub(super) fn skips_older(&mut self, from: impl FnOnce(Offset, i64) -> Offset) -> bool {
         let Goal::Timestamp(wanted) = self.goal else { return false };
         let (before, end) = (self.next, self.end);
@@ -353,18 +363,24 @@ impl PartitionReader {
         self.next > before
     }
 
-    /// Moves behind a block that has nothing of interest. Returns whether it has.
+    /// Moves behind a block that is empty, or older than the timestamp that is searched for.
+    /// Returns whether the reader is behind the block.
     pub fn skips(&mut self, block: &Block) -> bool {
         let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
-        // The index says anew where the journal goes on behind the blocks.
-        (self.scan, self.previous_crc, self.crc_before_damage, self.passed) = Default::default();
+        // The reader forgets its place in the journal, and asks the index again once it is behind
+        // the blocks.
+        self.scan = None;
+        self.previous_crc = None;
+        self.crc_before_damage = None;
+        self.passed = None;
         if is_older || block.bytes == 0 {
             self.next = block.next;
         }
         self.next == block.next
     }
 
-    /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
+    /// Takes the wanted batches from a block that was read. Returns whether the reader goes on
+    /// behind the block.
     pub(crate) fn take_block(&mut self, page: &Page, block: &Block) -> bool {
         self.used_chunks = true;
         // The batch in which the end lies is wanted as a whole.
@@ -386,7 +402,8 @@ impl PartitionReader {
         self.bytes == 0
     }
 
-    /// Whether it has all that it looks for.
+    /// Whether the reader has reached its size limit, or has found the timestamp that it searches
+    /// for.
     pub(crate) fn is_satisfied(&self) -> bool {
         match self.goal {
             Goal::Batches if self.bytes == 0 && self.first_at_any_size => false,
@@ -434,7 +451,8 @@ impl PartitionReader {
         if end - start > room || next > self.end || max_timestamp > self.latest {
             let (bytes, reached) = self.whole_batches(&records[start..], room);
             if start + bytes < end {
-                (end, next) = (start + bytes, reached);
+                end = start + bytes;
+                next = reached;
             }
         }
         if end > start {
@@ -467,7 +485,7 @@ impl PartitionReader {
                 // Compaction may have left no batch up to there.
                 return (end, next.max(self.end));
             }
-            self.young = Some(batch.max_timestamp).filter(|it| *it > self.latest);
+            self.young = (batch.max_timestamp > self.latest).then_some(batch.max_timestamp);
             if (range.end > room && !first) || self.young.is_some() {
                 break;
             }

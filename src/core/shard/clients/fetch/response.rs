@@ -53,7 +53,7 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
                 send_to_leader(&mut header, context.cluster, listener);
             }
             hints.extend(context.cluster.hint(header.current_leader, listener));
-            let reader = part.reader.as_ref().filter(|_| part.error.is_none());
+            let reader = if part.error.is_none() { part.reader.as_ref() } else { None };
             match reader.and_then(|reader| reader.sieve.as_ref()) {
                 Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
                 None => encoder.partition_with(&header, part.asked.committed_only.then_some(&[])),
@@ -96,10 +96,12 @@ pub(crate) fn partition_header(
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
         _ if part.preferred_replica >= 0 => {
-            (header.error, header.preferred_replica) = (ErrorCode::NONE, part.preferred_replica);
+            header.error = ErrorCode::NONE;
+            header.preferred_replica = part.preferred_replica;
         }
         ErrorCode::OFFSET_OUT_OF_RANGE if is_led_here() => {}
-        // A follower may lack offsets that exist, and its consumer would give up its position.
+        // A follower never says that an offset is out of range. It may lack offsets that exist, and
+        // the consumer would give up its position.
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::OFFSET_OUT_OF_RANGE => {
             header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             header.current_leader = placement().and_then(|at| context.cluster.other_leader_of(at));

@@ -2,7 +2,7 @@
 //! last told about each.
 //!
 //! A partition *sleeps* while its consumer has read it to the end and knows its offsets. A fetch
-//! only looks at the partitions that are awake, so its cost doesn't grow with the idle ones.
+//! only reads the partitions that are awake, so its cost doesn't grow with the idle ones.
 
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
@@ -29,21 +29,29 @@ pub(crate) type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
 #[derive(Debug)]
 pub struct FetchSession {
     pub id: i32,
-    /// The principal that opened it. No other one can use or close it.
+    /// The principal that opened the session. No other one can use or close it.
     pub owner: String,
-    /// Whether its requests name topics by id.
+    /// Whether the session's requests name topics by id.
     pub by_id: bool,
-    /// The epoch of its next request.
+    /// The epoch that the session's next request must have.
     pub epoch: i32,
     pub created: Time,
     pub used: Time,
-    /// The job of its latest request, until that is answered.
+    /// The job of the session's latest request, until that is answered.
     pub job: Option<JobId>,
     partitions: BTreeMap<Name, Cached>,
-    /// The partitions that don't sleep, by their turns.
+    /// The partitions that aren't idle, in the order in which they are read.
     awake: BTreeMap<u64, Name>,
     last_turn: u64,
     checked: Option<Checked>,
+}
+
+/// The offsets of a partition that its client was last told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ToldOffsets {
+    high_watermark: i64,
+    last_stable: i64,
+    log_start: i64,
 }
 
 #[derive(Debug)]
@@ -51,14 +59,13 @@ struct Cached {
     wanted: Wanted,
     /// Partitions are read in the order of their turns.
     turn: u64,
-    /// The high watermark, the stable offset and the log start that the client knows.
-    told: Option<[i64; 3]>,
-    /// Its key in [`Sleepers`], if it sleeps.
+    told: Option<ToldOffsets>,
+    /// The partition's key in [`Sleepers`], if its consumer has read it to the end.
     asleep: Option<PartitionKey>,
 }
 
-/// All that the checks of a partition depend on: whether it exists, is led here in the client's
-/// epoch, and may be read. While this stays the same, sleeping partitions need no new check.
+/// Everything on which the checks of a partition depend: whether it exists, is led here in the
+/// client's epoch, and may be read. While this stays the same, idle partitions need no new check.
 #[derive(Debug, PartialEq, Eq)]
 struct Checked {
     catalog_version: u64,
@@ -87,7 +94,7 @@ impl FetchSession {
         }
     }
 
-    /// How many partitions it has.
+    /// How many partitions the session has.
     pub fn size(&self) -> usize {
         self.partitions.len()
     }
@@ -148,7 +155,7 @@ impl FetchSession {
         }
     }
 
-    /// The partitions that a fetch must look at, in their order.
+    /// The partitions that a fetch must read, in their order.
     pub(crate) fn awake(&self) -> impl Iterator<Item = (&Name, Wanted)> {
         self.awake.values().map(|name| (name, self.partitions[name].wanted))
     }
@@ -161,8 +168,9 @@ impl FetchSession {
         sleepers: &mut Sleepers,
     ) -> FetchPartition {
         let wanted = self.wake(name, sleepers).expect("a sleeper is in its session").wanted;
-        let committed_only = self.checked.as_ref().is_some_and(|it| it.committed_only);
-        FetchPartition::of_checked(name.1, place, wanted, committed_only)
+        let committed_only = self.checked.as_ref().is_some_and(|checked| checked.committed_only);
+        let (_, partition) = *name;
+        FetchPartition::of_checked(partition, place, wanted, committed_only)
     }
 
     /// Wakes all partitions, so that `sleepers` has nothing of this session.
@@ -214,12 +222,18 @@ impl FetchSession {
     ) -> bool {
         let header = partition_header(part, context);
         let cached = self.partitions.get_mut(&name).expect("a new request detaches the job");
-        let offsets = [header.high_watermark, header.last_stable_offset, header.log_start_offset];
-        // An error is told each time, and so is its end.
+        let offsets = ToldOffsets {
+            high_watermark: header.high_watermark,
+            last_stable: header.last_stable_offset,
+            log_start: header.log_start_offset,
+        };
+        // A partition with an error is in every response, and also in the first one after the error
+        // has ended.
         let told = part.error.is_none().then_some(offsets);
         let is_changed = std::mem::replace(&mut cached.told, told) != told || told.is_none();
         if header.records_bytes > 0 {
-            // The others come first next time, or a busy partition could fill each response.
+            // A partition that has returned records is read last next time. Otherwise a busy one
+            // could fill each response.
             self.awake.remove(&cached.turn);
             self.last_turn += 1;
             cached.turn = self.last_turn;

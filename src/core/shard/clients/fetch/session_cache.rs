@@ -110,7 +110,9 @@ impl SessionCache {
             let is_stale = |used: Time| now.since(used) > FETCH_SESSION_EVICTION_AGE;
             let stale = self.by_use.first().filter(|(used, _)| is_stale(*used));
             let smaller = self.by_size.first().filter(|(other, _)| *other < size);
-            let Some(id) = stale.map(|it| it.1).or(smaller.map(|it| it.1)) else { return false };
+            let Some(id) = stale.map(|(_, id)| *id).or(smaller.map(|(_, id)| *id)) else {
+                return false;
+            };
             self.close(id);
             self.evictions += 1;
         }

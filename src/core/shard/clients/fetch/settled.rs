@@ -16,7 +16,8 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 
 impl RecordSource {
-    /// Lets a part take its settled records. Returns whether it goes on in the journal now.
+    /// Lets a partition of a job take its records from dense files and from the bucket. Returns
+    /// whether it goes on in the journal now.
     pub(super) fn take_settled(
         &mut self,
         id: PartId,
@@ -28,10 +29,14 @@ impl RecordSource {
         let Progress { budget, parts, taken, reads, .. } = progress;
         let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
         let (part, key) = (&mut parts[id.part], partition.key);
-        // A lost file may have hidden older blocks, whose values were deleted long ago.
+        // A compacted partition isn't read before a gap while another member can fill it. The lost
+        // file may have replaced older blocks, whose values were deleted long ago.
         if group.log.settled.has_gap_behind(partition, part.from())
             && !group.log.replica.is_alone()
-            && context.catalog.partition(key).is_some_and(|(it, _)| it.config.compaction.is_some())
+            && context
+                .catalog
+                .partition(key)
+                .is_some_and(|(topic, _)| topic.config.compaction.is_some())
         {
             part.lacks_block();
             return false;
@@ -46,8 +51,8 @@ impl RecordSource {
                 return true;
             }
             if group.log.settled.is_only_packed(key, next) {
-                let (is_settled, limit) = (next < partition.journal_from(), (*budget, bytes_max));
-                if is_settled && self.take_packed(part, group, limit, taken, reads) {
+                let is_settled = next < partition.journal_from();
+                if is_settled && self.take_packed(part, group, *budget, bytes_max, taken, reads) {
                     continue;
                 }
                 return !is_settled;
@@ -81,14 +86,16 @@ impl RecordSource {
             if !is_whole {
                 return false;
             }
-            // A fetch of many blocks keeps the disk busy by itself.
+            // Only small fetches get a read-ahead, since a fetch of many blocks keeps the disk busy
+            // by itself.
             if reads.waiting == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
                 self.read_blocks_ahead(of(block), group, is_only_part, context);
             }
         }
     }
 
-    /// Scattered blocks wait for those of the other parts, with which they share reads.
+    /// Reads the blocks behind the one that was `taken`. In a fetch of several partitions it stops
+    /// at a scattered block, which is cheaper to read together with those of the other partitions.
     fn read_blocks_ahead(
         &mut self,
         taken: BlockOf,
@@ -97,19 +104,21 @@ impl RecordSource {
         context: &mut ReadContext<'_>,
     ) {
         let ahead = group.log.settled.manifest.blocks_from(taken.key, taken.block.next).iter();
-        let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
-        for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
+        let ahead = ahead.take_while(|block| is_only_part || !block.is_scattered());
+        for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|block| block.bytes > 0) {
             self.blocks.read(BlockOf { block, ..taken }, None, context.outputs);
         }
     }
 
-    /// Lets a part take its next packed block, if that is in memory. Returns whether it goes on.
+    /// Lets a partition of a job take its next block from the bucket, if that block is cached.
+    /// Returns whether it goes on reading.
     #[cold]
     fn take_packed(
         &mut self,
         part: &mut FetchPartition,
         group: &RaftGroup,
-        (budget, response_bytes_max): (Option<Budget>, usize),
+        budget: Option<Budget>,
+        response_bytes_max: usize,
         taken: &mut usize,
         reads: &mut Reads,
     ) -> bool {
@@ -119,7 +128,8 @@ impl RecordSource {
         if reader.skips_older(|offset, timestamp| packed.search_from(key, offset, timestamp)) {
             return true;
         }
-        let Some(&block) = packed.list.as_ref().and_then(|it| it.find(key, reader.next_offset()))
+        let Some(&block) =
+            packed.list.as_ref().and_then(|list| list.find(key, reader.next_offset()))
         else {
             let mut lacking = packed.list.iter().flat_map(|list| &list.lacking);
             match packed.list.is_none() || lacking.any(|index| !packed.lost.contains_key(index)) {
@@ -135,10 +145,11 @@ impl RecordSource {
             None | Some(Cached::Reading) => part.is_cold = true,
             Some(Cached::Lost) => part.lacks_block(),
             Some(Cached::Intact(page)) => {
-                let (before, goes_on) = (reader.bytes, reader.take_block(page, &block));
+                let before = reader.bytes;
+                let goes_on = reader.take_block(page, &block);
                 *taken += reader.bytes - before;
                 reads.bytes += block.read_bytes();
-                reads.is_fed |= reader.bytes > before;
+                reads.has_blocks |= reader.bytes > before;
                 if reader.next_offset() >= block.next {
                     self.packs.on_taken(&of, !reader.is_search());
                 }
@@ -148,8 +159,9 @@ impl RecordSource {
         false
     }
 
-    /// A response has room for the blocks of only some partitions. In a kept segment, the runs of
-    /// the others lie between theirs. So these are read along, for the consumer's next fetches.
+    /// Reads ahead for the partitions whose blocks don't fit into this response. In a kept segment
+    /// their runs lie between those that are read anyway, so they cost little and serve the
+    /// consumer's next fetches.
     pub(super) fn read_along(&mut self, progress: &Progress, context: &mut ReadContext<'_>) {
         let groups = context.groups;
         let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
@@ -160,7 +172,7 @@ impl RecordSource {
         self.blocks.join_sweeps(blocks, &progress.reads, context.outputs);
     }
 
-    /// Notes that the block for which a part has waited is read, or that this `has_failed`.
+    /// Continues a partition of a job after the read of its block has ended or `has_failed`.
     pub(super) fn on_block(
         &mut self,
         id: PartId,
@@ -173,17 +185,17 @@ impl RecordSource {
         let part = &mut progress.parts[id.part];
         let manifest = context.groups.get(of.group).map(|group| &group.log.settled.manifest);
         let next = part.reader.as_ref().map(|reader| reader.next_offset());
-        let counts = manifest.zip(next).and_then(|(manifest, next)| manifest.find(of.key, next));
+        let live = manifest.zip(next).and_then(|(manifest, next)| manifest.find(of.key, next));
         // If a merge has replaced the block meanwhile, the part reads the new one.
-        match has_failed && counts.is_some_and(|it| it.place() == of.block.place()) {
+        match has_failed && live.is_some_and(|block| block.place() == of.block.place()) {
             true => part.lacks_block(),
             false => self.step_part(id, progress, false, context),
         }
     }
 }
 
-/// Whether reading ends without this block. The next fetch then begins with the whole block, so
-/// that it is read only once.
+/// Whether a job stops reading before this block. The next fetch then begins with the whole block,
+/// so that it is read only once.
 fn has_enough(
     budget: Option<Budget>,
     taken: usize,
@@ -201,7 +213,8 @@ fn has_enough(
 }
 
 impl FetchPartition {
-    /// The next records are missing or damaged. Those before them are delivered first.
+    /// Notes that the partition's next records are missing or damaged. The error is only reported
+    /// if no records before them can be delivered.
     fn lacks_block(&mut self) {
         self.needs_block = false;
         if self.reader.as_ref().is_none_or(|reader| reader.bytes == 0) {

@@ -17,18 +17,12 @@ use hutong_protocol::limits::FETCH_ABORTED_MAX;
 use hutong_protocol::model::position::Offset;
 
 /// The batches that one reader has taken, without the aborted ones.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Sieve {
     pub pieces: Vec<Piece>,
     listed: Vec<AbortedTransaction>,
     /// The last batch that was taken, if it is left out, with its transaction.
     omitted_end: Option<(BatchHeader, AbortedTransaction)>,
-}
-
-impl Default for Sieve {
-    fn default() -> Self {
-        Sieve { pieces: Vec::new(), listed: Vec::new(), omitted_end: None }
-    }
 }
 
 impl Sieve {
@@ -38,11 +32,13 @@ impl Sieve {
         for piece in pieces {
             let (records, mut kept_from) = (piece.bytes(), 0);
             for (range, batch) in record_batch::batches(records) {
-                let is_abort = Marker::read(&records[range.clone()]).is_some_and(|it| !it.commit);
+                let is_abort =
+                    Marker::read(&records[range.clone()]).is_some_and(|marker| !marker.commit);
                 let found = aborted.next_if(|(offset, _)| *offset == batch.base_offset);
                 let first_offset = found.map_or(batch.base_offset, |(_, first)| first);
                 let item = AbortedTransaction { producer_id: batch.producer_id, first_offset };
-                // The last place in the list is for the stand-in.
+                // The last place in the list of aborted transactions is kept for the marker that
+                // may replace an omitted last batch.
                 let is_full = self.listed.len() + 1 == FETCH_ABORTED_MAX;
                 let is_omitted = if is_abort { is_full } else { found.is_some() };
                 self.omitted_end = is_omitted.then_some((batch, item));
@@ -92,7 +88,8 @@ impl Sieve {
         raised.collect()
     }
 
-    /// The size of the pieces and the stand-in.
+    /// The size of the batches that are sent, including the marker that may replace an omitted last
+    /// batch.
     pub fn bytes(&self) -> usize {
         let kept: usize = self.pieces.iter().map(|piece| piece.end - piece.start).sum();
         kept + self.omitted_end.map_or(0, |_| MARKER_BYTES)
@@ -116,7 +113,8 @@ fn aborted_batches(
     batches.sort_unstable();
     let mut found = Vec::new();
     for aborted in partition.aborted_by_marker(offsets.start, offsets.end) {
-        let start = batches.partition_point(|it| *it < (aborted.producer_id, aborted.first.0));
+        let start =
+            batches.partition_point(|batch| *batch < (aborted.producer_id, aborted.first.0));
         let last = (aborted.producer_id, aborted.marker.0);
         let own = batches[start..].iter().take_while(|batch| **batch <= last);
         found.extend(own.map(|(_, offset)| (*offset, aborted.first.0)));

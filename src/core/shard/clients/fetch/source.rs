@@ -55,8 +55,8 @@ impl RecordSource {
 }
 
 impl RecordSource {
-    /// Reads on. Returns false if the job must wait for the disk or for a repair. If memory
-    /// `is_crowded`, a job with a budget ends after one block or chunk.
+    /// Continues a job's reading. Returns false if the job must wait for the disk or for a repair.
+    /// If memory `is_crowded`, a job with a budget ends after one block or chunk.
     pub fn read(
         &mut self,
         job: JobId,
@@ -132,7 +132,7 @@ impl RecordSource {
             return;
         }
         let Some(group) = part.group_id.and_then(|group_id| context.groups.get(group_id)) else {
-            // This node had the group when the request came.
+            // The Raft group has left this node since the request came.
             part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             return;
         };
@@ -221,7 +221,8 @@ impl RecordSource {
                 // If the entry is still damaged after a repair, it isn't repaired again, because
                 // that could go on forever.
                 if comes && part.lacked != Some(position) {
-                    (part.lacks, part.lacked) = (Some(position), Some(position));
+                    part.lacks = Some(position);
+                    part.lacked = Some(position);
                     progress.lacking += 1;
                     let place = (group.log.id, group.log.journal.entry_start(position));
                     self.lacking.entry(place).or_default().push(id);
@@ -250,9 +251,11 @@ impl RecordSource {
         outputs: &mut VecDeque<Output>,
     ) {
         while let Some(ahead) = self.chunks.next_ahead() {
-            // In a crowd, the chunk would be evicted before it is used.
-            let group = groups.get(ahead.group).filter(|_| !is_crowded);
-            let Some(group) = group else { continue };
+            // When memory is short, the chunk would be evicted before it is used.
+            if is_crowded {
+                continue;
+            }
+            let Some(group) = groups.get(ahead.group) else { continue };
             let journal = &group.log.journal;
             let position = journal.entry_start(ahead.position);
             // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into

@@ -1,28 +1,39 @@
 //! Gathers the scattered blocks that consumers wait for.
 //!
-//! A fetch of many partitions asks for many blocks of one kept segment. Their runs lie between each
-//! other, so they are read in one *sweep*. It begins when all their lists have arrived.
+//! A fetch of many partitions asks for many blocks of one kept segment. Their runs are interleaved,
+//! so they are read together, in one *sweep*. A sweep begins when the lists of runs of all its
+//! blocks have been read.
 
 use std::collections::BTreeMap;
 
-use crate::dense::gather::{Gather, Read};
+use crate::dense::gather::{Gather, Read, SweptBlock};
 use crate::journal::page::Page;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
+/// Identifies a dense file among those of all Raft groups.
 type Name = (RaftGroupId, DenseId);
+
+/// A read that a sweep needs.
+pub(super) struct SweepRead {
+    pub name: Name,
+    /// The number of the sweep.
+    pub sweep: u64,
+    pub read: Read,
+}
 
 /// The sweeps of a shard, and the blocks that wait for one.
 #[derive(Debug)]
 pub(crate) struct Sweeps {
-    /// How many lists of each file are still to come.
+    /// For each file, how many blocks' lists of runs are still being read.
     expected: BTreeMap<Name, usize>,
-    /// The blocks whose lists have come, oldest first, and their size.
+    /// The blocks that wait for a sweep, oldest first, each with its list of runs.
     listed: Vec<(BlockOf, Page)>,
+    /// The memory that the blocks in `listed` will take.
     listed_bytes: usize,
     running: BTreeMap<u64, Sweep>,
     last_sweep: u64,
-    /// The memory of all sweeps, unless a single block is larger.
+    /// The most bytes that all sweeps together gather, unless a single block is larger.
     bytes_max: usize,
 }
 
@@ -31,7 +42,7 @@ struct Sweep {
     name: Name,
     gather: Gather<Page>,
     bytes: usize,
-    /// How many of its reads are under way, and the one that comes next.
+    /// How many of the sweep's reads are under way.
     reads: usize,
     next: Option<Read>,
 }
@@ -43,43 +54,52 @@ fn name(of: &BlockOf) -> Name {
 impl Sweeps {
     /// Sweeps that gather this many bytes at the same time.
     pub fn new(bytes_max: usize) -> Sweeps {
-        let (expected, listed, running) = Default::default();
-        Sweeps { expected, listed, listed_bytes: 0, running, last_sweep: 0, bytes_max }
+        Sweeps {
+            expected: BTreeMap::new(),
+            listed: Vec::new(),
+            listed_bytes: 0,
+            running: BTreeMap::new(),
+            last_sweep: 0,
+            bytes_max,
+        }
     }
 }
 
 impl Sweeps {
-    /// The list of this block will be read.
+    /// Notes that a scattered block's list of runs will be read.
     pub fn expect(&mut self, of: &BlockOf) {
         *self.expected.entry(name(of)).or_default() += 1;
     }
 
-    /// Whether a sweep of this block's file still waits for lists.
+    /// Whether the next sweep of this block's file hasn't begun yet, so that the block could join
+    /// it.
     pub fn is_forming(&self, of: &BlockOf) -> bool {
         self.expected.contains_key(&name(of))
     }
 
-    /// The list of a block has arrived, or is damaged.
+    /// Takes a scattered block's list of runs, which is `None` if it is damaged.
     pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<Page>) {
         self.expected.entry(name(&of)).and_modify(|count| *count -= 1);
         self.expected.retain(|_, count| *count > 0);
-        self.listed_bytes += list.as_ref().map_or(0, |_| of.block.read_bytes());
-        self.listed.extend(list.map(|list| (of, list)));
+        if let Some(list) = list {
+            self.listed_bytes += of.block.read_bytes();
+            self.listed.push((of, list));
+        }
     }
 
-    /// The next read, with its file and the number of its sweep.
-    pub fn next_read(&mut self) -> Option<(Name, u64, Read)> {
+    /// The next read that a sweep needs. Begins a new sweep if the running ones need no more.
+    pub(super) fn next_read(&mut self) -> Option<SweepRead> {
         if self.running.values().all(|sweep| sweep.next.is_none()) {
             self.begin();
         }
         let (number, sweep) = self.running.iter_mut().find(|(_, sweep)| sweep.next.is_some())?;
         sweep.reads += 1;
         let read = std::mem::replace(&mut sweep.next, sweep.gather.next_read())?;
-        Some((sweep.name, *number, read))
+        Some(SweepRead { name: sweep.name, sweep: *number, read })
     }
 
-    /// Begins a sweep for the oldest block and its neighbours. It waits for memory for all of them,
-    /// because two sweeps would read much of the file twice.
+    /// Begins a sweep for the oldest waiting block and the others of its file. It waits until there
+    /// is memory for all of them, because two sweeps would read much of the file twice.
     fn begin(&mut self) {
         let Some(file) = self.listed.first().map(|(of, _)| name(of)) else { return };
         if self.expected.contains_key(&file) && self.listed_bytes < self.bytes_max {
@@ -90,7 +110,8 @@ impl Sweeps {
             if count > 0 && bytes + of.block.read_bytes() > self.bytes_max {
                 break;
             }
-            (count, bytes) = (count + 1, bytes + of.block.read_bytes());
+            count += 1;
+            bytes += of.block.read_bytes();
         }
         let taken: usize = self.running.values().map(|sweep| sweep.bytes).sum();
         if taken > 0 && taken + bytes > self.bytes_max {
@@ -106,8 +127,8 @@ impl Sweeps {
         self.running.insert(self.last_sweep, Sweep { name: file, gather, bytes, reads: 0, next });
     }
 
-    /// A read is over. If it was the last one of its sweep, returns the blocks, each with its
-    /// batches if they are intact.
+    /// Handles a finished read. If it was the last one of its sweep, returns the blocks, each with
+    /// its batches if they are intact.
     pub(crate) fn on_read(
         &mut self,
         number: u64,
@@ -115,7 +136,9 @@ impl Sweeps {
         page: Option<Page>,
     ) -> Vec<(BlockOf, Option<Page>)> {
         let sweep = self.running.get_mut(&number).expect("a sweep stays while it has reads");
-        page.iter().for_each(|page| sweep.gather.fill(read, page.bytes()));
+        if let Some(page) = &page {
+            sweep.gather.fill(read, page.bytes());
+        }
         sweep.reads -= 1;
         if sweep.reads > 0 || sweep.next.is_some() {
             return Vec::new();
@@ -123,7 +146,7 @@ impl Sweeps {
         let Sweep { name: (group, _), gather, .. } = self.running.remove(&number).expect("it runs");
         gather
             .finish()
-            .map(|(key, block, batches)| (BlockOf { group, key, block }, batches))
+            .map(|SweptBlock { key, block, batches }| (BlockOf { group, key, block }, batches))
             .collect()
     }
 }

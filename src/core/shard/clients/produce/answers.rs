@@ -18,7 +18,7 @@ use hutong_protocol::kafka::produce::{
 use hutong_protocol::kafka::record_batch::{BadRecords, BatchError};
 use hutong_protocol::model::ids::{ListenerId, TopicId};
 
-/// Finds the leaders to which responses send producers on.
+/// Finds a partition's current leader, for responses that send a producer to another broker.
 #[derive(Clone, Copy)]
 pub(crate) struct Leaders<'a> {
     pub catalog: &'a Catalog,
@@ -36,25 +36,35 @@ impl Leaders<'_> {
     }
 }
 
-/// The template that was used last, with its topic and version. Responses for the same topic and
-/// version often follow each other. If they don't, a new template costs little more than encoding a
-/// response.
+/// The response template that was used last. Responses for the same topic and version often follow
+/// each other. If they don't, a new template costs little more than encoding a response.
 #[derive(Debug, Default)]
-pub struct LastTemplate(Option<(Rc<[u8]>, i16, ResponseTemplate)>);
+pub struct LastTemplate(Option<TopicTemplate>);
+
+/// The template of the Produce responses for one topic in one version.
+#[derive(Debug)]
+struct TopicTemplate {
+    topic: Rc<[u8]>,
+    version: i16,
+    template: ResponseTemplate,
+}
 
 impl LastTemplate {
     #[inline]
     fn get(&mut self, topic: &Rc<[u8]>, version: i16) -> &ResponseTemplate {
-        let fits = self.0.as_ref().is_some_and(|(last_topic, last_version, _)| {
-            Rc::ptr_eq(last_topic, topic) && *last_version == version
-        });
+        let fits = self
+            .0
+            .as_ref()
+            .is_some_and(|last| Rc::ptr_eq(&last.topic, topic) && last.version == version);
         if !fits {
             self.0 = None;
         }
-        let (_, _, template) = self
-            .0
-            .get_or_insert_with(|| (topic.clone(), version, ResponseTemplate::new(version, topic)));
-        template
+        let last = self.0.get_or_insert_with(|| TopicTemplate {
+            topic: topic.clone(),
+            version,
+            template: ResponseTemplate::new(version, topic),
+        });
+        &last.template
     }
 }
 
@@ -140,7 +150,7 @@ pub(crate) fn encode_multi(
     // Partitions of the same topic follow each other in the frame, and have the same slice as
     // their topic.
     let topics: Vec<&[ProducePartition<'_>]> =
-        parts.chunk_by(|a, b| std::ptr::eq(a.topic, b.topic)).collect();
+        parts.chunk_by(|part, next| std::ptr::eq(part.topic, next.topic)).collect();
     let version = multi.header.api_version;
     let correlation_id = multi.header.correlation_id;
     let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, topics.len());
@@ -196,7 +206,7 @@ fn wire_outcome<'m>(
         return success(appended);
     }
     let current_leader = match outcome {
-        ProduceOutcome::Elsewhere(_) => leader(),
+        ProduceOutcome::Elsewhere => leader(),
         _ => None,
     };
     PartitionOutcome {
@@ -215,7 +225,7 @@ pub(crate) fn error_of(outcome: &ProduceOutcome) -> ErrorCode {
         ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
         ProduceOutcome::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
-        ProduceOutcome::Elsewhere(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ProduceOutcome::Elsewhere => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ProduceOutcome::BadBatch(error) => error.code(),
         ProduceOutcome::Refused(code, _) => *code,
     }

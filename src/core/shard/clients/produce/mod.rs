@@ -1,6 +1,7 @@
 //! Produce requests: they are checked, queued, and answered when their level is reached.
 //!
-//! The steps of a request are inlined by force. Otherwise their large results go through memory.
+//! The steps of a request are `#[inline(always)]`. Otherwise their large results would be passed
+//! through memory.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -73,9 +74,10 @@ pub struct ProduceState {
 
 /// The result of a Produce request's first step.
 pub(crate) enum Taken {
-    /// Its batches are queued or refused.
+    /// The request's batches are queued or refused.
     Done,
-    /// Nothing yet, because its groups must be enrolled in its transaction first.
+    /// Nothing was done yet, because the request's Raft groups must first be enrolled in its
+    /// transaction.
     Transactional,
 }
 
@@ -106,7 +108,7 @@ struct Checked {
     epoch_base: i32,
     ack_level: AckLevel,
     append_time: bool,
-    /// The largest timestamp of its records, if the header has a different one.
+    /// The largest timestamp of the batch's records, if its header has a different one.
     max_timestamp: Option<i64>,
     goes_on: bool,
     pass: Option<Pass>,
@@ -161,7 +163,8 @@ impl<'a> Produce<'a> {
         }
     }
 
-    /// The decoder refuses the versions that have neither names nor ids.
+    /// Begins a request that names its topics by id. Versions that are too old also come here, and
+    /// the decoder refuses them.
     #[inline(never)]
     fn begin_by_id(
         &mut self,
@@ -194,8 +197,8 @@ impl<'a> Produce<'a> {
         Ok(Taken::Done)
     }
 
-    /// This is compiled for each kind of request, so that none pays for transactions or for topic
-    /// ids that it doesn't have.
+    /// Checks and queues the batches of a request. It is compiled for each kind of request, so that
+    /// none pays for transactions or for topic ids that it doesn't have.
     #[inline(always)]
     fn take<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
@@ -260,8 +263,8 @@ impl<'a> Produce<'a> {
         Ok(())
     }
 
-    /// Who gets the outcome of a request's only batch. With `acks=0` nobody does, so the request is
-    /// already finished.
+    /// The receiver of the outcome of a request's only batch. With `acks=0` there is none, so the
+    /// request is finished here.
     #[inline(always)]
     fn single_answer<const BY_ID: bool>(
         &mut self,
@@ -302,8 +305,8 @@ impl<'a> Produce<'a> {
             header,
             frame: frame.clone(),
             outcomes: vec![pending; count],
-            // There is one more than there are batches, so that the request can't finish within
-            // this loop.
+            // `missing` is one more than the number of batches, so that the request can't finish
+            // within this loop.
             missing: count + 1,
             silent,
         });
@@ -379,11 +382,10 @@ impl<'a> Produce<'a> {
         let number = usize::try_from(partition.partition);
         let placement = number.ok().and_then(|number| topic.partitions.get(number));
         let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
-        let elsewhere = ProduceOutcome::Elsewhere(placement.group);
-        let group = self.groups.index(placement.group).ok_or(elsewhere)?;
+        let group = self.groups.index(placement.group).ok_or(ProduceOutcome::Elsewhere)?;
         let leads = self.groups.at(group).log.is_serving();
         let slot = self.groups.at(group).log.partitions.slot(placement.key);
-        let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
+        let slot = slot.filter(|_| leads).ok_or(ProduceOutcome::Elsewhere)?;
         let config = &topic.config;
         if config.is_mirror != MIRROR {
             return Err(if MIRROR { mirror::IS_OPEN } else { mirror::IS_MIRROR });
@@ -405,11 +407,12 @@ impl<'a> Produce<'a> {
         let batch = record_batch::check(records, config.max_message_bytes, zstd_allowed)
             .map_err(ProduceOutcome::BadBatch)?;
         record_batch::check_as_sent(&batch, records).map_err(ProduceOutcome::BadBatch)?;
-        let max_timestamp = look_inside(config, clock, &batch, records, bytes_left)
+        let max_timestamp = check_records(config, clock, &batch, records, bytes_left)
             .map_err(ProduceOutcome::BadBatch)?;
         let (key, append_time) = (placement.key, config.append_time);
         let (ack_level, pass) = match TRANSACTIONAL {
-            // A commit must never stand for records that can still be lost.
+            // A transaction's records are always made durable, since its commit must never stand
+            // for records that can still be lost.
             true => (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, key)?)),
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
@@ -483,7 +486,7 @@ impl<'a> Produce<'a> {
         });
     }
 
-    /// Tells whoever waits for a batch that it has reached its level.
+    /// Tells the producer of a batch that the batch has reached the level that its `acks` asks for.
     #[inline(always)]
     pub fn acknowledge(&mut self, answer: ProduceAnswer, appended: Appended) {
         let ProduceAnswer::Single(single) = answer else {
@@ -498,7 +501,7 @@ impl<'a> Produce<'a> {
         });
     }
 
-    /// Reports the outcome of a batch to whoever waits for it.
+    /// Reports the outcome of a batch to its producer.
     pub fn answer(&mut self, answer: ProduceAnswer, outcome: ProduceOutcome) {
         if !matches!(outcome, ProduceOutcome::Appended(_)) {
             self.count_failure(&outcome);
@@ -543,7 +546,7 @@ impl<'a> Produce<'a> {
         let leaders = self.leaders();
         let listener = self.connections.listener(multi.request_id.connection);
         let throttle_ms = self.connections.throttle_ms(multi.request_id.connection);
-        let names_leader = |it: &ProduceOutcome| matches!(it, ProduceOutcome::Elsewhere(_));
+        let names_leader = |outcome: &ProduceOutcome| matches!(outcome, ProduceOutcome::Elsewhere);
         self.connections.answer(multi.request_id, |out| {
             encode_multi(out, leaders, &multi, listener);
             if throttle_ms > 0 && !multi.outcomes.iter().any(names_leader) {
@@ -572,7 +575,7 @@ pub(crate) fn find_topic<'c>(
 /// Returns the largest timestamp if the header has a different one. The header must then be
 /// corrected, because everything else reads the timestamp from there.
 #[inline(always)]
-fn look_inside(
+fn check_records(
     config: &TopicConfig,
     clock: Wallclock,
     batch: &BatchHeader,

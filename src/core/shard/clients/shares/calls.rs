@@ -22,61 +22,63 @@ use hutong_protocol::model::time::Time;
 /// How long a call waits for the commit of its acknowledgements. Clients give up after 30 s.
 const COMMIT_MS_MAX: u32 = 20_000;
 
-/// What a call waits for.
+/// The event for which a share request waits.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// Its next turn at the CPU.
+    /// The request waits for its next turn at the CPU.
     Running,
-    /// Records, in the lines of its partitions.
+    /// The request waits for records, in line at each of its partitions.
     Parked,
-    /// The disk.
+    /// The request waits for a read from the disk.
     Reading(Reading),
-    /// The commits in `missing`. It gathers no more.
+    /// The request takes no more records, and waits until its changes are committed.
     Confirming,
 }
 
+/// A ShareFetch or ShareAcknowledge request that isn't answered yet.
 #[derive(Debug)]
 pub(super) struct Call {
     pub ticket: Ticket,
     pub group: Rc<str>,
     pub owner: Owner,
-    /// Sorted by topic and partition.
+    /// The request's partitions, sorted by topic and partition.
     pub parts: Vec<Part>,
-    /// Until when it waits for records.
+    /// Until when the request waits for records.
     pub deadline: Time,
     pub records_left: usize,
     pub bytes_left: usize,
     pub has_records: bool,
-    /// Whether its request has `FROM_START_TAG`.
+    /// Whether the request has `FROM_START_TAG`, with which a new queue begins at the log start.
     pub from_start: bool,
-    /// The part with which it begins, and how many it has been through since it last woke.
+    /// The index of the partition that the request reads first.
     pub first: usize,
+    /// How many of its partitions the request has been through since it last woke.
     pub visited: usize,
-    /// What it still takes from the part that it is at.
+    /// How much the request still takes from its current partition.
     pub want: Option<Want>,
-    /// How often it has waited for the disk since it has records.
+    /// How often the request has waited for the disk since it got its first record.
     pub disk_waits: u32,
-    /// The Raft groups in which it has records of ordered queues. It waits for their commit, so
-    /// that no other leader delivers an earlier record of the same key afterwards.
+    /// The Raft groups in which the request has acquired records of ordered queues. It waits for
+    /// their commit, so that no other leader delivers an earlier record of the same key afterwards.
     pub ordered: Vec<RaftGroupId>,
     phase: Phase,
-    /// The time under which it is in the timers.
+    /// The time under which the request is listed in `Shares::timers`.
     timer: Option<Time>,
-    /// The Raft groups whose commit it waits for.
+    /// The Raft groups for whose commit the request waits.
     missing: Vec<RaftGroupId>,
     refusal: Option<Refusal>,
 }
 
-/// One partition of a call.
+/// One partition of a share request.
 #[derive(Debug)]
 pub(super) struct Part {
     pub named: Named,
     pub raft_group: Option<RaftGroupId>,
-    /// Why it can't be read.
+    /// The reason why the partition can't be read, if there is one.
     pub error: ErrorCode,
-    /// Whether it is in the session of a ShareFetch.
+    /// Whether the partition belongs to the session of a ShareFetch, and so is read.
     pub is_read: bool,
-    /// The result of its acknowledgements, if it had any.
+    /// The result of the partition's acknowledgements, if it had any.
     pub acknowledged: Option<Result<(), Refusal>>,
     pub taken: Taken,
 }
@@ -92,20 +94,24 @@ impl Call {
         self.ticket.header.api_key == FETCH_KEY
     }
 
-    /// Gives up on a Raft group. What was acknowledged there may or may not count.
+    /// Fails the request's partitions in a Raft group. Their acknowledgements may or may not have
+    /// taken effect.
     fn fail(&mut self, raft_group: RaftGroupId, code: ErrorCode) {
-        self.ordered.retain(|it| *it != raft_group);
-        let is_missing = self.missing.extract_if(.., |it| *it == raft_group).count() > 0;
+        self.ordered.retain(|group| *group != raft_group);
+        let is_missing = self.missing.extract_if(.., |group| *group == raft_group).count() > 0;
         for part in self.parts.iter_mut().filter(|part| part.raft_group == Some(raft_group)) {
-            // Java's consumer ends at most other errors of a fetch.
-            (part.error, part.taken) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, Taken::new());
+            // The fetch always fails with this code, because Java's consumer gives up at most other
+            // errors.
+            part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+            part.taken = Taken::new();
             if is_missing && part.acknowledged == Some(Ok(())) {
                 part.acknowledged = Some(Err((code, "")));
             }
         }
     }
 
-    /// Whether it has nothing to tell yet, and time left.
+    /// Whether the request has neither records nor an error to return yet, and has time left to
+    /// wait.
     fn may_wait(&self, now: Time) -> bool {
         let has_failed = self.parts.iter().any(|part| part.is_read && !part.error.is_none());
         let is_served = self.has_records || self.records_left == 0 || self.bytes_left == 0;
@@ -144,7 +150,8 @@ impl Sharing<'_> {
         (Caller(self.state.next_caller), Box::new(call))
     }
 
-    /// Refuses a whole call. If it `waits` for its deadline, its client doesn't come back at once.
+    /// Refuses a whole request. With `waits`, the response is held until the request's deadline, so
+    /// that the client doesn't come back at once.
     pub(super) fn refuse(
         &mut self,
         caller: Caller,
@@ -156,7 +163,8 @@ impl Sharing<'_> {
         self.put(caller, call, if waits { Phase::Parked } else { Phase::Confirming });
     }
 
-    /// Lets a call's response wait until all records of a Raft group so far are committed.
+    /// Makes a request's response wait until all queue changes of a Raft group so far are
+    /// committed.
     pub(super) fn confirm(&mut self, caller: Caller, call: &mut Call, raft_group: RaftGroupId) {
         if let Some(leader) = self.leader(raft_group) {
             leader.confirm(caller);
@@ -164,14 +172,15 @@ impl Sharing<'_> {
         }
     }
 
-    /// Begins to gather for a call whose acknowledgements are carried out.
+    /// Begins to collect records for a request whose acknowledgements are carried out.
     pub(super) fn start(&mut self, caller: Caller, call: Box<Call>) {
-        // Those that wait already come first, also for the locks that this call has just freed.
+        // Requests that already wait are served first. They also get the locks that this request
+        // has just freed.
         self.serve_lines();
         self.go_on(caller, call);
     }
 
-    /// Lets a call gather, as far as it can now.
+    /// Lets a request collect as many records as it can now.
     fn go_on(&mut self, caller: Caller, mut call: Box<Call>) {
         let phase = match self.gather(caller, &mut call) {
             Some(phase) => phase,
@@ -181,7 +190,7 @@ impl Sharing<'_> {
         self.put(caller, call, phase);
     }
 
-    /// Lets a call wait, or answers it if there is nothing left to wait for.
+    /// Lets a request wait in this `phase`, or answers it if there is nothing left to wait for.
     fn put(&mut self, caller: Caller, mut call: Box<Call>, phase: Phase) {
         if matches!(phase, Phase::Confirming) {
             while let Some(raft_group) = call.ordered.pop() {
@@ -197,10 +206,12 @@ impl Sharing<'_> {
         match phase {
             Phase::Running => self.state.runnable.push(caller),
             Phase::Parked => {
-                (call.visited, call.want) = (0, None);
+                call.visited = 0;
+                call.want = None;
                 for part in call.parts.iter().filter(|part| part.is_read) {
-                    let line = self.state.lines.get_mut(part.named, &call.group);
-                    line.map(|line| line.waiting.insert(caller));
+                    if let Some(line) = self.state.lines.get_mut(part.named, &call.group) {
+                        line.waiting.insert(caller);
+                    }
                 }
             }
             _ => {}
@@ -210,19 +221,23 @@ impl Sharing<'_> {
         self.state.calls.insert(caller, call);
     }
 
-    /// Takes a call out of all that it waits in.
+    /// Removes a request from its timer and from the lines in which it waits, and returns it.
     fn take(&mut self, caller: Caller) -> Option<Box<Call>> {
         let mut call = self.state.calls.remove(&caller)?;
-        call.timer.take().map(|at| self.state.timers.remove(&(at, caller)));
+        if let Some(at) = call.timer.take() {
+            self.state.timers.remove(&(at, caller));
+        }
         for part in call.parts.iter().filter(|part| part.is_read) {
             match call.phase {
                 Phase::Parked => {
-                    let line = self.state.lines.get_mut(part.named, &call.group);
-                    line.map(|line| line.waiting.remove(&caller));
+                    if let Some(line) = self.state.lines.get_mut(part.named, &call.group) {
+                        line.waiting.remove(&caller);
+                    }
                 }
-                // It may have been woken for a line that it hasn't reached, or won't empty.
+                // The request may have been woken for records that it hasn't reached or won't all
+                // take, so the next request in line is woken.
                 Phase::Running | Phase::Reading(_) => {
-                    self.state.lines.stir(part.named, &call.group)
+                    self.state.lines.wake(part.named, &call.group)
                 }
                 Phase::Confirming => break,
             }
@@ -234,7 +249,7 @@ impl Sharing<'_> {
         self.state.calls.get(&caller).map(|call| &call.phase)
     }
 
-    /// Lets a call go on that waits for records or for its turn.
+    /// Resumes a request that waits for records or for its turn at the CPU.
     pub(super) fn run(&mut self, caller: Caller) {
         if matches!(self.phase(caller), Some(Phase::Running | Phase::Parked))
             && let Some(call) = self.take(caller)
@@ -243,17 +258,18 @@ impl Sharing<'_> {
         }
     }
 
-    /// Lets a call go on whose read is done.
+    /// Resumes a request whose read is done.
     pub(super) fn on_found(&mut self, caller: Caller, found: Result<Found, ErrorCode>) {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
         let (reading, mut call) = (reading.clone(), self.take(caller).expect("it was just seen"));
         call.disk_waits += u32::from(call.has_records);
-        // Others may have been faster, so the call looks at this queue again in any case.
+        // Other requests may have taken these records meanwhile, so this one checks the same queue
+        // again whatever the result.
         self.take_found(&mut call, reading, found);
         self.go_on(caller, call);
     }
 
-    /// Lets a call be answered with what it has.
+    /// Stops a request from collecting records, so that it is answered with those that it has.
     pub(super) fn end_gathering(&mut self, caller: Caller) {
         if !matches!(self.phase(caller), Some(Phase::Confirming))
             && let Some(call) = self.take(caller)
@@ -262,7 +278,7 @@ impl Sharing<'_> {
         }
     }
 
-    /// The same for all calls.
+    /// Stops all share requests from collecting records, so that they are answered.
     pub(crate) fn end_all_gathering(&mut self) {
         self.callers().into_iter().for_each(|caller| self.end_gathering(caller));
     }
@@ -271,9 +287,10 @@ impl Sharing<'_> {
         self.state.calls.keys().copied().collect()
     }
 
-    /// Serves the stirred lines, each from its front, as long as its queue has something to give.
+    /// Serves the requests that wait at the woken queues, oldest first, as long as each queue has
+    /// records to give.
     pub(super) fn serve_lines(&mut self) {
-        for (named, group) in self.state.lines.take_stirred() {
+        for (named, group) in self.state.lines.take_woken() {
             while let Some(line) = self.state.lines.get_mut(named, &group)
                 && let Some(&caller) = line.waiting.first()
                 && self.has_offer(named, &group)
@@ -288,9 +305,10 @@ impl Sharing<'_> {
 
     /// Notes that a batch of a leader's records has been applied.
     pub(crate) fn applied(&mut self, raft_group: RaftGroupId, batch: u64) {
-        for caller in self.leader(raft_group).map(|it| it.applied(batch)).into_iter().flatten() {
+        let Some(leader) = self.leader(raft_group) else { return };
+        for caller in leader.applied(batch) {
             let Some(call) = self.state.calls.get_mut(&caller) else { continue };
-            if let Some(at) = call.missing.iter().position(|it| *it == raft_group) {
+            if let Some(at) = call.missing.iter().position(|group| *group == raft_group) {
                 call.missing.swap_remove(at);
             }
             if call.missing.is_empty()
@@ -302,7 +320,8 @@ impl Sharing<'_> {
         }
     }
 
-    /// Sends the calls that have to do with a Raft group to its new leader.
+    /// Fails the share requests that involve a Raft group which this shard no longer leads, so that
+    /// their clients go to the new leader.
     pub(super) fn on_leader_gone(&mut self, raft_group: RaftGroupId) {
         for caller in self.callers() {
             let parts = &self.state.calls[&caller].parts;
@@ -316,14 +335,14 @@ impl Sharing<'_> {
 
     /// Ends the waits whose time is up.
     pub(super) fn expire_calls(&mut self) {
-        while let Some(&(_, caller)) = self.state.timers.first().filter(|it| it.0 <= self.now.time)
+        while let Some(&(_, caller)) =
+            self.state.timers.first().filter(|(at, _)| *at <= self.now.time)
         {
             let mut call = self.take(caller).expect("its timer goes with it");
             if matches!(call.phase, Phase::Confirming) {
-                call.missing
-                    .clone()
-                    .into_iter()
-                    .for_each(|it| call.fail(it, ErrorCode::REQUEST_TIMED_OUT));
+                for raft_group in call.missing.clone() {
+                    call.fail(raft_group, ErrorCode::REQUEST_TIMED_OUT);
+                }
             }
             self.put(caller, call, Phase::Confirming);
         }
@@ -331,12 +350,12 @@ impl Sharing<'_> {
 
     fn respond(&mut self, call: &mut Call) {
         let (ticket, connection) = (call.ticket, call.ticket.connection());
-        // The records of a session that has ended are no longer its own.
+        // A session that has ended has lost its locks, so its records are left out of the response.
         let is_open = self.state.sessions.get_mut(call.owner).is_some();
         for part in &mut call.parts {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
-        let has_news = |it: &Part| !it.error.is_none() || it.taken.bytes() > 0;
+        let has_news = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_news(part));
         let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
         let bytes = call.parts.iter().map(|part| part.taken.bytes()).sum();
@@ -346,15 +365,21 @@ impl Sharing<'_> {
         let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
         let partitions: Vec<_> = call.parts.iter().map(|part| self.in_response(part)).collect();
         let listener = self.connections.listener(connection);
-        let mut endpoints: Vec<_> =
-            partitions.iter().filter_map(|it| self.cluster.hint(it.leader, listener)).collect();
+        let mut endpoints: Vec<_> = partitions
+            .iter()
+            .filter_map(|partition| self.cluster.hint(partition.leader, listener))
+            .collect();
         endpoints.sort_unstable_by_key(|endpoint| endpoint.node_id);
         endpoints.dedup();
         let error = told(call.refusal);
-        let codes = partitions
-            .iter()
-            .map(|it| if it.acknowledged.0.is_none() { it.fetched.0 } else { it.acknowledged.0 });
-        codes.chain([error.0]).for_each(|code| self.connections.traffic.error(api, code));
+        let codes = partitions.iter().map(|partition| {
+            let ((acknowledged, _), (fetched, _)) = (partition.acknowledged, partition.fetched);
+            if acknowledged.is_none() { fetched } else { acknowledged }
+        });
+        let (request_code, _) = error;
+        for code in codes.chain([request_code]) {
+            self.connections.traffic.error(api, code);
+        }
         let frame = ShareResponse {
             throttle_ms: self.connections.throttle_ms(connection),
             error,
@@ -374,12 +399,12 @@ impl Sharing<'_> {
 
     fn in_response<'p>(&self, part: &'p Part) -> SharePartition<'p> {
         let has_moved = part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        let topic = has_moved.then(|| self.catalog.topic_by_id(&part.named.0)).flatten();
-        let moved =
-            topic.and_then(|topic| crate::shard::clients::fetch::place(topic, part.named.1));
+        let (topic_id, partition) = part.named;
+        let topic = if has_moved { self.catalog.topic_by_id(&topic_id) } else { None };
+        let moved = topic.and_then(|topic| crate::shard::clients::fetch::place(topic, partition));
         SharePartition {
-            topic: part.named.0,
-            partition: part.named.1,
+            topic: topic_id,
+            partition,
             fetched: (part.error, None),
             acknowledged: told(part.acknowledged.and_then(Result::err)),
             leader: moved.and_then(|placement| self.cluster.other_leader_of(placement)),
@@ -391,6 +416,6 @@ impl Sharing<'_> {
 
 fn told(refusal: Option<Refusal>) -> Told<'static> {
     refusal.map_or((ErrorCode::NONE, None), |(code, why)| {
-        (code, Some(why).filter(|it| !it.is_empty()))
+        (code, Some(why).filter(|why| !why.is_empty()))
     })
 }

@@ -1,5 +1,6 @@
-//! A call goes through its partitions, and acquires records at each queue. Only what it may take is
-//! read, so its cost depends neither on the backlog nor on the bytes that it allows.
+//! A share request (a *call*) goes through its partitions, and acquires records at each queue. Only
+//! the records that it may take are read, so its cost depends neither on the backlog nor on the
+//! bytes that it allows.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,13 +19,13 @@ use hutong_protocol::kafka::slice::OpenBatch;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, TURN_DECOMPRESSED_BYTES};
 
-/// How often a call that has records waits for the disk to get more.
+/// How often a share request that already has records waits for the disk to get more.
 const DISK_WAITS_MAX: u32 = 8;
 
-/// What a step costs at least, in bytes that are looked at.
+/// Each read for a queue is charged to the shard's turn with at least this many examined bytes.
 const STEP_BYTES: u64 = 4096;
 
-/// What a call reads for.
+/// The purpose of a share request's read.
 #[derive(Clone, Debug)]
 pub(super) enum Reading {
     /// To find the first record with this timestamp or a later one, at which the queue begins.
@@ -33,7 +34,7 @@ pub(super) enum Reading {
 }
 
 impl Call {
-    /// The index of the part that it is at.
+    /// The index of the partition that the request is reading.
     fn at(&self) -> usize {
         (self.first + self.visited) % self.parts.len()
     }
@@ -44,7 +45,8 @@ impl Call {
 }
 
 impl Sharing<'_> {
-    /// Lets a call take what it can. Returns what it waits for, unless it has been everywhere.
+    /// Lets a request take all records that it can. Returns the event that it must wait for, or
+    /// `None` once it has been through all its partitions or is full.
     pub(super) fn gather(&mut self, caller: Caller, call: &mut Call) -> Option<Phase> {
         if !self.connections.is_open(call.ticket.connection()) {
             call.records_left = 0;
@@ -73,17 +75,24 @@ impl Sharing<'_> {
             match goes_on {
                 Some(bytes) => spent += STEP_BYTES + bytes,
                 None if call.want.is_some_and(|want| want.is_alone) => call.records_left = 0,
-                None => (call.visited, call.want) = (call.visited + 1, None),
+                None => {
+                    call.visited += 1;
+                    call.want = None;
+                }
             }
         }
         None
     }
 
-    /// What a call should read next at the part that it is at.
+    /// The next read for a request at its current partition, if there is anything to read.
     fn next_read(&mut self, caller: Caller, call: &mut Call) -> Option<(Reading, Read)> {
         let (at, group) = (call.at(), call.group.clone());
-        let part = Some(&mut call.parts[at]).filter(|it| it.is_read && it.error.is_none())?;
-        if self.catalog.topic_by_id(&part.named.0).is_none() {
+        let part = &mut call.parts[at];
+        if !part.is_read || !part.error.is_none() {
+            return None;
+        }
+        let (topic_id, _) = part.named;
+        if self.catalog.topic_by_id(&topic_id).is_none() {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
         let mut spot = Spot::find(self.catalog, &group, part.named)?;
@@ -105,7 +114,8 @@ impl Sharing<'_> {
                 return Some((Reading::Start(timestamp), read));
             }
         }
-        // Otherwise a client could see where `latest` began, and a new leader begin later.
+        // The response waits until the queue's beginning is committed. Otherwise a client could see
+        // where `latest` began, and a new leader could begin the queue later.
         if call.want.is_none() && self.leader(place.group)?.is_beginning(spot.id) {
             self.confirm(caller, call, place.group);
         }
@@ -124,12 +134,13 @@ impl Sharing<'_> {
         Some((Reading::Step(step), read))
     }
 
-    /// Where a queue begins. `None` unless its leader is here and can record more.
+    /// Where a queue begins. `None` unless this shard leads it, and has room to record more
+    /// changes.
     fn start_of(&self, spot: &Spot<'_>) -> Option<Start> {
         let log = &self.groups.get(spot.place.group)?.log;
         let has_room =
             !log.refuses_records(0) && !log.leaders.queues.leader.as_ref()?.is_far_ahead();
-        spot.start(log, self.now).filter(|_| has_room)
+        if has_room { spot.start(log, self.now) } else { None }
     }
 
     /// How many records one fetch may take from a queue, so that the other consumers get some.
@@ -144,7 +155,8 @@ impl Sharing<'_> {
         share.min((ready.unwrap_or(0) as usize).div_ceil(waiting + 1).max(1))
     }
 
-    /// A queue's next step. Without one, its line is stirred when a record is due.
+    /// A queue's next read. If there is none, the requests that wait at the queue are woken when
+    /// its next record is due.
     fn step_of(&mut self, spot: &Spot<'_>, group: &Rc<str>, want: &Want) -> Option<Step> {
         if spot.config.is_paused {
             return None;
@@ -156,12 +168,12 @@ impl Sharing<'_> {
         })?;
         if let Some(due) = due {
             let wait = Duration::from_millis(due.abs_diff(self.now.wallclock.0));
-            self.state.lines.stir_at(spot.named(), group, self.now.time + wait);
+            self.state.lines.wake_at(spot.named(), group, self.now.time + wait);
         }
         step
     }
 
-    /// Whether it is worth waking a call for a queue.
+    /// Whether a queue may have records, so that it is worth waking a request that waits for them.
     pub(super) fn has_offer(&mut self, named: Named, group: &Rc<str>) -> bool {
         let Some(spot) = Spot::find(self.catalog, group, named) else { return false };
         match self.start_of(&spot) {
@@ -171,7 +183,8 @@ impl Sharing<'_> {
         }
     }
 
-    /// The first batches of a step, as far as they were opened for earlier ones.
+    /// The first batches of a read that are already in the cache of decoded batches, if there are
+    /// any.
     fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Vec<Rc<OpenBatch>>)> {
         let step = match reading {
             Reading::Step(step) if step.kind.delivers() => step,
@@ -181,8 +194,8 @@ impl Sharing<'_> {
             let wanted = step.offsets.contains(&offset).then_some(offset)?;
             self.state.opened.find(read.place.key, read.committed_only, wanted)
         };
-        let all = std::iter::successors(Some(find(step.offsets.start)?), |it| {
-            find(it.header.last_offset() + 1)
+        let all = std::iter::successors(Some(find(step.offsets.start)?), |batch| {
+            find(batch.header.last_offset() + 1)
         });
         Some((step.clone(), all.collect()))
     }
@@ -197,8 +210,8 @@ impl Sharing<'_> {
         self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
     }
 
-    /// Takes the result of a read. If the call should go on at this queue, returns how many bytes
-    /// were looked at.
+    /// Handles the result of a read for a request. Returns how many bytes were examined, or `None`
+    /// if the request should leave this queue.
     pub(super) fn take_found(
         &mut self,
         call: &mut Call,
@@ -210,10 +223,11 @@ impl Sharing<'_> {
             Ok(found) => found,
             // The log start has moved during the read. The queue follows it at its next use.
             Err(ErrorCode::OFFSET_OUT_OF_RANGE) => return None,
-            // The bucket is slow. Its read goes on, for the next call.
+            // The bucket is slow. The read from it goes on, and will serve the next request.
             Err(ErrorCode::REQUEST_TIMED_OUT) => return None,
             Err(code) => {
-                // With an error, the client would drop the records that it has acquired.
+                // An error is only reported if the partition has no records yet, since the client
+                // would drop the records that it has acquired.
                 let part = &mut call.parts[at];
                 match part.taken.acquired.is_empty() {
                     true => part.error = code,
@@ -240,15 +254,14 @@ impl Sharing<'_> {
         }
     }
 
-    /// Sifts or delivers batches, which are all that the `covered` offsets have.
+    /// Sorts or delivers the records of `batches`, which are all batches of the `covered` offsets.
     fn take_batches<'b>(
         &mut self,
         call: &mut Call,
         step: Step,
         mut covered: std::ops::Range<i64>,
         batches: impl Iterator<Item = Batch<'b>> + Clone,
-    ) -> Option<u64>
-where {
+    ) -> Option<u64> {
         let (at, group) = (call.at(), call.group.clone());
         let spot = Spot::find(self.catalog, &group, call.parts[at].named)?;
         let mut opener = Opener::new(&mut self.state.opened, &spot, &self.config.memory);
@@ -258,10 +271,11 @@ where {
             }
             let is_delayed = env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Sift);
             let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
-            let is_young =
-                |it: &BatchHeader| is_delayed && it.max_timestamp > latest && !it.is_control();
-            let young =
-                is_delayed.then(|| batches.clone().map(|it| it.header()).find(is_young)).flatten();
+            let is_young = |header: &BatchHeader| {
+                is_delayed && header.max_timestamp > latest && !header.is_control()
+            };
+            let mut headers = batches.clone().map(|batch| batch.header());
+            let young = if is_delayed { headers.find(is_young) } else { None };
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
@@ -274,7 +288,9 @@ where {
                     delivery.run(covered, batches).then_some(opener.bytes)
                 }
             };
-            young.into_iter().for_each(|it| live.hold(&step, it.base_offset, it.max_timestamp));
+            if let Some(young) = young {
+                live.hold(&step, young.base_offset, young.max_timestamp);
+            }
             goes_on
         });
         if !call.parts[at].taken.acquired.is_empty() {
@@ -298,6 +314,8 @@ fn first_since<'a>(
             return Some(header.base_offset.max(from));
         };
         let mut records = batch.records().map_while(Result::ok);
-        records.find(|it| it.offset >= from && it.timestamp >= timestamp).map(|it| it.offset)
+        records
+            .find(|record| record.offset >= from && record.timestamp >= timestamp)
+            .map(|record| record.offset)
     })
 }

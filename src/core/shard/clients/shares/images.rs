@@ -1,4 +1,5 @@
-//! Gives queues to a mirror, and takes them from one. It asks the leaders of the partitions.
+//! Exports the state of queues to a mirror, and imports it from one. Such a state is an *image*.
+//! The mirror sends its requests to the leaders of the partitions.
 
 use std::collections::BTreeSet;
 
@@ -29,11 +30,11 @@ impl Sharing<'_> {
             for named in partitions {
                 let found = self.rights().group(&group);
                 let found = found.and_then(|()| self.image(&self.spot(&group, named)?));
-                // One that was too large has cost as much time as the largest.
-                bytes += found.iter().flatten().next().map_or(0, |it| match it.lanes.len() {
-                    0 if it.seen > it.start => QUEUE_IMAGE_BYTES_MAX,
-                    bytes => bytes,
-                });
+                if let Ok(Some(image)) = &found {
+                    // An image that was too large to send has cost as much time as the largest.
+                    let was_too_large = image.lanes.is_empty() && image.seen > image.start;
+                    bytes += if was_too_large { QUEUE_IMAGE_BYTES_MAX } else { image.lanes.len() };
+                }
                 images.0.push(found);
                 if bytes >= QUEUE_IMAGE_BYTES_MAX {
                     break;
@@ -47,7 +48,7 @@ impl Sharing<'_> {
     }
 
     fn spot<'s>(&'s self, group: &'s str, named: Named) -> Result<Spot<'s>, ErrorCode> {
-        let spot = Spot::find(self.catalog, group, named).ok_or(NOT_YET.0)?;
+        let spot = Spot::find(self.catalog, group, named).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
         self.rights().topic(&spot.topic.name).map(|()| spot)
     }
 
@@ -58,7 +59,7 @@ impl Sharing<'_> {
         let stored = log.stores.queues.get(spot.id);
         let (image, has_begun) = match (spot.start(log, self.now).ok_or(elsewhere)?, stored) {
             (Start::Begun, Some(queue)) if !leader.is_beginning(spot.id) => (queue.image(), true),
-            (Start::Begun | Start::Ahead, _) => return Err(NOT_YET.0),
+            (Start::Begun | Start::Ahead, _) => return Err(ErrorCode::LEADER_NOT_AVAILABLE),
             (Start::At(offset), _) if spot.altered().is_some() || spot.is_added() => {
                 (Image::at(offset), false)
             }
@@ -66,9 +67,9 @@ impl Sharing<'_> {
         };
         let copied = stored.and_then(|queue| queue.copied);
         Ok(Some(Image {
-            copied: copied.map(|it| it.print),
-            has_run: copied.map_or(has_begun, |it| it.has_run),
-            is_reset: copied.is_some_and(|it| it.number < spot.number()),
+            copied: copied.map(|copied| copied.print),
+            has_run: copied.map_or(has_begun, |copied| copied.has_run),
+            is_reset: copied.is_some_and(|copied| copied.number < spot.number()),
             ..image
         }))
     }
@@ -81,8 +82,8 @@ impl Sharing<'_> {
             Ok(all) => all,
             Err(refusal) => return self.refuse(caller, call, refusal, false),
         };
-        all.sort_by_key(|it| it.partition);
-        all.dedup_by_key(|it| it.partition);
+        all.sort_by_key(|import| import.partition);
+        all.dedup_by_key(|import| import.partition);
         let mut recorded = BTreeSet::new();
         for import in &all {
             let mut part = self.part_of(import.partition);
@@ -90,7 +91,9 @@ impl Sharing<'_> {
                 ErrorCode::NONE => self.import(&call.group, import),
                 code => Err((code, "")),
             };
-            recorded.extend(part.raft_group.filter(|_| result.is_ok()));
+            if result.is_ok() {
+                recorded.extend(part.raft_group);
+            }
             part.acknowledged = Some(result);
             call.parts.push(part);
         }
@@ -105,7 +108,7 @@ impl Sharing<'_> {
         if !spot.topic.config.is_mirror || self.catalog.level() < FeatureLevel::MOVES {
             return Err((ErrorCode::POLICY_VIOLATION, "Only a copy at level 4 takes a queue."));
         }
-        let print = self.image(&spot).or(Err(NOT_YET))?.map(|it| it.print);
+        let print = self.image(&spot).or(Err(NOT_YET))?.map(|image| image.print);
         if print != import.replaces || self.state.lines.get_mut(spot.named(), group).is_some() {
             return Err((ErrorCode::INVALID_RECORD_STATE, "Somebody else works on the queue."));
         }
@@ -116,7 +119,7 @@ impl Sharing<'_> {
         let end = log.partitions.by_key(spot.place.key).ok_or(NOT_YET)?.high_watermark().0;
         let queue =
             Queue::of_image(&import.image, spot.number(), spot.topic.config.priorities, end);
-        let leader = log.leaders.queues.leader.as_mut().filter(|it| !it.is_far_ahead());
+        let leader = log.leaders.queues.leader.as_mut().filter(|leader| !leader.is_far_ahead());
         if !leader.ok_or(NOT_YET)?.import(&log.stores.queues, spot.id, &queue.ok_or(INVALID)?) {
             let why = "The Raft group has too many queues or unfinished records.";
             return Err((ErrorCode::POLICY_VIOLATION, why));

@@ -1,4 +1,4 @@
-//! Reads dying records, and has their dead letters written.
+//! Reads the records that wait for a dead letter, the *dying* ones, and has their letters written.
 
 use super::Sharing;
 use super::spot::Spot;
@@ -18,7 +18,7 @@ impl Sharing<'_> {
     /// letter and the end of its record are one entry. A topic that has none there gets one.
     ///
     /// # Errors
-    /// What an operator must do, unless there is nothing.
+    /// The step that an operator must take, or `None` if none is needed.
     pub(super) fn letter_partition(
         &mut self,
         spot: &Spot<'_>,
@@ -27,18 +27,18 @@ impl Sharing<'_> {
         let enable = "errors.deadletterqueue.group.enable=true";
         let topic = match self.catalog.topic(name.as_bytes()) {
             None => return Err(Some(format!("create topic {name} with {enable}"))),
-            Some(it) if !it.config.takes_letters => {
+            Some(topic) if !topic.config.takes_letters => {
                 return Err(Some(format!("set {enable} for topic {name}")));
             }
-            Some(it) if it.config.is_mirror => {
+            Some(topic) if topic.config.is_mirror => {
                 return Err(Some(format!("run 'hutong mirror promote {name}' with --from")));
             }
-            Some(it) if it.config.compaction.is_some() => {
+            Some(topic) if topic.config.compaction.is_some() => {
                 return Err(Some(format!("set cleanup.policy=delete for topic {name}")));
             }
             Some(topic) => topic,
         };
-        let mut beside = topic.partitions.iter().filter(|it| it.group == group);
+        let mut beside = topic.partitions.iter().filter(|placement| placement.group == group);
         let count = beside.clone().count();
         if let Some(place) = beside.nth(spot.partition as usize % count.max(1)) {
             return Ok(place.key);
@@ -57,7 +57,7 @@ impl Sharing<'_> {
         Err(None)
     }
 
-    /// Writes the letters of some dying records. Returns whether more could follow at once.
+    /// Writes some of the dead letters that are due. Returns whether more could follow at once.
     pub(super) fn write_letters(&mut self, raft_group: RaftGroupId) -> bool {
         for _ in 0..LETTER_BATCHES_PER_TURN {
             let log = &mut self.groups.get_mut(raft_group).expect("it has a leader").log;
@@ -93,10 +93,7 @@ impl Sharing<'_> {
             Some((live.next_dying()?, env.log_start))
         })??;
         if let Err(cure) = self.letter_partition(&spot) {
-            self.complain(
-                &spot,
-                &format!("has records that wait for their dead letters: {}", cure?),
-            );
+            self.warn(&spot, &format!("has records that wait for their dead letters: {}", cure?));
             return None;
         }
         if !spot.config.letters_copy {
@@ -110,7 +107,7 @@ impl Sharing<'_> {
         Some(fetches.read_for_queue(now, ReadFor::Letters(place.group, id), read, &mut context))
     }
 
-    /// Turns dying records into letters, now that they are read.
+    /// Writes the dead letters of records that have just been read.
     pub(super) fn on_dying_found(
         &mut self,
         raft_group: RaftGroupId,
@@ -126,7 +123,7 @@ impl Sharing<'_> {
             let (topic, group) = (&spot.topic.name, spot.group);
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
             let origin = Origin { topic, partition: spot.partition, group, source };
-            self.state.lines.stir(spot.named(), group);
+            self.state.lines.wake(spot.named(), group);
             spot.with_letters(self.groups, self.now, |live, env| {
                 let covered = found.covered.clone();
                 let batch =

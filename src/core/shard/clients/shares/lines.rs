@@ -1,6 +1,7 @@
-//! The calls that wait for the records of a queue. The oldest is served first.
+//! The ShareFetch requests that wait for the records of a queue form its *line*. The oldest is
+//! served first.
 //!
-//! A line is *stirred* when its queue may have something to give: new records, a free lock, or a
+//! A line is *woken* when its queue may have something to give: new records, a free lock, or a
 //! record whose time has come.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ pub(super) struct Line {
     /// How many sessions have the partition. The line exists as long as one does.
     pub sessions: usize,
     pub waiting: BTreeSet<Caller>,
-    /// When it is stirred next.
+    /// When the waiting requests are woken next.
     timer: Option<Time>,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct Lines {
     all: BTreeMap<Named, BTreeMap<Rc<str>, Line>>,
     /// How many partitions all sessions have together.
     places: usize,
-    stirred: BTreeSet<LineId>,
+    woken: BTreeSet<LineId>,
     timers: BTreeSet<(Time, LineId)>,
 }
 
@@ -41,19 +42,22 @@ impl Lines {
         self.all.get_mut(&named)?.get_mut(group)
     }
 
-    /// A session has got a partition.
+    /// Notes that a share session has added a partition.
     pub fn enter(&mut self, named: Named, group: &Rc<str>) {
         self.all.entry(named).or_default().entry(group.clone()).or_default().sessions += 1;
         self.places += 1;
     }
 
-    /// A session has lost a partition.
+    /// Notes that a share session has dropped a partition.
     pub fn leave(&mut self, named: Named, group: &Rc<str>) {
         let lines = self.all.get_mut(&named).expect("a session has it");
         let line = lines.get_mut(group).expect("a session has it");
-        (line.sessions, self.places) = (line.sessions - 1, self.places - 1);
+        line.sessions -= 1;
+        self.places -= 1;
         if line.sessions == 0 {
-            line.timer.map(|at| self.timers.remove(&(at, (named, group.clone()))));
+            if let Some(at) = line.timer {
+                self.timers.remove(&(at, (named, group.clone())));
+            }
             lines.remove(group);
         }
         if lines.is_empty() {
@@ -61,44 +65,46 @@ impl Lines {
         }
     }
 
-    /// Stirs a line, if a call waits in it.
-    pub fn stir(&mut self, named: Named, group: &str) {
+    /// Wakes the requests that wait at a queue, if there are any.
+    pub fn wake(&mut self, named: Named, group: &str) {
         let found = self.all.get(&named).and_then(|lines| lines.get_key_value(group));
         let found = found.filter(|(_, line)| !line.waiting.is_empty());
-        self.stirred.extend(found.map(|(group, _)| (named, group.clone())));
+        self.woken.extend(found.map(|(group, _)| (named, group.clone())));
     }
 
-    /// Stirs the lines of all share groups at a partition.
-    pub fn stir_all(&mut self, named: Named) {
+    /// Wakes the lines of all share groups at a partition.
+    pub fn wake_all(&mut self, named: Named) {
         let lines = self.all.get(&named).into_iter().flatten();
         let lines = lines.filter(|(_, line)| !line.waiting.is_empty());
-        self.stirred.extend(lines.map(|(group, _)| (named, group.clone())));
+        self.woken.extend(lines.map(|(group, _)| (named, group.clone())));
     }
 
-    /// Stirs a line at this time, unless that happens earlier anyway.
-    pub fn stir_at(&mut self, named: Named, group: &Rc<str>, at: Time) {
+    /// Wakes a line at this time, unless that happens earlier anyway.
+    pub fn wake_at(&mut self, named: Named, group: &Rc<str>, at: Time) {
         let Some(line) = self.get_mut(named, group) else { return };
         if line.timer.is_none_or(|timer| timer > at) {
-            line.timer.replace(at).map(|old| self.timers.remove(&(old, (named, group.clone()))));
+            if let Some(old) = line.timer.replace(at) {
+                self.timers.remove(&(old, (named, group.clone())));
+            }
             self.timers.insert((at, (named, group.clone())));
         }
     }
 
-    /// Stirs the lines whose time has come.
-    pub fn stir_due(&mut self, now: Time) {
+    /// Wakes the lines whose time has come.
+    pub fn wake_due(&mut self, now: Time) {
         while self.next_deadline().is_some_and(|at| at <= now) {
             let (_, (named, group)) = self.timers.pop_first().expect("it was just seen");
             self.get_mut(named, &group).expect("its timer goes with it").timer = None;
-            self.stir(named, &group);
+            self.wake(named, &group);
         }
     }
 
-    pub fn is_stirred(&self) -> bool {
-        !self.stirred.is_empty()
+    pub fn is_woken(&self) -> bool {
+        !self.woken.is_empty()
     }
 
-    pub fn take_stirred(&mut self) -> BTreeSet<LineId> {
-        std::mem::take(&mut self.stirred)
+    pub fn take_woken(&mut self) -> BTreeSet<LineId> {
+        std::mem::take(&mut self.woken)
     }
 
     pub fn next_deadline(&self) -> Option<Time> {

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::Sharing;
 use crate::metadata::{Catalog, Command, ShareChange, name};
 use crate::queues::Refusal;
-use crate::queues::members::{Heartbeat, Member, Members};
+use crate::queues::members::{CoordinatorStart, Heartbeat, Member, Members};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::admin::error_code;
@@ -37,7 +37,7 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 /// How much of a member's client id and rack is kept.
 const LABEL_BYTES_MAX: usize = 255;
 
-/// When a member comes back that waits for a subscription, and one that waits for a topic.
+/// The heartbeat intervals of a member that waits for its subscription, and for its topic.
 const SUBSCRIBING_MS: u32 = 100;
 const MISSING_TOPIC_MS: u32 = 1_000;
 
@@ -60,7 +60,12 @@ pub(super) fn check_ids(group: &str, member: &str) -> Result<(), Refusal> {
 /// Whether an id belongs to a share group. `log` is that of its coordinator.
 pub(crate) fn is_share_group(catalog: &Catalog, log: &Log, id: &str) -> bool {
     catalog.share_groups().get(id).is_some()
-        || log.leaders.queues.leader.as_ref().is_some_and(|it| it.members.group(id).is_some())
+        || log
+            .leaders
+            .queues
+            .leader
+            .as_ref()
+            .is_some_and(|leader| leader.members.group(id).is_some())
 }
 
 /// The log and the members of a share group's coordinator, if that is this shard. The request's
@@ -108,7 +113,8 @@ pub(crate) fn check_empty(
         return Err((ErrorCode::NON_EMPTY_GROUP, "The group has members: stop them first."));
     }
     let Some(group) = catalog.share_groups().get(id) else { return Ok(false) };
-    let ((began, version), config) = (members.since, catalog.group_configs().of_share(id));
+    let CoordinatorStart { time: began, catalog_version: version } = members.since;
+    let config = catalog.group_configs().of_share(id);
     if group.since <= version && now < began.after_ms(2 * config.heartbeat_ms) {
         let why = "The coordinator is new, and still waits for the group's members. Try again.";
         return Err((ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, why));
@@ -158,10 +164,10 @@ impl Sharing<'_> {
         for name in names.into_iter().flatten() {
             rights.topic(name).map_err(|code| (code, "This needs Describe on each topic."))?;
         }
-        // No topic can have one of the other names.
+        // Invalid names are dropped, since no topic can have them.
         let valid = |names: &Vec<TopicName>| {
-            let names = names.iter().filter(|it| name::validate(it).is_ok());
-            names.map(|it| it.to_string()).collect::<BTreeSet<_>>().into_iter().collect()
+            let names = names.iter().filter(|topic| name::validate(topic).is_ok());
+            names.map(|topic| topic.to_string()).collect::<BTreeSet<_>>().into_iter().collect()
         };
         Ok(names.map(valid))
     }
@@ -290,7 +296,7 @@ impl Sharing<'_> {
             .with_client_id(text(&member.client_id))
             .with_client_host(text(&member.host))
             .with_subscribed_topic_names(
-                member.topics.iter().map(|it| TopicName(text(it))).collect(),
+                member.topics.iter().map(|topic| TopicName(text(topic))).collect(),
             )
             .with_assignment(
                 DescribedAssignment::default().with_topic_partitions(topics.collect()),

@@ -1,8 +1,8 @@
 //! Share groups. This module translates between Kafka's protocol and `queues`.
 //!
 //! A ShareFetch or ShareAcknowledge request is a *call*. Its acknowledgements are carried out at
-//! once. A ShareFetch then gathers records, or waits in line for some. The response is sent when
-//! that is over and the acknowledgements are committed.
+//! once. A ShareFetch then gathers records, or waits for some in the *line* of each of its queues.
+//! The response is sent when that is over and the acknowledgements are committed.
 //!
 //! - `spot`: finds a queue with its settings, and says where it begins
 //! - `sessions`, `lines`: the share sessions, and the calls that wait at each queue
@@ -10,7 +10,7 @@
 //! - `calls`: a call from its start to its response
 //! - `gather`, `taken`, `opened`: read and acquire records, and make slices of large batches
 //! - `upkeep`, `letters`: expired locks, deleted subscriptions, and dead letters
-//! - `survey`: looks at each queue for the metrics and the log
+//! - `survey`: samples each queue for the metrics and the log
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
 //! - `images`: gives queues to a mirror, and takes them from one
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::{Catalog, Command};
 use crate::queues::Leader;
-use crate::queues::members::Members;
+use crate::queues::members::{CoordinatorStart, Members};
 use crate::replicated::Caller;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
@@ -66,21 +66,22 @@ pub(crate) use spot::Spot;
 pub(crate) struct Shares {
     /// Whether the shard has had to do with share groups. Until then, a turn does nothing for them.
     pub is_used: bool,
-    /// Changes of the catalog that nobody waits for.
+    /// Changes of the catalog to propose, for which no client waits.
     pub proposals: Vec<Command>,
     sessions: ShareSessions,
     lines: Lines,
     calls: BTreeMap<Caller, Box<Call>>,
     next_caller: u64,
-    /// When each call stops waiting.
+    /// When each waiting share request times out.
     timers: BTreeSet<(Time, Caller)>,
-    /// The calls that have left the rest of a turn to others.
+    /// The share requests that have used up their share of a turn, and go on in the next one.
     runnable: Vec<Caller>,
     opened: Opened,
-    /// The Raft groups that had a leader here at the last look.
+    /// The Raft groups that this shard led at the last check.
     led: Vec<RaftGroupId>,
-    /// The partitions with new records, and the connections that have closed.
+    /// The partitions that have got new records since the last turn.
     grown: Vec<PartitionKey>,
+    /// The connections with share sessions that have closed since the last turn.
     closed: Vec<ConnectionId>,
     /// The share groups that wait for a subscription, each with when it may be proposed again.
     subscribing: BTreeMap<String, Time>,
@@ -165,13 +166,14 @@ impl Shares {
     }
 }
 
-/// Passes those decisions of the leaders to the journals that are due by a time. Returns whether
-/// there were any.
+/// Appends the queue changes that are due by this time to their journals. Returns whether there
+/// were any.
 #[inline(never)]
 pub(crate) fn append(groups: &mut RaftGroups, by: Time) -> bool {
     let mut any = false;
     for log in groups.iter_mut().map(|group| &mut group.log) {
-        let is_due = log.leaders.queues.leader.as_ref().is_some_and(|it| it.append_at() <= by);
+        let is_due =
+            log.leaders.queues.leader.as_ref().is_some_and(|leader| leader.append_at() <= by);
         any |= is_due && !log.refuses_decisions() && log.take_decisions::<Leader>();
     }
     any
@@ -181,23 +183,27 @@ impl<'a> Sharing<'a> {
     /// Creates leaders for the Raft groups that this shard leads now, and drops the others.
     pub(crate) fn follow_leadership(&mut self) {
         self.state.is_used = true;
-        let (since, bounds) = ((self.now.time, self.catalog.version), self.config.memory.queues);
+        let since = CoordinatorStart { time: self.now.time, catalog_version: self.catalog.version };
+        let bounds = self.config.memory.queues;
         let mut gone: Vec<_> =
-            self.state.led.extract_if(.., |it| self.groups.get(*it).is_none()).collect();
+            self.state.led.extract_if(.., |id| self.groups.get(*id).is_none()).collect();
         self.state.led.clear();
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
             if log.lead(|log, _| Leader::recover(&log.stores.queues, Members::new(since), bounds)) {
                 gone.push(log.id);
             }
-            self.state.led.extend(log.leaders.queues.leader.as_ref().map(|_| log.id));
+            if log.leaders.queues.leader.is_some() {
+                self.state.led.push(log.id);
+            }
         }
         gone.into_iter().for_each(|raft_group| self.on_leader_gone(raft_group));
     }
 
-    /// Keeps the idle timeout from the connections whose sessions have locks.
+    /// Keeps connections from being closed as idle while their sessions hold locks.
     #[inline(never)]
     pub(crate) fn keep_workers_connected(&mut self) {
-        let leaders = self.groups.iter().filter_map(|it| it.log.leaders.queues.leader.as_deref());
+        let leaders =
+            self.groups.iter().filter_map(|group| group.log.leaders.queues.leader.as_deref());
         for owner in leaders.flat_map(Leader::owners) {
             if let Some(session) = self.state.sessions.get_mut(owner) {
                 self.connections.note_busy(session.connection);
@@ -205,7 +211,7 @@ impl<'a> Sharing<'a> {
         }
     }
 
-    /// Does what is due. Returns whether there is more for the next turn.
+    /// Does the work for share groups that is due. Returns whether there is more for the next turn.
     pub(crate) fn advance(&mut self) -> bool {
         for connection in std::mem::take(&mut self.state.closed) {
             while let Some(owner) = self.state.sessions.of_connection(connection) {
@@ -223,14 +229,14 @@ impl<'a> Sharing<'a> {
         let has_more = self.keep_up() | self.survey();
         for key in self.state.grown.drain(..) {
             if let Some((topic, number)) = self.catalog.partition(key) {
-                self.state.lines.stir_all((topic.id, number));
+                self.state.lines.wake_all((topic.id, number));
             }
         }
-        self.state.lines.stir_due(self.now.time);
+        self.state.lines.wake_due(self.now.time);
         self.serve_lines();
         self.expire_calls();
         self.exchange();
-        has_more || !self.state.runnable.is_empty() || self.state.lines.is_stirred()
+        has_more || !self.state.runnable.is_empty() || self.state.lines.is_woken()
     }
 
     fn leader(&mut self, raft_group: RaftGroupId) -> Option<&mut Leader> {

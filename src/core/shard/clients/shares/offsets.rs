@@ -36,13 +36,40 @@ type AskedGroup = request::DescribeShareGroupOffsetsRequestGroup;
 const ASK_MS: u32 = 500;
 const ASKS_MAX: u32 = 6;
 
-/// The requests that wait for answers, and the messages that have come.
+/// The DescribeShareGroupOffsets requests that wait for the partitions' leaders, and the messages
+/// about queues that have arrived.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
-    /// By random numbers, so that an answer to another coordinator fits none.
+    /// The waiting requests by random numbers, so that an answer meant for another coordinator fits
+    /// none of them.
     waiting: BTreeMap<u64, Question>,
-    /// Each has its Raft group, and whether it may be passed on to another node.
-    inbox: Vec<(RaftGroupId, Bytes, bool)>,
+    inbox: Vec<Arrived>,
+}
+
+/// A message about queues that this shard has yet to handle.
+#[derive(Debug)]
+struct Arrived {
+    group: RaftGroupId,
+    bytes: Bytes,
+    /// Whether the message comes from this node, and so may be passed on to another one.
+    is_from_here: bool,
+}
+
+/// A queue about which a request has no answer yet.
+#[derive(Debug)]
+struct OpenQueue {
+    raft_group: RaftGroupId,
+    asked: Asked,
+    /// Where the answer goes. A request may name a queue more than once.
+    slots: Vec<ResponseSlot>,
+}
+
+/// The indexes of one partition in a response.
+#[derive(Debug)]
+struct ResponseSlot {
+    group: usize,
+    topic: usize,
+    partition: usize,
 }
 
 #[derive(Debug)]
@@ -51,8 +78,7 @@ struct Question {
     /// A Raft group that this shard leads, for the answers.
     from: RaftGroupId,
     groups: Vec<GroupOffsets>,
-    /// The queues without an answer, each with its Raft group and its places in `groups`.
-    open: BTreeMap<QueueId, (RaftGroupId, Asked, Vec<[usize; 3]>)>,
+    open: BTreeMap<QueueId, OpenQueue>,
     ask_at: Time,
     asks: u32,
 }
@@ -67,7 +93,7 @@ impl Shares {
     /// Takes a message for a Raft group.
     pub(crate) fn on_message(&mut self, group: RaftGroupId, message: Bytes, is_from_here: bool) {
         self.is_used = true;
-        self.questions.inbox.push((group, message, is_from_here));
+        self.questions.inbox.push(Arrived { group, bytes: message, is_from_here });
     }
 }
 
@@ -81,9 +107,14 @@ impl Sharing<'_> {
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             return self.tell_images(ticket, field);
         }
-        let (groups, open) = Default::default();
-        let mut question =
-            Question { ticket, from: RaftGroupId(0), groups, open, ask_at: Time(0), asks: 0 };
+        let mut question = Question {
+            ticket,
+            from: RaftGroupId(0),
+            groups: Vec::new(),
+            open: BTreeMap::new(),
+            ask_at: Time(0),
+            asks: 0,
+        };
         let mut room = SHARE_OFFSETS_PER_REQUEST_MAX;
         for asked in &request.groups {
             let id = asked.group_id.to_string();
@@ -100,7 +131,8 @@ impl Sharing<'_> {
         self.state.questions.waiting.insert(self.random.next_u64(), question);
     }
 
-    /// The partitions that a request asks about, still without their queues. `room` counts down.
+    /// The partitions that a request asks about, still without their state. Their number is
+    /// subtracted from `room`, which limits the request's size.
     fn topics_of(
         &self,
         asked: &AskedGroup,
@@ -108,15 +140,15 @@ impl Sharing<'_> {
     ) -> Result<Vec<TopicOffsets>, ErrorCode> {
         let mut topic_of = |name: &str, numbers: &mut dyn ExactSizeIterator<Item = i32>, found| {
             *room = room.checked_sub(numbers.len()).ok_or(ErrorCode::POLICY_VIOLATION)?;
-            let topic = self.catalog.topic(name.as_bytes()).filter(|_| found == Ok(None));
-            let (id, partitions) =
-                (topic.map_or(TopicId([0; 16]), |it| it.id), numbers.map(|it| (it, found)));
+            let topic = if found == Ok(None) { self.catalog.topic(name.as_bytes()) } else { None };
+            let id = topic.map_or(TopicId([0; 16]), |topic| topic.id);
+            let partitions = numbers.map(|number| (number, found));
             Ok(TopicOffsets { name: name.to_owned(), id, partitions: partitions.collect() })
         };
         if let Some(topics) = &asked.topics {
-            let topics = topics.iter().map(|it| {
-                let found = self.rights().topic(&it.topic_name).map(|()| None);
-                topic_of(&it.topic_name, &mut it.partitions.iter().copied(), found)
+            let topics = topics.iter().map(|topic| {
+                let found = self.rights().topic(&topic.topic_name).map(|()| None);
+                topic_of(&topic.topic_name, &mut topic.partitions.iter().copied(), found)
             });
             return topics.collect();
         }
@@ -125,11 +157,12 @@ impl Sharing<'_> {
         let topics = subscribed.filter_map(|id| self.catalog.topic_by_id(id));
         let topics = topics.filter(|topic| self.rights().has(ResourceKind::Topic, &topic.name));
         topics
-            .map(|it| topic_of(&it.name, &mut (0..it.partitions.len() as i32), Ok(None)))
+            .map(|topic| topic_of(&topic.name, &mut (0..topic.partitions.len() as i32), Ok(None)))
             .collect()
     }
 
-    /// Notes the queues of a question's last group. Until its answer comes, each has an error.
+    /// Notes which queues must be asked about for the group that was last added to a request. Each
+    /// is reported with an error until its answer comes.
     fn open_queues(&self, question: &mut Question) {
         let at = question.groups.len() - 1;
         let GroupOffsets { id, topics, .. } = &mut question.groups[at];
@@ -140,42 +173,58 @@ impl Sharing<'_> {
                 };
                 *found = Err(ErrorCode::LEADER_NOT_AVAILABLE);
                 let asked = Asked { id: spot.id, altered: spot.altered() };
-                let open =
-                    question.open.entry(spot.id).or_insert((spot.place.group, asked, Vec::new()));
-                open.2.push([at, topic_at, partition_at]);
+                let new = OpenQueue { raft_group: spot.place.group, asked, slots: Vec::new() };
+                let slot = ResponseSlot { group: at, topic: topic_at, partition: partition_at };
+                question.open.entry(spot.id).or_insert(new).slots.push(slot);
             }
         }
     }
 
-    /// Asks what is due, takes the messages that have come, and answers the finished requests.
+    /// Sends the questions about queues that are due, handles the messages that have arrived, and
+    /// answers the finished requests.
     pub(super) fn exchange(&mut self) {
+        self.send_due_questions();
+        self.handle_arrived();
+        self.answer_finished();
+    }
+
+    fn send_due_questions(&mut self) {
         let (now, mut messages) = (self.now.time, Vec::new());
-        for (request, question) in
-            self.state.questions.waiting.iter_mut().filter(|it| it.1.ask_at <= now)
-        {
-            (question.ask_at, question.asks) = (now.after_ms(ASK_MS), question.asks + 1);
-            let mut open: Vec<_> =
-                question.open.values().map(|(to, asked, _)| (*to, *asked)).collect();
-            open.sort_by_key(|(to, _)| *to);
-            for some in
-                open.chunk_by(|a, b| a.0 == b.0).flat_map(|it| it.chunks(QUEUES_PER_MESSAGE))
-            {
-                let (from, queues) =
-                    (question.from, some.iter().map(|(_, asked)| *asked).collect());
-                messages.push((some[0].0, Message::Question { from, request: *request, queues }));
+        let waiting = self.state.questions.waiting.iter_mut();
+        for (&request, question) in waiting.filter(|(_, question)| question.ask_at <= now) {
+            question.ask_at = now.after_ms(ASK_MS);
+            question.asks += 1;
+            let mut open = Vec::from_iter(question.open.values());
+            open.sort_by_key(|queue| queue.raft_group);
+            let by_group = open.chunk_by(|queue, next| queue.raft_group == next.raft_group);
+            for some in by_group.flat_map(|queues| queues.chunks(QUEUES_PER_MESSAGE)) {
+                let queues = some.iter().map(|queue| queue.asked).collect();
+                let message = Message::Question { from: question.from, request, queues };
+                messages.push((some[0].raft_group, message));
             }
         }
-        messages.into_iter().for_each(|(to, message)| self.send(to, &message));
-        while let Some((group, bytes, is_from_here)) = self.state.questions.inbox.pop() {
+        for (to, message) in messages {
+            self.send(to, &message);
+        }
+    }
+
+    fn handle_arrived(&mut self) {
+        while let Some(Arrived { group, bytes, is_from_here }) = self.state.questions.inbox.pop() {
             let is_taken =
                 Message::decode(&bytes).is_ok_and(|message| self.receive(group, message));
-            if let Some(leader) = self.cluster.leading(group).filter(|_| is_from_here && !is_taken)
+            if is_from_here
+                && !is_taken
+                && let Some(leader) = self.cluster.leading(group)
                 && let Ok(message) = Message::decode(&bytes)
             {
                 self.peers.tell_queues(leader.node, group, &message.encode(self.catalog.level()));
             }
         }
-        let is_over = |_: &u64, it: &mut Question| it.open.is_empty() || it.asks > ASKS_MAX;
+    }
+
+    fn answer_finished(&mut self) {
+        let is_over =
+            |_: &u64, question: &mut Question| question.open.is_empty() || question.asks > ASKS_MAX;
         for (_, Question { ticket, groups, .. }) in
             self.state.questions.waiting.extract_if(.., is_over)
         {
@@ -199,14 +248,16 @@ impl Sharing<'_> {
         }
     }
 
-    /// Returns whether the message was for this shard.
+    /// Handles a question or an answer about queues. Returns whether the message was for this
+    /// shard.
     fn receive(&mut self, group: RaftGroupId, message: Message) -> bool {
         match message {
             Message::Question { from, request, queues } => {
                 if self.leader(group).is_none() {
                     return false;
                 }
-                let queues = queues.iter().map(|it| (it.id, self.state_of(group, it))).collect();
+                let queues =
+                    queues.iter().map(|asked| (asked.id, self.state_of(group, asked))).collect();
                 self.send(from, &Message::Answer { request, queues });
             }
             Message::Answer { request, queues } => {
@@ -214,10 +265,11 @@ impl Sharing<'_> {
                     return false;
                 };
                 for (id, state) in queues {
-                    for [group, topic, at] in
-                        question.open.remove(&id).map(|it| it.2).unwrap_or_default()
-                    {
-                        question.groups[group].topics[topic].partitions[at].1 = Ok(state);
+                    let Some(open) = question.open.remove(&id) else { continue };
+                    for slot in open.slots {
+                        let topic = &mut question.groups[slot.group].topics[slot.topic];
+                        let (_, found) = &mut topic.partitions[slot.partition];
+                        *found = Ok(state);
                     }
                 }
             }
@@ -227,7 +279,7 @@ impl Sharing<'_> {
 
     /// The state of a queue that this shard leads.
     fn state_of(&mut self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
-        // This brings its counts up to the log start.
+        // Using the queue, even for no work, brings its counts up to date with the log start.
         let spot = Spot::of_queue(self.catalog, asked.id);
         spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));
         let log = &self.groups.get(group)?.log;

@@ -10,14 +10,21 @@ use hutong_protocol::kafka::slice::OpenBatch;
 use hutong_protocol::limits::{MemorySizes, QUEUE_OPENED_BYTES_MAX};
 use hutong_protocol::model::ids::PartitionKey;
 
-/// The partition, whether the batch is known not to be aborted, its last offset, and the number of
-/// its records. Compaction changes the last two.
-type Key = (PartitionKey, bool, i64, i32);
+/// Identifies a cached batch. Compaction may change a batch's last offset and its number of
+/// records, so its result is another batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    partition: PartitionKey,
+    /// Whether the batch is known not to be aborted.
+    committed: bool,
+    last_offset: i64,
+    record_count: i32,
+}
 
-/// What it takes to remember a batch, besides its records.
+/// The memory in bytes that a cached batch takes besides its records.
 const ENTRY_BYTES: usize = 128;
 
-/// The opened batches of a shard. The oldest goes first.
+/// A shard's cache of decoded batches. The oldest is evicted first.
 #[derive(Debug, Default)]
 pub(super) struct Opened {
     /// `None` for a batch that is too large, or can't be read.
@@ -29,10 +36,8 @@ pub(super) struct Opened {
 impl Opened {
     /// The batch that has an offset.
     pub fn find(&self, key: PartitionKey, committed: bool, offset: i64) -> Option<Rc<OpenBatch>> {
-        let (_, batch) = self
-            .batches
-            .range((key, committed, offset, 0)..=(key, committed, i64::MAX, 0))
-            .next()?;
+        let key_at = |last_offset| Key { partition: key, committed, last_offset, record_count: 0 };
+        let (_, batch) = self.batches.range(key_at(offset)..=key_at(i64::MAX)).next()?;
         batch.clone().filter(|batch| batch.header.base_offset <= offset)
     }
 }
@@ -43,7 +48,7 @@ pub(super) struct Opener<'a> {
     partition: PartitionKey,
     committed: bool,
     bytes_max: usize,
-    /// How much it has decompressed or copied.
+    /// How many bytes were decompressed or copied so far.
     pub bytes: u64,
 }
 
@@ -54,15 +59,20 @@ impl<'a> Opener<'a> {
         Opener { opened, partition, committed, bytes_max, bytes: 0 }
     }
 
-    /// `None` if the batch can only be sent as it is.
+    /// Decodes a batch, or finds it in the cache. `None` if the batch can only be sent as it is.
     pub fn open(&mut self, batch: &[u8], header: &BatchHeader) -> Option<Rc<OpenBatch>> {
-        let key = (self.partition, self.committed, header.last_offset(), header.record_count);
+        let key = Key {
+            partition: self.partition,
+            committed: self.committed,
+            last_offset: header.last_offset(),
+            record_count: header.record_count,
+        };
         let all = &mut *self.opened;
         if let Some(known) = all.batches.get(&key) {
             return known.clone();
         }
         let open = OpenBatch::new(batch, self.bytes_max).map(Rc::new);
-        let bytes = ENTRY_BYTES + open.as_ref().map_or(0, |it| it.memory());
+        let bytes = ENTRY_BYTES + open.as_ref().map_or(0, |batch| batch.memory());
         self.bytes += if open.is_some() { bytes } else { self.bytes_max } as u64;
         while all.bytes + bytes > self.bytes_max
             && let Some((oldest, bytes)) = all.order.pop_front()

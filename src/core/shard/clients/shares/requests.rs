@@ -10,7 +10,7 @@ use super::calls::{Call, Part};
 use super::members::check_ids;
 use super::spot::{Named, Spot, Start};
 use crate::metadata::access::quota::QuotaKey;
-use crate::queues::{Owner, Refusal, acknowledgements};
+use crate::queues::{AcknowledgementBatch, Owner, Refusal, acknowledgements};
 use crate::replicated::Caller;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
@@ -21,10 +21,11 @@ use hutong_protocol::kafka::share::{CLOSING_EPOCH, FROM_START_TAG, Flags, OPENIN
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
 
-/// The partitions that a request names, each with what it says about records.
-type Said<'a> = BTreeMap<Named, Vec<(i64, i64, &'a [i8])>>;
+/// The partitions that a share request names, each with its acknowledgement batches.
+type Said<'a> = BTreeMap<Named, Vec<AcknowledgementBatch<'a>>>;
 
-/// The two requests have types of their own for the same fields.
+/// Collects the acknowledgements of a ShareFetch or ShareAcknowledge request. It is a macro because
+/// the two requests have different types for the same fields.
 macro_rules! said {
     ($request:expr) => {{
         let mut said = Said::new();
@@ -32,8 +33,11 @@ macro_rules! said {
             for partition in &topic.partitions {
                 let named = (TopicId(*topic.topic_id.as_bytes()), partition.partition_index);
                 let batches = partition.acknowledgement_batches.iter();
-                let batches =
-                    batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
+                let batches = batches.map(|batch| AcknowledgementBatch {
+                    first: batch.first_offset,
+                    last: batch.last_offset,
+                    types: &batch.acknowledge_types,
+                });
                 said.entry(named).or_default().extend(batches);
             }
         }
@@ -122,7 +126,7 @@ impl Sharing<'_> {
         group: &'r Option<GroupId>,
         member: &'r Option<StrBytes>,
     ) -> Result<(&'r str, &'r str), Refusal> {
-        let (group, member) = (group.as_ref().map_or("", |it| it), member.as_deref().unwrap_or(""));
+        let (group, member) = (group.as_ref().map_or("", |id| id), member.as_deref().unwrap_or(""));
         self.rights().group(group).map_err(|code| (code, "This needs Read on the group."))?;
         check_ids(group, member).map(|()| (group, member))
     }
@@ -175,18 +179,24 @@ impl Sharing<'_> {
             lines.enter(*named, &session.group);
         }
         for topic in &request.forgotten_topics_data {
-            let named =
-                topic.partitions.iter().map(|it| (TopicId(*topic.topic_id.as_bytes()), *it));
-            named.filter(|it| own.remove(it)).for_each(|it| lines.leave(it, &session.group));
+            for partition in &topic.partitions {
+                let named = (TopicId(*topic.topic_id.as_bytes()), *partition);
+                if own.remove(&named) {
+                    lines.leave(named, &session.group);
+                }
+            }
         }
         true
     }
 
-    /// Ends a session, and releases the records that it still has. A lost one may claim them, and
-    /// keeps them for a moment if it has renewed locks.
+    /// Ends a session, and releases the records that it still holds. If its connection `is_lost`,
+    /// the member may get the locks back, and keeps them for a moment if it has ever renewed a
+    /// lock.
     pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
         let Some(session) = self.state.sessions.remove(owner) else { return };
-        session.fetch.into_iter().for_each(|caller| self.end_gathering(caller));
+        if let Some(caller) = session.fetch {
+            self.end_gathering(caller);
+        }
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
         let member = is_lost.then_some(session.claimant);
         for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
@@ -194,16 +204,18 @@ impl Sharing<'_> {
                 Some(member) if session.renews => live.keep_for(env, owner, member),
                 _ => live.release_all(env, owner, member),
             });
-            self.state.lines.stir(spot.named(), spot.group);
+            self.state.lines.wake(spot.named(), spot.group);
         }
     }
 
-    /// A partition of a call, with the reason why this shard can't serve it, if there is one.
+    /// One partition of a share request, with the reason why this shard can't serve it, if there is
+    /// one.
     pub(super) fn part_of(&mut self, named: Named) -> Part {
-        let topic = self.catalog.topic_by_id(&named.0).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+        let (topic_id, partition) = named;
+        let topic = self.catalog.topic_by_id(&topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         let found = topic.and_then(|topic| {
             self.rights().topic(&topic.name)?;
-            place(topic, named.1).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            place(topic, partition).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         });
         let error = match found {
             Ok(place) if self.leader(place.group).is_none() => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -214,25 +226,29 @@ impl Sharing<'_> {
 
     fn acknowledge_all(&mut self, caller: Caller, call: &mut Call, said: &Said<'_>, flags: Flags) {
         let (mut recorded, is_fetch) = (BTreeSet::new(), call.is_fetch());
-        for (named, batches) in said.iter().filter(|(_, it)| !is_fetch || !it.is_empty()) {
+        for (named, batches) in said.iter().filter(|(_, batches)| !is_fetch || !batches.is_empty())
+        {
             let mut part = self.part_of(*named);
             let result = match part.error {
                 ErrorCode::NONE => self.acknowledge(call, *named, batches, flags),
                 code => Err((code, "")),
             };
-            recorded.extend(part.raft_group.filter(|_| result == Ok(true)));
+            if result == Ok(true) {
+                recorded.extend(part.raft_group);
+            }
             part.acknowledged = Some(result.map(drop));
             call.parts.push(part);
         }
         recorded.into_iter().for_each(|raft_group| self.confirm(caller, call, raft_group));
     }
 
-    /// Returns whether the answer must wait for a record.
+    /// Carries out a request's acknowledgements for one partition. Returns whether the response
+    /// must wait until they are committed.
     fn acknowledge(
         &mut self,
         call: &Call,
         named: Named,
-        batches: &[(i64, i64, &[i8])],
+        batches: &[AcknowledgementBatch<'_>],
         flags: Flags,
     ) -> Result<bool, Refusal> {
         let all = acknowledgements(batches.iter().copied(), flags.is_renewal)?;
@@ -245,23 +261,28 @@ impl Sharing<'_> {
         if spot.start(log, self.now) != Some(Start::Begun) {
             return Err(unknown);
         }
-        // A renewal needs no room, so a full disk takes no running job away.
+        // A renewal writes nothing, so it is allowed on a full disk. Running jobs then keep their
+        // locks.
         if log.refuses_records(0) && all.iter().any(|(_, verdict)| *verdict != Verdict::Renew) {
             return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
         }
-        let stored = log.stores.queues.get(spot.id).filter(|it| it.number >= spot.number());
+        let stored = log.stores.queues.get(spot.id).filter(|queue| queue.number >= spot.number());
         let session = self.state.sessions.get_mut(call.owner).ok_or(unknown)?;
         // A renewal may bring the lock of an earlier session back.
-        session.held.extend(flags.is_renewal.then_some(spot.id));
+        if flags.is_renewal {
+            session.held.insert(spot.id);
+        }
         session.renews |= flags.is_renewal;
-        let (start, owner) =
-            (stored.map_or(0, |queue| queue.start()), (call.owner, session.claimant));
-        self.state.lines.stir(named, &call.group);
-        spot.with(self.groups, self.now, |live, env| live.acknowledge(env, owner, start, &all))
-            .ok_or(unknown)?
+        let start = stored.map_or(0, |queue| queue.start());
+        let (owner, member) = (call.owner, session.claimant);
+        self.state.lines.wake(named, &call.group);
+        spot.with(self.groups, self.now, |live, env| {
+            live.acknowledge(env, owner, member, start, &all)
+        })
+        .ok_or(unknown)?
     }
 
-    /// Lets a call read the partitions of its session.
+    /// Adds the partitions of its session to a ShareFetch, and sets its limits.
     fn add_reading(&mut self, call: &mut Call, request: &ShareFetchRequest) {
         let session = self.state.sessions.get_mut(call.owner).expect("it was just found");
         let acknowledged = call.parts.len();
@@ -283,7 +304,8 @@ impl Sharing<'_> {
         *turn += usize::from(request.max_records > 0);
         call.first = *turn % call.parts.len().max(1);
         call.records_left = usize::try_from(request.max_records).unwrap_or(0);
-        call.bytes_left = self.fetching().1.response_bytes(connection, request.max_bytes);
+        let (_, context) = self.fetching();
+        call.bytes_left = context.response_bytes(connection, request.max_bytes);
     }
 }
 
@@ -293,7 +315,8 @@ fn check_fetch(request: &ShareFetchRequest, flags: Flags, said: &Said<'_>) -> Re
         "ShareAcquireMode must be 0 or 1."
     } else if flags.is_renewal && wants != [0; 4] {
         "A ShareFetch that renews locks can't wait, or ask for bytes or records."
-    } else if request.share_session_epoch == OPENING_EPOCH && said.values().any(|it| !it.is_empty())
+    } else if request.share_session_epoch == OPENING_EPOCH
+        && said.values().any(|batches| !batches.is_empty())
     {
         "A ShareFetch that opens a session can't acknowledge records."
     } else {

@@ -1,5 +1,5 @@
-//! Share sessions. A session is one member's on one shard, and has the partitions that it reads
-//! there. It has no timeout, but ends with the connection that has opened it.
+//! Share sessions. A session belongs to one member on one shard, and has the partitions that the
+//! member reads there. It has no timeout, but ends with the connection that has opened it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -15,19 +15,21 @@ use hutong_protocol::model::ids::ConnectionId;
 pub(super) struct Session {
     pub group: Rc<str>,
     member: Rc<str>,
-    /// The hash of `member`, by which it claims the records of an earlier session.
+    /// The hash of `member`, by which the member gets back the locks of an earlier session.
     pub claimant: u64,
     pub connection: ConnectionId,
-    /// Whether it has renewed a lock. Such a consumer's jobs go on while it connects again.
+    /// Whether the consumer has ever renewed a lock. Such a consumer keeps its locks for a moment
+    /// while it connects again.
     pub renews: bool,
-    /// Counts its fetches, from a random number on.
+    /// Counts the session's fetches from a random number on, so that its partitions take turns at
+    /// being read first.
     pub turn: Option<usize>,
-    /// The epoch of its next request.
+    /// The epoch that the session's next request must have.
     pub epoch: i32,
     pub partitions: BTreeSet<Named>,
-    /// The queues in which it may have locks, even if it has forgotten their partitions.
+    /// The queues in which the session may have locks, even if it has dropped their partitions.
     pub held: BTreeSet<QueueId>,
-    /// Its last ShareFetch request.
+    /// The session's latest ShareFetch request.
     pub fetch: Option<Caller>,
 }
 
@@ -35,7 +37,7 @@ pub(super) struct Session {
 #[derive(Debug, Default)]
 pub(super) struct ShareSessions {
     all: BTreeMap<Owner, Session>,
-    /// By group and member.
+    /// The sessions by group id and member id.
     by_name: BTreeMap<Rc<str>, BTreeMap<Rc<str>, Owner>>,
     by_connection: BTreeSet<(ConnectionId, Owner)>,
     opened: u64,
@@ -54,20 +56,20 @@ impl ShareSessions {
         self.all.get_mut(&owner)
     }
 
-    /// One of the sessions that a connection has opened.
+    /// Any one of the sessions that a connection has opened.
     pub fn of_connection(&self, connection: ConnectionId) -> Option<Owner> {
         let own = (connection, Owner(0))..=(connection, Owner(u64::MAX));
         self.by_connection.range(own).next().map(|(_, owner)| *owner)
     }
 
-    /// Opens a member's session. If it has one, that moves to this connection and keeps its locks.
+    /// Opens a member's session. If the member already has one, that session moves to this
+    /// connection and keeps its locks.
     pub fn open(&mut self, group: &str, member: &str, connection: ConnectionId) -> Owner {
         let owner = self.find(group, member).unwrap_or(Owner(self.opened));
         self.opened += 1;
         let session = self.all.entry(owner).or_insert_with(|| {
             let (group, member) = (Rc::<str>::from(group), Rc::<str>::from(member));
             self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
-            let (partitions, held) = Default::default();
             let claimant = SipHasher13::new().hash(member.as_bytes());
             Session {
                 group,
@@ -77,14 +79,15 @@ impl ShareSessions {
                 turn: None,
                 connection,
                 epoch: 0,
-                partitions,
-                held,
+                partitions: BTreeSet::new(),
+                held: BTreeSet::new(),
                 fetch: None,
             }
         });
         self.by_connection.remove(&(session.connection, owner));
         self.by_connection.insert((connection, owner));
-        (session.connection, session.epoch) = (connection, 0);
+        session.connection = connection;
+        session.epoch = 0;
         owner
     }
 

@@ -15,7 +15,8 @@ use hutong_protocol::model::time::Now;
 /// A partition as requests name it.
 pub(super) type Named = (TopicId, i32);
 
-/// The place of a queue, which may not have begun yet.
+/// A share group and a partition with their settings. Together they identify a queue, which may not
+/// have begun yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spot<'a> {
     pub group: &'a str,
@@ -27,7 +28,8 @@ pub(crate) struct Spot<'a> {
     subscription: &'a Subscription,
     /// The version of the catalog.
     version: u64,
-    /// Whether the records before its start would be deleted at once, though no group got them.
+    /// Whether records that the queue skips at its beginning would be deleted at once, although no
+    /// group has got them.
     pub(super) drops_skipped: bool,
     /// Whether the consumer wants all records, unless the group says where to begin.
     pub(super) from_start: bool,
@@ -37,10 +39,12 @@ pub(crate) struct Spot<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
     Begun,
-    /// It has begun after a change that this node's catalog doesn't have yet.
+    /// The queue was begun after a change that this node's catalog doesn't have yet.
     Ahead,
+    /// The queue must begin at this offset.
     At(i64),
-    /// At the first record from this offset on that isn't older than the timestamp.
+    /// The queue must begin at the first record from offset `from` on that isn't older than
+    /// `timestamp`.
     Search {
         from: i64,
         timestamp: i64,
@@ -48,9 +52,11 @@ pub(super) enum Start {
 }
 
 impl<'a> Spot<'a> {
-    /// `None` unless the partition exists and the group has subscribed to its topic.
+    /// Looks up a share group's queue in a partition. `None` unless the partition exists and the
+    /// group has subscribed to its topic.
     pub(super) fn find(catalog: &'a Catalog, group: &'a str, named: Named) -> Option<Spot<'a>> {
-        let (topic, partition) = (catalog.topic_by_id(&named.0)?, named.1);
+        let (topic_id, partition) = named;
+        let topic = catalog.topic_by_id(&topic_id)?;
         let subscription = catalog.share_groups().subscription(group, topic.id)?;
         let place = place(topic, partition)?;
         let id = QueueId { partition: place.key, subscription: subscription.key };
@@ -73,7 +79,8 @@ impl<'a> Spot<'a> {
         })
     }
 
-    /// `None` if the subscription has ended, or the catalog doesn't have it yet.
+    /// Looks up a queue by its id. `None` if the subscription has ended, or the catalog doesn't
+    /// have it yet.
     pub(crate) fn of_queue(catalog: &'a Catalog, id: QueueId) -> Option<Spot<'a>> {
         let (topic, partition) = catalog.partition(id.partition)?;
         let group = catalog.share_groups().owner(topic.id, id.subscription)?;
@@ -84,7 +91,7 @@ impl<'a> Spot<'a> {
         (self.topic.id, self.partition)
     }
 
-    /// A line for the log, which goes on with these words.
+    /// A warning for the log that names the queue, followed by `what`.
     pub(super) fn warning(&self, what: &str) -> Output {
         let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
         let line =
@@ -92,7 +99,8 @@ impl<'a> Spot<'a> {
         Output::Log { level: LogLevel::Warn, line }
     }
 
-    /// The altered start offset, behind its number.
+    /// The start offset that an administrator has set, as the pair of the change's number and the
+    /// offset.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
         self.subscription.starts.get(&self.partition).copied()
     }
@@ -102,17 +110,20 @@ impl<'a> Spot<'a> {
         self.partition >= self.subscription.partitions
     }
 
-    /// The number with which the queue must have begun.
+    /// The number that the queue has once it follows the latest subscription or altered start
+    /// offset.
     pub(super) fn number(&self) -> u64 {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
     }
 
-    /// The topic for its dead letters. Letters about letters would never end.
+    /// The topic for the queue's dead letters. It is never the queue's own topic, since letters
+    /// about letters would never end.
     pub(super) fn letter_topic(&self) -> Option<&'a str> {
         self.config.letter_topic.as_deref().filter(|name| **name != *self.topic.name)
     }
 
-    /// `None` unless this shard leads the partition.
+    /// Whether the queue has begun, and where it must begin otherwise. `None` unless this shard
+    /// leads the partition.
     pub(super) fn start(&self, log: &Log, now: Now) -> Option<Start> {
         let number = log.leaders.queues.leader.as_ref()?.number(&log.stores.queues, self.id);
         let partition = log.partitions.by_key(self.place.key)?;
@@ -140,7 +151,8 @@ impl<'a> Spot<'a> {
         readable_end(partition, self.config.committed_only).0.max(partition.log_start().0)
     }
 
-    /// The queue's surroundings in a log that this shard leads.
+    /// The time, settings and limits for the queue's decisions. `None` unless this shard leads
+    /// `log`.
     fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
         let &Leader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
@@ -158,11 +170,13 @@ impl<'a> Spot<'a> {
             is_paused: config.is_paused,
             filter: config.filter.as_ref(),
         };
-        let (log_start, end) = partition.map_or((0, 0), |it| (it.log_start().0, self.end(it)));
+        let (log_start, end) =
+            partition.map_or((0, 0), |partition| (partition.log_start().0, self.end(partition)));
         Some(Env { now, rules, log_start, end, places: log.stores.queues.places(), parked, bounds })
     }
 
-    /// How far the queue has come, if this shard leads it. Its start and its lag are committed.
+    /// The queue's progress and counts, if this shard leads it. The start offset and the lag come
+    /// from its committed state.
     pub(crate) fn state(&self, log: &Log, now: Now) -> Option<QueueState> {
         let (stored, partition) =
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
@@ -171,9 +185,11 @@ impl<'a> Spot<'a> {
         let census =
             live.map_or_else(|| leader.load(stored, &env).census(&env), |live| live.census(&env));
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
-        // Deleted records only leave the store with the leader's next change.
+        // Deleted records only leave the committed state with the leader's next change, so the lag
+        // is capped by the records that still exist.
         let lag = stored.lag(end).min((end - start).max(0) + census.dying);
-        let age_ms = live.and_then(|live| live.oldest).filter(|_| lag > 0).map_or(0, |oldest| {
+        let oldest = if lag > 0 { live.and_then(|live| live.oldest) } else { None };
+        let age_ms = oldest.map_or(0, |oldest| {
             let at = if oldest.offset == start { now.wallclock.0 } else { oldest.seen_at };
             at.saturating_sub(oldest.timestamp).max(0)
         });
@@ -191,7 +207,8 @@ impl<'a> Spot<'a> {
         self.with_letters(groups, now, |live, env| (work(live, env), None))
     }
 
-    /// The same for work that makes dead letters.
+    /// Lets `work` change the queue and make dead letters. `None` unless this shard leads the
+    /// queue, and it has begun.
     pub(super) fn with_letters<T>(
         &self,
         groups: &mut RaftGroups,

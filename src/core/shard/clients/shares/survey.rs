@@ -1,5 +1,6 @@
-//! Looks at each queue for its operators: the age of its oldest record, how many records are due,
-//! and what the log must tell. A queue has only offsets, so batches are read, one at a time.
+//! The *survey* samples each queue for its operators: the age of its oldest record, how many
+//! records are due, and what the log must warn of. A queue only has offsets, so batches are read,
+//! one at a time. A *round* visits each queue once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,43 +12,56 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::QueueBounds;
 use hutong_protocol::model::time::Time;
 
-/// How many queues or reads one turn has, and after how many bytes it ends.
+/// How many queues or reads the survey of queues handles in one turn of the shard.
 const STEPS_PER_TURN: usize = 64;
+/// The survey of queues ends its turn after it has examined this many bytes.
 const TURN_BYTES: usize = 256 << 10;
 
 /// How many bytes of a queue's new records are counted in one round.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
-/// The time between two rounds for queues without consumers. Each queue adds a millisecond.
+/// The time between two samples of the queues without consumers. Each such queue adds a
+/// millisecond.
 const IDLE_ROUND_MS: u32 = 1_000;
 
-/// How soon a warning about a queue is repeated, and how many warnings one round may log.
+/// How soon a warning about a queue is repeated.
 const WARNING_MS: u32 = 300_000;
+/// How many warnings about queues may be logged between two sweeps of all queues.
 const WARNINGS_MAX: usize = 20;
 
+/// The kinds of warnings about a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
+enum QueueWarning {
     Lost,
     Stalled,
     Backlog,
 }
 
+/// A read that the survey has planned for a queue.
+#[derive(Debug)]
+struct PlannedRead {
+    queue: QueueId,
+    read: Read,
+    /// The count that the read is for. `None` if it samples the queue's oldest record.
+    count: Option<Count>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The queues that are left of this round.
+    /// The queues that are still to be sampled in this round.
     round: BTreeSet<QueueId>,
-    /// The reads that are left for one queue. Without a count, it is for the oldest record.
-    reads: Vec<(QueueId, Read, Option<Count>)>,
-    /// Whether the last of them waits for the disk.
+    /// The reads that are left for the current queue. The last one is done first.
+    reads: Vec<PlannedRead>,
+    /// Whether the last of `reads` waits for the disk.
     is_reading: bool,
     bytes: usize,
-    /// The queue that was looked at last.
+    /// The queue that was sampled last.
     last: Option<QueueId>,
-    /// The queues that no consumer sifts, and when they are looked at again.
+    /// The queues that need counting but have no consumer. They are sampled again at `idle_at`.
     idle: BTreeSet<QueueId>,
     idle_at: Time,
     /// When each warning may be repeated.
-    warned: BTreeMap<(QueueId, Trouble), Time>,
+    warned: BTreeMap<(QueueId, QueueWarning), Time>,
     warnings: usize,
 }
 
@@ -56,7 +70,7 @@ impl Survey {
         self.round.insert(id);
     }
 
-    /// Allows more warnings.
+    /// Renews the allowance of warnings, at each periodic sweep of all queues.
     pub fn on_sweep(&mut self, now: Time) {
         self.warned.retain(|_, again| *again > now);
         self.warnings = 0;
@@ -75,7 +89,7 @@ impl Survey {
 }
 
 impl Sharing<'_> {
-    /// Goes on with the round. Returns whether more could follow at once.
+    /// Goes on sampling the queues. Returns whether more work could follow at once.
     pub(super) fn survey(&mut self) -> bool {
         let (survey, now, mut bytes) = (&mut self.state.survey, self.now.time, 0);
         if survey.idle_at <= now {
@@ -87,9 +101,9 @@ impl Sharing<'_> {
             if survey.is_reading || bytes >= TURN_BYTES {
                 return !survey.is_reading;
             }
-            let Some((_, read, _)) = survey.reads.last().cloned() else {
+            let Some(read) = survey.reads.last().map(|planned| planned.read.clone()) else {
                 let Some(id) = survey.next_queue() else { return false };
-                self.look_at(id);
+                self.sample(id);
                 continue;
             };
             let (fetches, mut context) = self.fetching();
@@ -101,12 +115,12 @@ impl Sharing<'_> {
         true
     }
 
-    /// Logs a queue's troubles, and plans its reads.
-    fn look_at(&mut self, id: QueueId) -> Option<()> {
+    /// Logs the warnings about a queue, and plans the reads that update its counts and its age.
+    fn sample(&mut self, id: QueueId) -> Option<()> {
         let spot = Spot::of_queue(self.catalog, id)?;
-        self.warn_of_troubles(&spot);
+        self.log_warnings(&spot);
         let state = spot.state(&self.groups.get(spot.place.group)?.log, self.now);
-        let start = state.filter(|it| it.lag > 0).map(|it| it.start);
+        let start = state.filter(|state| state.lag > 0).map(|state| state.start);
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
         let (survey, place) = (&mut self.state.survey, spot.place);
         let read = |offsets, bytes_max, committed_only| Read {
@@ -118,47 +132,56 @@ impl Sharing<'_> {
         };
         survey.bytes = 0;
         spot.with(self.groups, self.now, |live, env| {
-            survey.idle.extend((is_idle && live.needs_tallies(env)).then_some(id));
-            survey.reads.extend(live.survey(env).into_iter().map(|it| {
-                (id, read(it.offsets.clone(), it.bytes_max, spot.config.committed_only), Some(it))
-            }));
+            if is_idle && live.needs_tallies(env) {
+                survey.idle.insert(id);
+            }
+            for count in live.survey(env) {
+                let read = read(count.offsets.clone(), count.bytes_max, spot.config.committed_only);
+                survey.reads.push(PlannedRead { queue: id, read, count: Some(count) });
+            }
             match (start, &mut live.oldest) {
-                (Some(start), Some(it)) if it.offset == start => it.seen_at = env.now.wallclock.0,
+                (Some(start), Some(oldest)) if oldest.offset == start => {
+                    oldest.seen_at = env.now.wallclock.0
+                }
                 (Some(start), _) => {
-                    survey.reads.push((id, read(start..i64::MAX, Some(1), false), None))
+                    let read = read(start..i64::MAX, Some(1), false);
+                    survey.reads.push(PlannedRead { queue: id, read, count: None });
                 }
                 (None, oldest) => *oldest = None,
             }
         })
     }
 
-    /// Takes the result of the last read. Returns how many bytes were looked at.
+    /// Handles the result of the survey's current read. Returns how many bytes were examined.
     pub(super) fn on_surveyed(&mut self, found: Result<Found, ErrorCode>) -> Option<usize> {
         let survey = &mut self.state.survey;
         survey.is_reading = false;
-        let (id, read, count) = survey.reads.pop()?;
+        let PlannedRead { queue: id, read, count } = survey.reads.pop()?;
         let (spot, found) = (Spot::of_queue(self.catalog, id)?, found.ok()?);
         spot.with(self.groups, self.now, |live, env| {
             let Some(count) = count else {
                 let (offset, seen_at) = (found.covered.start, env.now.wallclock.0);
                 let timestamp = found.batches().next().map(|(_, batch)| batch.max_timestamp);
-                let timestamp = timestamp.filter(|it| *it >= 0);
+                let timestamp = timestamp.filter(|timestamp| *timestamp >= 0);
                 live.oldest = timestamp.map(|timestamp| Oldest { offset, timestamp, seen_at });
                 return 0;
             };
             let (bytes, rest) = live.count(env, count, found.covered.end, found.batches());
             survey.bytes += bytes.max(env.bounds.stretch_bytes);
-            if let Some(rest) = rest.filter(|_| survey.bytes < QUEUE_BYTES_MAX) {
-                survey.reads.push((id, Read { offsets: rest.offsets.clone(), ..read }, Some(rest)));
+            if let Some(rest) = rest
+                && survey.bytes < QUEUE_BYTES_MAX
+            {
+                let read = Read { offsets: rest.offsets.clone(), ..read };
+                survey.reads.push(PlannedRead { queue: id, read, count: Some(rest) });
             }
             bytes
         })
     }
 
-    fn warn_of_troubles(&mut self, spot: &Spot<'_>) {
+    fn log_warnings(&mut self, spot: &Spot<'_>) {
         let (survey, again) = (&mut self.state.survey, self.now.time.after_ms(WARNING_MS));
-        let mut warn = |trouble, what: String| {
-            let key = (spot.id, trouble);
+        let mut warn = |kind, what: String| {
+            let key = (spot.id, kind);
             let may = survey.warnings < WARNINGS_MAX && !survey.warned.contains_key(&key);
             if may {
                 survey.warnings += 1;
@@ -169,11 +192,15 @@ impl Sharing<'_> {
         };
         spot.with(self.groups, self.now, |live, env| {
             let lost = live.counts.lost - live.lost_in_log;
-            if lost > 0 && warn(Trouble::Lost, of_loss(lost, env.log_start)) {
+            if lost > 0 && warn(QueueWarning::Lost, of_loss(lost, env.log_start)) {
                 live.lost_in_log += lost;
             }
-            live.stalled(env).map(|bound| warn(Trouble::Stalled, of_bound(bound, env.bounds)));
-            live.longest_backlog().map(|it| warn(Trouble::Backlog, of_backlog(&it, env.bounds)));
+            if let Some(bound) = live.stalled(env) {
+                warn(QueueWarning::Stalled, of_bound(bound, env.bounds));
+            }
+            if let Some(backlog) = live.longest_backlog() {
+                warn(QueueWarning::Backlog, of_backlog(&backlog, env.bounds));
+            }
         });
     }
 }

@@ -21,7 +21,7 @@ const SMALL_BATCH_BYTES: usize = 4096;
 /// A batch from which records may be acquired.
 #[derive(Debug)]
 pub(super) enum Batch<'a> {
-    /// Its place in a piece.
+    /// A batch as it was read, with its range of bytes within the piece.
     Stored(&'a Piece, Range<usize>, BatchHeader),
     Opened(Rc<OpenBatch>),
 }
@@ -59,19 +59,29 @@ impl<'a> Batch<'a> {
 #[derive(Debug)]
 enum Carrier {
     Whole(Piece),
-    /// The slice is made when all its records are known.
+    /// The client gets a slice of this batch, which is made once all its acquired records are
+    /// known.
     Opened(Rc<OpenBatch>),
     Slice(Vec<u8>),
 }
 
+/// A batch in a response.
+#[derive(Debug)]
+struct CarriedBatch {
+    carrier: Carrier,
+    /// The number of records in the stored batch.
+    record_count: i32,
+}
+
+/// The records that a share request has acquired in one partition.
 #[derive(Debug)]
 pub(super) struct Taken {
     pub acquired: Vec<Acquired>,
-    /// By their base offsets, each with the number of records in the stored batch.
-    carriers: BTreeMap<i64, (Carrier, i32)>,
-    /// Whether it has acquired all records of some batch.
+    /// The batches that carry the records, by their base offsets.
+    carriers: BTreeMap<i64, CarriedBatch>,
+    /// Whether the request has acquired all records of some batch.
     has_whole: bool,
-    /// The size of the batches, once it is sealed.
+    /// The size of the batches. It is 0 until [`Taken::seal`] is called.
     bytes: usize,
 }
 
@@ -84,26 +94,29 @@ impl Taken {
         self.bytes
     }
 
-    /// Puts the records in order, and makes the slices.
+    /// Finishes the partition's part of the response: puts the acquired records in order, and makes
+    /// the slices of batches.
     pub fn seal(&mut self) {
-        self.acquired.sort_unstable_by_key(|it| (it.offsets.start, it.deliveries));
-        // A lock may have run out while the call waited, and the call have got the record again.
-        self.acquired.dedup_by(|later, it| {
-            later.offsets.start = later.offsets.start.max(it.offsets.end);
-            let joins = later.offsets.start == it.offsets.end && later.deliveries == it.deliveries;
+        self.acquired.sort_unstable_by_key(|run| (run.offsets.start, run.deliveries));
+        // A record may be listed twice, if its lock ran out while the request waited and the
+        // request acquired it again.
+        self.acquired.dedup_by(|later, earlier| {
+            later.offsets.start = later.offsets.start.max(earlier.offsets.end);
+            let joins = later.offsets.start == earlier.offsets.end
+                && later.deliveries == earlier.deliveries;
             if joins {
-                it.offsets.end = it.offsets.end.max(later.offsets.end);
+                earlier.offsets.end = earlier.offsets.end.max(later.offsets.end);
             }
             joins || later.offsets.is_empty()
         });
-        for (base, (carrier, _)) in &mut self.carriers {
+        for (base, CarriedBatch { carrier, .. }) in &mut self.carriers {
             if let Carrier::Opened(batch) = carrier {
                 let own =
-                    &self.acquired[self.acquired.partition_point(|it| it.offsets.end <= *base)..];
+                    &self.acquired[self.acquired.partition_point(|run| run.offsets.end <= *base)..];
                 let own =
-                    own.iter().take_while(|it| it.offsets.start <= batch.header.last_offset());
+                    own.iter().take_while(|run| run.offsets.start <= batch.header.last_offset());
                 let mut slice = Vec::new();
-                batch.slice(own.map(|it| it.offsets.clone()), &mut slice);
+                batch.slice(own.map(|run| run.offsets.clone()), &mut slice);
                 *carrier = Carrier::Slice(slice);
             }
             self.bytes += match carrier {
@@ -114,9 +127,9 @@ impl Taken {
         }
     }
 
-    /// Adds the batches to a response. It must be sealed.
+    /// Adds the batches to a response. [`Taken::seal`] must have been called.
     pub fn write(&self, response: &mut Response) {
-        for (carrier, _) in self.carriers.values() {
+        for CarriedBatch { carrier, .. } in self.carriers.values() {
             match carrier {
                 Carrier::Whole(piece) => response.piece(piece),
                 Carrier::Slice(slice) => response.bytes(slice),
@@ -132,7 +145,7 @@ pub(super) struct Delivery<'a, 'b> {
     pub env: &'a Env<'a>,
     pub step: Step,
     pub call: &'a mut Call,
-    /// The index of the part.
+    /// The index of the partition in the request's `parts`.
     pub at: usize,
     pub opener: &'a mut Opener<'b>,
 }
@@ -144,15 +157,14 @@ impl Delivery<'_, '_> {
         mut self,
         covered: Range<i64>,
         batches: impl Iterator<Item = Batch<'c>>,
-    ) -> bool
-where {
+    ) -> bool {
         let (mut reached, wanted) = (covered.start, self.step.records);
         for batch in batches.filter(|batch| !batch.header().is_control()) {
             let header = batch.header();
             self.live.skip(&self.step, reached..header.base_offset);
             reached = reached.max(header.base_offset);
             if !self.take(batch, reached..header.last_offset() + 1) {
-                // If the retries have used up their part, new records may still come.
+                // If retries have used up their share of the fetch, new records may still follow.
                 return self.step.records == 0 && wanted > 0;
             }
             reached = header.last_offset() + 1;
@@ -161,7 +173,7 @@ where {
         true
     }
 
-    /// Returns whether it has left nothing of these offsets of a batch.
+    /// Acquires the available ones of these offsets of a batch. Returns whether none is left.
     fn take(&mut self, batch: Batch<'_>, offsets: Range<i64>) -> bool {
         let (header, available) =
             (batch.header(), self.live.available(&self.step, offsets.clone()));
@@ -172,33 +184,36 @@ where {
         let fitting = match &batch {
             Batch::Opened(open) => call.bytes_left / open.record_bytes(),
             Batch::Stored(..) if header.batch_bytes <= call.bytes_left => usize::MAX,
-            // The first batch may have any size.
+            // The first batch of a response may exceed the request's limit on bytes.
             Batch::Stored(..) if !call.has_records => usize::MAX,
             Batch::Stored(..) => 0,
         };
         let room = self.step.records.min(fitting.max(usize::from(!call.has_records)));
-        // The call may have the batch as it was before or after a compaction, with other records.
+        // The response may already have this batch from before or after a compaction, with other
+        // records. It can't carry both.
         let has_other = taken.carriers.get(&header.base_offset);
-        let has_other = has_other.is_some_and(|(_, count)| *count != header.record_count);
+        let has_other =
+            has_other.is_some_and(|carried| carried.record_count != header.record_count);
         if room == 0 || has_other || (available > room && taken.has_whole) {
             return false;
         }
         let open = match batch.clone() {
             Batch::Opened(open) => Some(open),
             stored if header.has_gaps() => {
-                stored.stored().and_then(|(it, _)| self.opener.open(it, &header))
+                stored.stored().and_then(|(bytes, _)| self.opener.open(bytes, &header))
             }
             Batch::Stored(..) => None,
         };
-        let (count, is_all) = self.acquire(open.filter(|_| header.has_gaps()), offsets, room);
+        let gaps = if header.has_gaps() { open } else { None };
+        let (count, is_all) = self.acquire(gaps, offsets, room);
         if count > 0 {
             self.carry(batch, count);
         }
         is_all
     }
 
-    /// Acquires up to `room` records. A batch that has gaps comes opened, if that is possible.
-    /// Returns how many it has acquired, and whether it has left none.
+    /// Acquires up to `room` records. `gaps` is the decoded batch, if its offsets have gaps and it
+    /// could be decoded. Returns how many records were acquired, and whether none is left.
     fn acquire(
         &mut self,
         gaps: Option<Rc<OpenBatch>>,
@@ -212,7 +227,7 @@ where {
         let mut reached = offsets.start;
         let mut take = |run: Range<i64>| {
             self.live.skip(&step, std::mem::replace(&mut reached, run.end)..run.start);
-            self.live.acquire(self.env, (call.owner, want), &mut step, run, acquired)
+            self.live.acquire(self.env, call.owner, want, &mut step, run, acquired)
         };
         let is_all = match gaps {
             // A batch that Kafka has compacted may end with a gap.
@@ -228,11 +243,15 @@ where {
         (count, is_all)
     }
 
-    /// Chooses how a batch is sent, of which so many records were just acquired.
+    /// Chooses whether a batch is sent whole or as a slice, after `count` of its records were
+    /// acquired.
     fn carry(&mut self, batch: Batch<'_>, count: usize) {
         let (header, taken) = (batch.header(), &mut self.call.parts[self.at].taken);
         taken.has_whole |= count == header.record_count as usize;
-        if matches!(taken.carriers.get(&header.base_offset), Some((Carrier::Whole(_), _))) {
+        if matches!(
+            taken.carriers.get(&header.base_offset),
+            Some(CarriedBatch { carrier: Carrier::Whole(_), .. })
+        ) {
             return;
         }
         let carrier = match batch {
@@ -240,9 +259,13 @@ where {
             Batch::Stored(piece, place, _) => {
                 let is_few =
                     place.len() > SMALL_BATCH_BYTES && 2 * count < header.record_count as usize;
-                let open = is_few.then(|| self.opener.open(&piece.bytes()[place.clone()], &header));
-                // A slice isn't compressed, so it may be the larger one.
-                match open.flatten().filter(|open| count * open.record_bytes() < place.len()) {
+                let open = if is_few {
+                    self.opener.open(&piece.bytes()[place.clone()], &header)
+                } else {
+                    None
+                };
+                // A slice isn't compressed, so it may be larger than the whole batch.
+                match open.filter(|open| count * open.record_bytes() < place.len()) {
                     Some(open) => Carrier::Opened(open),
                     None => {
                         let (start, end) = (piece.start + place.start, piece.start + place.end);
@@ -255,6 +278,9 @@ where {
             Carrier::Opened(open) => count * open.record_bytes(),
             _ => header.batch_bytes,
         });
-        taken.carriers.insert(header.base_offset, (carrier, header.record_count));
+        taken.carriers.insert(
+            header.base_offset,
+            CarriedBatch { carrier, record_count: header.record_count },
+        );
     }
 }

@@ -1,5 +1,5 @@
 //! The work on queues that no request asks for: locks that run out, and queues that nobody needs
-//! any more.
+//! any more. A *sweep* compares all queues of a Raft group with the catalog, in steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,22 +18,30 @@ use hutong_protocol::model::time::Time;
 /// How often all queues are compared with the catalog and their partitions.
 const SWEEP_MS: u32 = 10_000;
 
-/// How many queues one step of a sweep begins.
+/// How many new queues one step of the periodic sweep may begin.
 const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
+/// The point at which an unfinished sweep of a Raft group goes on.
+#[derive(Clone, Copy, Debug)]
+struct SweepCursor {
+    /// The next queue to check. `None` once all are checked.
+    queue: Option<QueueId>,
+    /// The slot of the next partition in which queues may be begun.
+    slot: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     pub next_sweep: Time,
-    /// The queue and the partition's slot with which each unfinished sweep goes on.
-    sweeps: BTreeMap<RaftGroupId, (Option<QueueId>, usize)>,
-    /// The catalog's version at the last look.
+    sweeps: BTreeMap<RaftGroupId, SweepCursor>,
+    /// The catalog's version at the last check.
     version: u64,
-    /// The Raft groups that wait for the disk, to read dying records.
+    /// The Raft groups that wait for the disk, to read records for dead letters.
     pub reading: BTreeSet<RaftGroupId>,
-    /// The queue whose letters were written last.
+    /// The queue whose dead letters were written last.
     pub last_written: Option<QueueId>,
     /// The partitions for dead letters that were proposed since the last sweep.
     pub proposed: BTreeSet<(TopicId, RaftGroupId)>,
@@ -41,7 +49,7 @@ pub(super) struct Upkeep {
 }
 
 impl Sharing<'_> {
-    /// Does what is due. Returns whether there is more for the next turn.
+    /// Does the maintenance of queues that is due. Returns whether there is more for the next turn.
     pub(super) fn keep_up(&mut self) -> bool {
         let upkeep = &mut self.state.upkeep;
         let has_changed =
@@ -51,7 +59,8 @@ impl Sharing<'_> {
             upkeep.next_sweep = self.now.time.after_ms(SWEEP_MS);
             upkeep.proposed.clear();
             self.state.survey.on_sweep(self.now.time);
-            // Compaction may have removed some of their records.
+            // The cache of decoded batches is emptied, since compaction may have removed some of
+            // their records.
             self.state.opened = Opened::default();
             self.state.subscribing.retain(|_, again| *again > self.now.time);
             self.state.sessions.retain_held(|id| Spot::of_queue(self.catalog, id).is_some());
@@ -66,9 +75,13 @@ impl Sharing<'_> {
             }
             if sweeps {
                 let first = QueueId { partition: PartitionKey(0), subscription: 0 };
-                self.state.upkeep.sweeps.insert(raft_group, (Some(first), 0));
+                self.state
+                    .upkeep
+                    .sweeps
+                    .insert(raft_group, SweepCursor { queue: Some(first), slot: 0 });
             }
-            if let Some((queue, slot)) = self.state.upkeep.sweeps.remove(&raft_group) {
+            if let Some(SweepCursor { queue, slot }) = self.state.upkeep.sweeps.remove(&raft_group)
+            {
                 has_more |= self.sweep(raft_group, queue, slot);
             }
             self.expire_locks(raft_group);
@@ -85,12 +98,12 @@ impl Sharing<'_> {
     pub(super) fn begin(&mut self, spot: &Spot<'_>, offset: i64) -> bool {
         let log = &mut self.groups.get_mut(spot.place.group).expect("it has a start").log;
         let leader = log.leaders.queues.leader.as_mut().expect("it has a start");
-        let beginning = (spot.number(), spot.topic.config.priorities, offset);
-        if leader.begin(&log.stores.queues, spot.id, beginning) {
+        let lanes = spot.topic.config.priorities;
+        if leader.begin(&log.stores.queues, spot.id, spot.number(), lanes, offset) {
             let first = log.partitions.by_key(spot.place.key).map(|own| own.log_start().0);
             let skipped = first.map_or(0, |first| offset - first);
             if spot.drops_skipped && spot.altered().is_none() && skipped > 0 {
-                self.complain(
+                self.warn(
                     spot,
                     &format!(
                         "skips {skipped} records as its share.auto.offset.reset says, and \
@@ -98,11 +111,12 @@ impl Sharing<'_> {
                     ),
                 );
             }
-            // Its consumers should know the partition long before the first letter.
+            // The partition for dead letters is requested now, so that their consumers know it long
+            // before the first letter.
             self.letter_partition(spot).ok();
             return true;
         }
-        self.complain(spot, &format!(
+        self.warn(spot, &format!(
             "gets no records, because Raft group {} has {QUEUES_MAX} queues: delete share groups \
              that aren't used", spot.place.group
         ));
@@ -117,16 +131,17 @@ impl Sharing<'_> {
             match Spot::of_queue(self.catalog, id) {
                 Some(spot) => {
                     spot.with(self.groups, now, |live, env| live.expire(env));
-                    self.state.lines.stir(spot.named(), spot.group);
+                    self.state.lines.wake(spot.named(), spot.group);
                 }
-                // It has had locks, so the catalog has had its subscription.
+                // The queue has had locks, so the catalog once had its subscription, which must
+                // have ended.
                 None => self.leader(raft_group).expect("it was just seen").delete(id),
             }
         }
     }
 
-    /// Deletes the queues whose subscriptions have ended, and has the others surveyed. Returns
-    /// whether another step follows.
+    /// Does one step of a sweep: deletes the queues whose subscriptions have ended, and has the
+    /// others sampled. Returns whether another step follows.
     fn sweep(&mut self, raft_group: RaftGroupId, queue: Option<QueueId>, slot: usize) -> bool {
         let log = &self.groups.get(raft_group).expect("it has a leader").log;
         if log.refuses_records(0) {
@@ -134,10 +149,12 @@ impl Sharing<'_> {
         }
         let ids = queue.into_iter().flat_map(|first| log.stores.queues.ids_from(first));
         let (ids, slots) = (Vec::from_iter(ids.take(STEP_ITEMS + 1)), log.partitions.slot_count());
-        let next = (ids.get(STEP_ITEMS).copied(), slots.min(slot + STEP_ITEMS));
+        let next =
+            SweepCursor { queue: ids.get(STEP_ITEMS).copied(), slot: slots.min(slot + STEP_ITEMS) };
         for id in ids.into_iter().take(STEP_ITEMS) {
             let Some(spot) = Spot::of_queue(self.catalog, id) else {
-                // This node's catalog may be behind the journal.
+                // This node's catalog may be behind the journal, so a queue is only deleted if the
+                // catalog is known to have had it.
                 let is_known = self.catalog.was_deleted(id.partition)
                     || self.catalog.partition(id.partition).is_some();
                 if is_known && id.subscription <= self.catalog.version {
@@ -148,9 +165,11 @@ impl Sharing<'_> {
             self.letter_partition(&spot).ok();
             self.state.survey.add(id);
         }
-        self.begin_unasked(raft_group, slot.min(slots)..next.1);
-        let has_more = next != (None, slots);
-        self.state.upkeep.sweeps.extend(has_more.then_some((raft_group, next)));
+        self.begin_unasked(raft_group, slot.min(slots)..next.slot);
+        let has_more = next.queue.is_some() || next.slot != slots;
+        if has_more {
+            self.state.upkeep.sweeps.insert(raft_group, next);
+        }
         has_more
     }
 
@@ -159,15 +178,19 @@ impl Sharing<'_> {
     fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
         let (catalog, log) =
             (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
-        let partitions = log.partitions.within(slots).filter_map(|it| catalog.partition(it.key));
-        // A mirror takes a queue that has begun in a copy for the work of consumers.
+        let partitions =
+            log.partitions.within(slots).filter_map(|partition| catalog.partition(partition.key));
+        // No queue is begun in a mirrored topic, because the mirror would mistake it for the work
+        // of consumers.
         let spots =
             partitions.filter(|(topic, _)| !topic.config.is_mirror).flat_map(|(topic, number)| {
                 let readers = catalog.share_groups().readers(topic.id);
                 readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
             });
-        let fixed = spots.filter(|it| {
-            it.altered().is_some() || it.is_added() || it.config.reset == Some(Reset::Earliest)
+        let fixed = spots.filter(|spot| {
+            spot.altered().is_some()
+                || spot.is_added()
+                || spot.config.reset == Some(Reset::Earliest)
         });
         let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
             Start::At(offset) => Some((spot, offset)),
@@ -181,7 +204,7 @@ impl Sharing<'_> {
     }
 
     /// Logs why a queue is stuck.
-    pub(super) fn complain(&mut self, spot: &Spot<'_>, what: &str) {
+    pub(super) fn warn(&mut self, spot: &Spot<'_>, what: &str) {
         if self.state.upkeep.warnings.allows(self.now.time, WARNING_PAUSE) {
             self.outputs.push_back(spot.warning(what));
         }

@@ -160,7 +160,9 @@ impl Transacting<'_> {
     ) -> Result<(RaftGroupId, PartitionKey), ErrorCode> {
         let topic = self.catalog.topic(topic.as_bytes());
         let found = topic.and_then(|topic| place(topic, number));
-        found.map(|it| (it.group, it.key)).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        found
+            .map(|placement| (placement.group, placement.key))
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
     /// Like `route`, for requests that must be recorded. On a full disk they are refused like those
@@ -172,8 +174,10 @@ impl Transacting<'_> {
         ends: Option<Producer>,
     ) -> Result<RaftGroupId, ErrorCode> {
         let coordinator = self.route(id)?;
-        let is_end =
-            self.leader(coordinator).zip(ends).is_some_and(|(it, ends)| it.is_open(id, ends));
+        let is_end = self
+            .leader(coordinator)
+            .zip(ends)
+            .is_some_and(|(leader, ends)| leader.is_open(id, ends));
         let group = self.groups.get(coordinator).expect("it has a leader here");
         let is_full =
             if is_end { group.log.refuses_decisions() } else { group.log.refuses_records(0) };
@@ -190,7 +194,7 @@ impl Transacting<'_> {
     ) -> bool {
         let connection = ticket.connection();
         let is_late =
-            self.leader(coordinator).is_some_and(|it| it.is_late(id, producer, connection));
+            self.leader(coordinator).is_some_and(|leader| leader.is_late(id, producer, connection));
         if is_late {
             self.connections.close(connection);
         }
@@ -209,7 +213,7 @@ impl Transacting<'_> {
     ) -> bool {
         let (connection, has_waited) = (ticket.connection(), resumed.is_some());
         let Some(leader) =
-            self.leader(coordinator).filter(|it| it.doubts(id, producer, connection))
+            self.leader(coordinator).filter(|leader| leader.doubts(id, producer, connection))
         else {
             return false;
         };
@@ -239,7 +243,7 @@ impl Transacting<'_> {
     ) -> Option<Caller> {
         let is_init = matches!(reply, Reply::Init);
         let needs_one =
-            self.leader(coordinator).is_some_and(|it| it.needs_producer_id(id, is_init));
+            self.leader(coordinator).is_some_and(|leader| leader.needs_producer_id(id, is_init));
         if !needs_one || self.producer_ids.has_one() {
             return Some(self.wait_for(coordinator, ticket, reply));
         }

@@ -103,14 +103,16 @@ impl Transacting<'_> {
     }
 
     fn listed(&self, request: &ListTransactionsRequest) -> Result<Vec<Listed>, ErrorCode> {
-        let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
+        let pattern =
+            request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
         let pattern = pattern.map(Pattern::compile).transpose();
         let pattern = pattern.map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)?;
         if self.groups.iter().any(|group| group.log.replica.is_leader() && !group.log.is_serving())
         {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
-        let states: BTreeSet<&str> = request.state_filters.iter().map(|it| it.as_str()).collect();
+        let states: BTreeSet<&str> =
+            request.state_filters.iter().map(|state| state.as_str()).collect();
         let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
         let led = self.groups.iter().filter(|group| group.log.is_serving());
         let ids = led.flat_map(|group| group.log.stores.transactions.ids());

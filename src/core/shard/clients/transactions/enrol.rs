@@ -44,8 +44,8 @@ pub(crate) fn admitted(
 }
 
 impl Transacting<'_> {
-    /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
-    /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
+    /// Enrols the Raft groups of a Produce request in its transaction. Returns whether the request
+    /// may go on, and parks it otherwise. Any errors in the request are left to its handler.
     pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {
         let Attempt { ticket, frame, .. } = attempt;
         let Ok(request) = ProduceRequest::decode(&ticket.header, frame) else { return true };
@@ -60,15 +60,16 @@ impl Transacting<'_> {
             let topic = find_topic(self.catalog, request.by_id, &partition, &mut last_topic)?;
             let placement = topic.partitions.get(usize::try_from(partition.partition).ok()?)?;
             let batch = BatchHeader::read(&frame[partition.records?])?;
-            let counts = batch.is_transactional() && rights.has(ResourceKind::Topic, &topic.name);
-            counts.then_some((placement, batch))
+            let is_included =
+                batch.is_transactional() && rights.has(ResourceKind::Topic, &topic.name);
+            is_included.then_some((placement, batch))
         });
         for (placement, batch) in found.take(TRANSACTION_PARTS_MAX) {
             producer.get_or_insert(Producer { id: batch.producer_id, epoch: batch.producer_epoch });
             parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
-        producer.is_none_or(|it| self.enrol(attempt, id, it, &parts, wait_ms))
+        producer.is_none_or(|producer| self.enrol(attempt, id, producer, &parts, wait_ms))
     }
 
     /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
@@ -109,13 +110,13 @@ impl Transacting<'_> {
         for (group, parts) in parts {
             let enrolment =
                 Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
+            let aborted_max = self.config.memory.aborted_transactions;
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
                 !group.log.refuses_records(0)
-                    && !group
-                        .log
-                        .has_too_many_aborted(self.config.memory.aborted_transactions, now.time)
+                    && !group.log.has_too_many_aborted(aborted_max, now.time)
             });
-            if let Some(leader) = self.leader(*group).filter(|_| has_room)
+            if let Some(leader) = self.leader(*group)
+                && has_room
                 && leader.admitted(&enrolment).is_none()
                 && !leader.enrol(caller, until, coordinator, &enrolment, now)
             {

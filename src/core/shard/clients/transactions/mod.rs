@@ -54,8 +54,8 @@ impl Transacting<'_> {
     fn route(&mut self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(id)?;
         if !self.catalog.offers_transactions() {
-            // FindCoordinator has the same error, with the reason. After most others, clients
-            // would ask for ever.
+            // FindCoordinator gives the same error, together with the reason. After most other
+            // errors, clients would ask again for ever.
             return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         }
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
@@ -78,7 +78,7 @@ impl Transacting<'_> {
 
     /// Lets a group's leader decide something, if this shard has it and the disk has room.
     fn with(&mut self, group: RaftGroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
-        let Some(group) = self.groups.get_mut(group).filter(|it| !it.log.refuses_decisions())
+        let Some(group) = self.groups.get_mut(group).filter(|group| !group.log.refuses_decisions())
         else {
             return;
         };
@@ -109,7 +109,7 @@ impl Transacting<'_> {
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             let (id, leader) = (group.log.id, group.log.leaders.transactions.leader.as_mut());
-            for (caller, answer) in leader.map(|it| it.take_answers()).unwrap_or_default() {
+            for (caller, answer) in leader.map(|leader| leader.take_answers()).unwrap_or_default() {
                 self.answered(id, caller, answer);
             }
         }

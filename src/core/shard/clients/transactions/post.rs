@@ -57,7 +57,7 @@ impl Transacting<'_> {
         let mut by_group: BTreeMap<RaftGroupId, Vec<u8>> = BTreeMap::new();
         for index in self.groups.indexes() {
             let leader = self.groups.at_mut(index).log.leaders.transactions.leader.as_mut();
-            for (to, envelope) in leader.map(|it| it.take_messages()).unwrap_or_default() {
+            for (to, envelope) in leader.map(|leader| leader.take_messages()).unwrap_or_default() {
                 let messages = by_group.entry(to).or_default();
                 if messages.len() >= SMALL_FRAME_BYTES_MAX {
                     self.send(to, std::mem::take(messages).into());

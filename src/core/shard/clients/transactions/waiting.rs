@@ -56,7 +56,7 @@ pub struct Parked {
 /// The groups that have refused to enrol a request, and why.
 pub type Refusals = [(RaftGroupId, Fault)];
 
-/// One attempt to handle a request. A parked request gets a second one, and no third.
+/// An attempt to handle a request. A request that had to wait gets a second attempt, and no third.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
     pub ticket: Ticket,
@@ -130,8 +130,10 @@ impl Transacting<'_> {
         let mut result = Err(code_of(Fault::Busy, &waiting.ticket.header));
         match (&mut waiting.reply, answer) {
             (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
-            (Reply::Describe(it), Answer::Partitions(producer, keys)) => it.add(producer, keys),
-            (Reply::Abort(it), Answer::Done(producer)) => it.done(group, producer.id),
+            (Reply::Describe(describe), Answer::Partitions(producer, keys)) => {
+                describe.add(producer, keys)
+            }
+            (Reply::Abort(abort), Answer::Done(producer)) => abort.done(group, producer.id),
             (_, Answer::Done(producer)) => result = Ok(producer),
             (_, Answer::Refused(fault)) => result = Err(code_of(fault, &waiting.ticket.header)),
             (_, Answer::Partitions(..)) => {}
@@ -207,14 +209,15 @@ impl Transacting<'_> {
             Reply::AddPartitions(mut response) => {
                 let topics = response.results_by_topic_v3_and_below.iter_mut();
                 let partitions = topics.flat_map(|topic| &mut topic.results_by_partition);
-                for partition in partitions.filter(|it| it.partition_error_code == 0) {
+                for partition in partitions.filter(|partition| partition.partition_error_code == 0)
+                {
                     partition.partition_error_code = code;
                 }
                 self.connections.respond(ticket, &response);
             }
-            Reply::Abort(it) => self.connections.respond(ticket, &it.response(code)),
-            Reply::Describe(it) => {
-                let response = it.response(self.catalog, self.rights, ticket);
+            Reply::Abort(abort) => self.connections.respond(ticket, &abort.response(code)),
+            Reply::Describe(describe) => {
+                let response = describe.response(self.catalog, self.rights, ticket);
                 self.connections.respond(ticket, &response);
             }
             Reply::Resume(frame, refusals) => {
