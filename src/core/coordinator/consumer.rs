@@ -1,4 +1,4 @@
-//! What members of the new protocol request, and what happens to them when they are silent.
+//! The requests of members of the new consumer protocol, and their removal when they are silent.
 
 use super::classic::{Answer, Caller, Context};
 use super::live::Coordinator;

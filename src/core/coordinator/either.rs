@@ -1,4 +1,4 @@
-//! What members of the classic protocol request, whichever protocol their group uses.
+//! The requests of members of the classic protocol, whichever protocol their group uses.
 
 use super::classic::{Answer, Caller, Context, Fault, Join, Joined, MemberRef, Sync, Synced};
 use super::live::Coordinator;
@@ -52,7 +52,7 @@ impl Coordinator {
     /// outcome is that the member joins again.
     ///
     /// # Errors
-    /// What the member must do: join again, or join as a new member.
+    /// The fault tells the member to join again, or to join as a new member.
     pub fn heartbeat(
         &mut self,
         context: Context<'_>,
@@ -95,7 +95,7 @@ impl Coordinator {
     /// Whether a request of this version may commit offsets for this member, or without a member.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason why the member may not commit offsets.
     pub fn may_commit(
         &mut self,
         context: Context<'_>,

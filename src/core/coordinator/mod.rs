@@ -1,7 +1,7 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
-//! They have the shape of [`crate::replicated`]: every replica has the [`Store`], and the leader a
-//! [`Coordinator`], which knows who waits for what, and until when.
+//! Consumer groups have the shape of [`crate::replicated`]: every replica has the [`Store`], and
+//! the leader a [`Coordinator`], which knows who waits for what, and until when.
 //!
 //! - `record`: the records about consumer groups in a journal
 //! - `store`: the result of all records that were applied

@@ -53,7 +53,7 @@ pub enum Record {
         group: String,
         /// The producer.
         producer_id: i64,
-        /// Which transaction of the producer it is.
+        /// The number of the transaction among those of its producer.
         number: u64,
         /// The partitions, in any order. If one appears twice, the last item counts.
         offsets: Vec<(PartitionKey, CommittedOffset)>,
@@ -103,11 +103,12 @@ pub struct CommittedOffset {
     pub leader_epoch: i32,
     /// Text that the consumer stores with the offset.
     pub metadata: String,
-    /// When it was committed, in milliseconds since 1970.
+    /// When the offset was committed, in milliseconds since 1970.
     pub committed_at: i64,
     /// When the offset expires, if the consumer has set that, in milliseconds since 1970.
     pub expires_at: Option<i64>,
-    /// The offset that a mirror has copied last. In a record, only a mirror's commit has it.
+    /// The offset that a mirror has last committed here. In a journal record, only a mirror's
+    /// commit has it.
     pub copied: Option<i64>,
 }
 
@@ -116,7 +117,7 @@ pub struct CommittedOffset {
 pub struct ClassicState {
     /// Counts rebalances.
     pub generation: i32,
-    /// The kind of its members: `consumer`, `connect`, ...
+    /// The kind of the group's members: `consumer`, `connect`, ...
     pub protocol_type: String,
     /// The assignor that the members agreed on. `None` without members.
     pub protocol: Option<String>,
@@ -124,28 +125,28 @@ pub struct ClassicState {
     pub leader: Option<String>,
     /// When the group entered this state, in milliseconds since 1970.
     pub changed_at: i64,
-    /// Sorted by id.
+    /// The members, sorted by id.
     pub members: Vec<ClassicMember>,
 }
 
 /// A member of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// The id that the coordinator gave it.
+    /// The id that the coordinator gave the member.
     pub id: String,
-    /// The id that the user gave it, if it is a static member.
+    /// The id that the user gave the member, if it is a static one.
     pub instance_id: Option<String>,
     /// The client's name for itself.
     pub client_id: String,
-    /// The address it connects from.
+    /// The address from which the member connects.
     pub client_host: String,
-    /// After how many milliseconds without a heartbeat it counts as dead.
+    /// After how many milliseconds without a heartbeat the member is taken to be dead.
     pub session_timeout_ms: i32,
-    /// How many milliseconds it has to join again in a rebalance.
+    /// How many milliseconds the member has to join again in a rebalance.
     pub rebalance_timeout_ms: i32,
-    /// Its metadata for the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub subscription: Bytes,
-    /// The assignment that the leader gave it.
+    /// The assignment that the group's leader gave the member.
     pub assignment: Bytes,
 }
 
@@ -238,14 +239,14 @@ impl Record {
             },
             2 => {
                 let partitions =
-                    read_list(&mut reader, usize::MAX, |it| it.u32().map(PartitionKey))?;
+                    read_list(&mut reader, usize::MAX, |reader| reader.u32().map(PartitionKey))?;
                 Record::OffsetsDeleted { group, partitions }
             }
             3 => Record::Classic { group, state: ClassicState::decode(&mut reader)? },
             4 => Record::GroupDeleted { group },
             5 => {
-                let offsets = read_list(&mut reader, usize::MAX, |it| {
-                    Ok((PartitionKey(it.u32()?), it.i64()?))
+                let offsets = read_list(&mut reader, usize::MAX, |reader| {
+                    Ok((PartitionKey(reader.u32()?), reader.i64()?))
                 })?;
                 Record::OffsetsExpired { group, offsets }
             }
@@ -284,7 +285,7 @@ fn string(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
     reader.text(usize::MAX).map(str::to_owned)
 }
 
-/// Reads what members say to each other.
+/// Reads a member's subscription or assignment, which the broker treats as opaque bytes.
 fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     reader.bytes(usize::MAX).map(Bytes::copy_from_slice)
 }
@@ -296,7 +297,9 @@ impl CommittedOffset {
         put_bytes(out, self.metadata.as_bytes());
         out.extend(self.committed_at.to_le_bytes());
         out.push(u8::from(self.expires_at.is_some()) | u8::from(self.copied.is_some()) << 1);
-        self.expires_at.iter().chain(&self.copied).for_each(|it| out.extend(it.to_le_bytes()));
+        for number in [self.expires_at, self.copied].into_iter().flatten() {
+            out.extend(number.to_le_bytes());
+        }
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<CommittedOffset, DecodeError> {

@@ -92,7 +92,7 @@ impl Registry {
         self.groups.get(id).map(|entry| &entry.group)
     }
 
-    /// The same, to be changed. Unless it was only a heartbeat of a classic group,
+    /// A live group, to be changed. Unless the change was only a heartbeat of a classic group,
     /// [`Registry::finish_event`] must be called afterwards.
     pub fn get_mut(&mut self, id: &str) -> Option<&mut LiveGroup> {
         self.groups.get_mut(id).map(|entry| &mut entry.group)
@@ -190,7 +190,7 @@ impl Registry {
         self.held_bytes += bytes;
         let (is_empty, last) = (entry.group.is_empty(), entry.last_batch);
         // The classic protocol sets its timers itself, since finding a classic group's earliest
-        // deadline takes a look at each member.
+        // deadline means visiting each member.
         if let LiveGroup::Modern(group) = &entry.group {
             let next = group.next_deadline();
             if entry.timer.is_none_or(|timer| next < timer) {

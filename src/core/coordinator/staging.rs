@@ -11,8 +11,8 @@ impl Coordinator {
     /// Whether a producer may stage offsets of these partitions for this member.
     ///
     /// # Errors
-    /// Why it may not. A rebalance is no reason, because a partition's next owner waits for the end
-    /// of the transaction.
+    /// The reason why the member may not send offsets in a transaction. A rebalance is no reason,
+    /// because a partition's next owner waits for the end of the transaction.
     pub(crate) fn may_stage(
         &self,
         context: Context<'_>,

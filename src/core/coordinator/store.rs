@@ -50,7 +50,7 @@ pub struct StoredGroup {
     pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
     /// The offsets that wait for the end of a transaction.
     pub staged: Staged,
-    /// Its members, in the form of the protocol it uses.
+    /// The group's members, in the form of the protocol that it uses.
     pub members: Members,
 }
 
@@ -76,12 +76,13 @@ impl StoredGroup {
         self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
     }
 
-    /// What it counts for in a step of upkeep. Offsets are cheaper than other items.
+    /// The group's weight in a step of background work, which handles a limited number of items.
+    /// Four offsets weigh as much as one member.
     pub(crate) fn items(&self) -> usize {
         1 + self.offsets.len() / 4 + self.member_count()
     }
 
-    /// How many members it has.
+    /// How many members the group has.
     pub fn member_count(&self) -> usize {
         match &self.members {
             Members::None => 0,
@@ -157,8 +158,8 @@ impl Store {
             }
             Record::GroupDeleted { group } => {
                 let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
-                // These offsets were on their way when the deletion was decided. They count as sent
-                // after it, so their transaction stays whole.
+                // Offsets that an open transaction has staged survive the group's deletion. They
+                // are treated as sent after it, so that their transaction stays whole.
                 if !staged.is_empty() {
                     self.groups.insert(group, StoredGroup { staged, ..StoredGroup::default() });
                 }
@@ -198,7 +199,8 @@ impl Store {
         self.groups.iter().for_each(|(id, group)| encode_group(id, group, has_staged, out));
     }
 
-    /// Appends what comes before the groups. Returns whether they list staged offsets.
+    /// Appends the format version and the number of groups. Returns whether the groups must list
+    /// their staged offsets.
     fn encode_head(&self, out: &mut Vec<u8>) -> bool {
         let has_staged = self.staged_bytes() > 0;
         out.push(if has_staged { WITH_STAGED } else { PLAIN });
@@ -209,7 +211,7 @@ impl Store {
     /// Reads the store in `bytes`, which must contain nothing else.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
+    /// The bytes are cut short, out of order, or of an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
         let mut reader = Reader::new(bytes);
         let has_staged = match reader.u8()? {
@@ -258,7 +260,7 @@ fn commit(
     new: CommittedOffset,
 ) {
     let Some(old) = all.get_mut(&key) else { return drop(all.insert(key, new)) };
-    // A mirror that only renews an offset must not undo a commit that has overtaken it.
+    // A mirror that commits the same copied offset again must not undo a consumer's later commit.
     let is_overtaken = new.copied.is_some() && new.copied == old.copied && new.offset != old.offset;
     if !is_overtaken {
         *old = CommittedOffset { copied: new.copied.or(old.copied), ..new };

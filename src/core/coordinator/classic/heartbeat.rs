@@ -10,7 +10,7 @@ impl ClassicGroup {
     /// A member reports that it is alive.
     ///
     /// # Errors
-    /// What the member must do: join again, or join as a new member.
+    /// The fault tells the member to join again, or to join as a new member.
     pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
         self.check_generation(member)?;
         if self.state == State::Empty {
@@ -44,7 +44,7 @@ impl ClassicGroup {
     /// Whether a request may commit offsets for this member, or without a member.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason why the member may not commit offsets.
     pub fn may_commit(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
         if self.state == State::Empty && member.generation < 0 {
             return Ok(());

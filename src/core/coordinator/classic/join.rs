@@ -193,7 +193,7 @@ impl Classic<'_> {
         if group.state != State::Stable || group.elect_protocol() != group.protocol {
             return self.prepare_rebalance(context, id);
         }
-        // Its assignment is still valid, so the other members needn't rebalance.
+        // The member's assignment is still valid, so the other members needn't rebalance.
         group.set_joining(&new_id, None);
         group.member_mut(&new_id).expect("it was just renewed").deadline = Some(until);
         let mut joined = group.joined(&new_id);

@@ -47,7 +47,7 @@ pub struct Context<'a> {
     pub held_bytes: usize,
 }
 
-/// What the classic protocol changes: live groups, answers and records.
+/// The parts of a coordinator that the classic protocol changes: live groups, answers and records.
 pub struct Classic<'a> {
     pub(super) groups: &'a mut Registry,
     pub(super) outbox: &'a mut Outbox,

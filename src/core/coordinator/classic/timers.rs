@@ -1,4 +1,4 @@
-//! What happens to groups when time passes: sessions, rebalances and unused ids expire.
+//! The timeouts of classic groups: sessions, rebalances and unused member ids expire.
 
 use std::rc::Rc;
 

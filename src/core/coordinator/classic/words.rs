@@ -55,7 +55,7 @@ pub enum Fault {
     StaleEpoch,
     /// The coordinator hasn't loaded everything it needs yet.
     Loading,
-    /// Such a member must use another version of the request.
+    /// The member must use another version of the request.
     UnsupportedVersion,
     /// The request is invalid.
     Invalid,

@@ -28,13 +28,13 @@ pub struct DescribedGroup {
 /// A member, as ConsumerGroupDescribe shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// Its id.
+    /// The member's id.
     pub member_id: Rc<str>,
     /// `group.instance.id`.
     pub instance_id: Option<Rc<str>>,
     /// `client.rack`.
     pub rack_id: Option<Rc<str>>,
-    /// Its epoch.
+    /// The member's epoch.
     pub member_epoch: i32,
     /// The client's name for itself.
     pub client_id: Rc<str>,

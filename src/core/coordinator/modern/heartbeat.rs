@@ -61,20 +61,20 @@ impl ConsumerGroup {
         };
         let id = self.shared_id(request.member_id);
         let old = match &place {
-            Place::Member => Some(&id),
-            Place::InsteadOf(old) => Some(old),
-            Place::New => None,
+            Membership::Member => Some(&id),
+            Membership::InsteadOf(old) => Some(old),
+            Membership::New => None,
         };
         let old = old.and_then(|id| self.state.members().get(id)).map(|member| &member.profile);
         let profile = updated_profile(old, request);
         self.check_new_subscription(old, &profile)?;
 
         // Nothing is refused from here on.
-        if let Place::InsteadOf(old) = &place {
+        if let Membership::InsteadOf(old) = &place {
             self.replace(old, &id, records);
         }
         let epoch = self.state.epoch();
-        self.update(&id, profile, matches!(place, Place::New), env, records);
+        self.update(&id, profile, matches!(place, Membership::New), env, records);
         let news = self.state.epoch() > epoch;
         let changed = self.reconcile(&id, request.owned.as_ref(), env, records);
         self.timers.session(&id, env.now + env.settings.session_timeout);
@@ -118,30 +118,34 @@ impl ConsumerGroup {
         self.check_subscription(&profile.subscription)
     }
 
-    fn dynamic_place(&self, request: &Heartbeat<'_>) -> Result<Place, GroupError> {
+    fn dynamic_place(&self, request: &Heartbeat<'_>) -> Result<Membership, GroupError> {
         match self.state.members().get(request.member_id) {
             Some(member) => {
                 check_epoch(&member.current, request)?;
-                Ok(Place::Member)
+                Ok(Membership::Member)
             }
-            None if request.member_epoch == JOIN_EPOCH => Ok(Place::New),
+            None if request.member_epoch == JOIN_EPOCH => Ok(Membership::New),
             None => Err(GroupError::unknown(request.member_id)),
         }
     }
 
-    fn static_place(&self, request: &Heartbeat<'_>, instance: &str) -> Result<Place, GroupError> {
+    fn static_place(
+        &self,
+        request: &Heartbeat<'_>,
+        instance: &str,
+    ) -> Result<Membership, GroupError> {
         if request.member_epoch != JOIN_EPOCH {
             let id = self.identify(request.member_id, Some(instance))?;
             check_epoch(&self.state.members()[&id].current, request)?;
-            return Ok(Place::Member);
+            return Ok(Membership::Member);
         }
         let Some(old) = self.state.member_of_instance(instance) else {
             let is_member = self.state.members().contains_key(request.member_id);
-            return Ok(if is_member { Place::Member } else { Place::New });
+            return Ok(if is_member { Membership::Member } else { Membership::New });
         };
         let member = &self.state.members()[old];
         if **old == *request.member_id && member.current.epoch != LEAVE_STATIC_EPOCH {
-            return Ok(Place::Member);
+            return Ok(Membership::Member);
         }
         if !member.is_classic() && member.current.epoch != LEAVE_STATIC_EPOCH {
             let message = format!(
@@ -151,7 +155,7 @@ impl ConsumerGroup {
             );
             return Err(GroupError::new(ErrorKind::UnreleasedInstanceId, message));
         }
-        Ok(Place::InsteadOf(old.clone()))
+        Ok(Membership::InsteadOf(old.clone()))
     }
 
     /// The shared id of the member that a request names. An instance id must belong to it.
@@ -175,12 +179,12 @@ impl ConsumerGroup {
 }
 
 /// The relation of a request to the existing members.
-enum Place {
-    /// It is a new member.
+enum Membership {
+    /// The request comes from a new member.
     New,
-    /// It is a member.
+    /// The request comes from a known member.
     Member,
-    /// It replaces a static member.
+    /// The request comes from a new member that replaces this static member.
     InsteadOf(Rc<str>),
 }
 
@@ -212,7 +216,8 @@ fn check_request(request: &Heartbeat<'_>, env: &Env<'_>) -> Result<(), GroupErro
     }
     match request.server_assignor {
         Some(name) if !env.settings.assignors.iter().any(|offered| offered.name() == name) => {
-            let names: Vec<_> = env.settings.assignors.iter().map(|a| a.name()).collect();
+            let names: Vec<_> =
+                env.settings.assignors.iter().map(|offered| offered.name()).collect();
             let names = names.join(", ");
             let message =
                 format!("ServerAssignor {name} is not supported. Supported assignors: {names}.");

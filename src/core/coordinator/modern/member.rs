@@ -41,14 +41,14 @@ impl Subscription {
 /// The additional data of a member that uses the classic protocol in a group of the new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// Its session timeout, which classic members choose themselves.
+    /// The member's session timeout, which classic members choose themselves.
     pub session_timeout_ms: i32,
-    /// Its protocols with their metadata, in case the group becomes a classic one again. The first
-    /// one is its favourite.
+    /// The member's protocols with their metadata, in case the group becomes a classic one again.
+    /// The first one is its favourite.
     pub protocols: Vec<(String, Vec<u8>)>,
 }
 
-/// What a member has stated about itself.
+/// The facts that a member has stated about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// `group.instance.id` of a static member.
@@ -63,7 +63,7 @@ pub struct Profile {
     pub subscription: Rc<Subscription>,
     /// The assignor that it asks for.
     pub server_assignor: Option<Rc<str>>,
-    /// How long it may take to release partitions.
+    /// How long the member may take to release partitions.
     pub rebalance_timeout_ms: i32,
     /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicMember>,
@@ -85,12 +85,12 @@ impl Profile {
 /// How close a member is to its target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// It has all the partitions that the target of its epoch gives it.
+    /// The member has all the partitions that the target of its epoch gives it.
     #[default]
     Stable,
-    /// It must release partitions first.
+    /// The member must release partitions first.
     UnrevokedPartitions,
-    /// It waits for partitions that others haven't released yet.
+    /// The member waits for partitions that others haven't released yet.
     UnreleasedPartitions,
 }
 
@@ -102,7 +102,7 @@ pub struct Current {
     pub epoch: i32,
     /// The epoch before it, in case the answer with the new one was lost.
     pub previous_epoch: i32,
-    /// How close it is to its target.
+    /// How close the member is to its target assignment.
     pub state: MemberState,
     /// The partitions that it may read.
     pub assigned: Partitions,
@@ -130,14 +130,14 @@ impl Current {
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// What it has stated about itself.
+    /// The facts that the member has stated about itself.
     pub profile: Profile,
-    /// Its partitions and epoch.
+    /// The member's partitions and epoch.
     pub current: Current,
 }
 
 impl Member {
-    /// Whether it speaks the classic protocol.
+    /// Whether the member speaks the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
     }

@@ -41,14 +41,14 @@ pub struct ClassicJoin<'a> {
     pub rebalance_timeout_ms: i32,
     /// Must be "consumer".
     pub protocol_type: &'a str,
-    /// Its protocols with their metadata. The first one is its favourite.
+    /// The member's protocols with their metadata. The first one is its favourite.
     pub protocols: Vec<(&'a str, &'a [u8])>,
     /// The topics in the first protocol's metadata (ConsumerProtocolSubscription).
     pub topics: Vec<&'a str>,
     /// The partitions of known topics that it claims to own. Empty for eager protocols.
     pub owned: Partitions,
-    /// Whether it also claims partitions of unknown topics. These were deleted, or this node's
-    /// catalog is outdated.
+    /// Whether the member also claims partitions of unknown topics. These were deleted, or this
+    /// node's catalog is outdated.
     pub names_unknown: bool,
     /// The rack in the first protocol's metadata.
     pub rack_id: Option<&'a str>,
@@ -271,7 +271,8 @@ impl ConsumerGroup {
     }
 
     fn all_offer(&self, protocol: &str) -> bool {
-        let mut all = self.state.members().values().filter_map(|it| it.profile.classic.as_ref());
+        let mut all =
+            self.state.members().values().filter_map(|member| member.profile.classic.as_ref());
         all.all(|classic| classic.protocols.iter().any(|(name, _)| name == protocol))
     }
 }

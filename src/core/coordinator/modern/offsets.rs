@@ -47,7 +47,9 @@ impl ModernState {
         let current = &member.current;
         epoch == current.previous_epoch
             && (1..current.epoch).contains(&epoch)
-            && partitions.all(|it| current.assigned.contains(&it) || current.pending.contains(&it))
+            && partitions.all(|partition| {
+                current.assigned.contains(&partition) || current.pending.contains(&partition)
+            })
     }
 
     /// Whether an OffsetFetch is allowed. It always is if it names no member.

@@ -1,10 +1,10 @@
 //! Decides how soon a group's targets may be computed again.
 //!
-//! That takes longer the larger the group is. When a thousand members join or leave, each of them
-//! needs new targets. But the shard has other clients as well, so a group may spend only a small
-//! part of the shard's time on this. Changes that arrive meanwhile are handled together, as in
-//! KIP-1263. There the pause is one second for every group. Here it depends on the group's size, so
-//! that small groups never wait.
+//! Computing targets takes longer the larger the group is. When a thousand members join or leave,
+//! each of them needs new targets. But the shard has other clients as well, so a group may spend
+//! only a small part of the shard's time on this. Changes that arrive meanwhile are handled
+//! together, as in KIP-1263. There the pause is one second for every group. Here it depends on the
+//! group's size, so that small groups never wait.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use hutong_protocol::model::ids::TopicId;
 pub struct TopicPartition {
     /// The topic.
     pub topic: TopicId,
-    /// Its partition, from 0.
+    /// The partition's number, from 0.
     pub partition: i32,
 }
 
@@ -36,7 +36,9 @@ impl Partitions {
 
     /// The partitions of each topic, in order.
     pub fn by_topic(&self) -> impl Iterator<Item = (TopicId, &[TopicPartition])> {
-        self.0.chunk_by(|a, b| a.topic == b.topic).map(|run| (run[0].topic, run))
+        self.0
+            .chunk_by(|partition, next| partition.topic == next.topic)
+            .map(|run| (run[0].topic, run))
     }
 
     /// Whether the partition is one of them.

@@ -13,9 +13,9 @@ use super::record::ModernRecord;
 /// The state of a group, by the names of Kafka's tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// Its members or topics have changed, and new targets must be computed.
+    /// The group's members or topics have changed, and new targets must be computed.
     Assigning,
     /// Members are still moving towards their targets.
     Reconciling,
@@ -52,8 +52,8 @@ pub struct ModernState {
     instances: BTreeMap<Rc<str>, Rc<str>>,
     /// All different subscriptions, with the number of members that have each.
     subscriptions: BTreeMap<Rc<Subscription>, usize>,
-    /// Who holds a partition, including one that must still be released. It is only used for
-    /// lookups, and never iterated.
+    /// The member that holds each partition, even if it must still release it. The map is only used
+    /// for lookups, and never iterated.
     owners: FxHashMap<TopicPartition, Rc<str>>,
     classic_members: usize,
     held_bytes: usize,
@@ -86,7 +86,8 @@ impl ModernState {
 
     /// Whether there is a member with this id, or one with this instance id.
     pub(crate) fn knows(&self, id: &str, instance: Option<&str>) -> bool {
-        self.members.contains_key(id) || instance.is_some_and(|it| self.instances.contains_key(it))
+        self.members.contains_key(id)
+            || instance.is_some_and(|instance| self.instances.contains_key(instance))
     }
 
     /// The member id of a static member.

@@ -9,13 +9,13 @@ use hutong_protocol::model::time::Time;
 /// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fenced {
-    /// It was silent for its session timeout.
+    /// The member was silent for its session timeout.
     Session,
-    /// It didn't release partitions within its rebalance timeout.
+    /// The member didn't release partitions within its rebalance timeout.
     Rebalance,
-    /// It uses the classic protocol and didn't join again within its rebalance timeout.
+    /// The member uses the classic protocol, and didn't join again within its rebalance timeout.
     Join,
-    /// It uses the classic protocol and has joined, but didn't ask for its assignment.
+    /// The member uses the classic protocol and has joined, but didn't ask for its assignment.
     Sync,
 }
 

@@ -1,26 +1,30 @@
-//! Encodes a store in steps, as it was at the first of them.
+//! Encodes the consumer groups for a checkpoint in several steps. The result is the store as it was
+//! at the first step.
 
 use std::collections::BTreeMap;
 
 use super::{Store, encode_group};
 
-/// An encoding that is under way. It must be told before each change of the store.
+/// An encoding of the consumer groups that is under way. [`Draft::save`] must be called before each
+/// change of a group.
 #[derive(Clone, Debug)]
 pub(crate) struct Draft {
     has_staged: bool,
-    /// The first id that no step has reached.
+    /// The id of the first group that isn't encoded yet.
     next: String,
-    /// The groups that have changed before their step, as they were. A new group has no bytes.
+    /// The original bytes of the groups that have changed before their turn to be encoded. A group
+    /// that was created meanwhile has no bytes.
     saved: BTreeMap<String, Vec<u8>>,
 }
 
 impl Draft {
-    /// Appends the first bytes.
+    /// Begins to encode the store, and appends its header.
     pub fn begin(store: &Store, out: &mut Vec<u8>) -> Draft {
         Draft { has_staged: store.encode_head(out), next: String::new(), saved: BTreeMap::new() }
     }
 
-    /// A group is about to be made, changed or deleted.
+    /// Keeps the current bytes of a group that is about to be created, changed or deleted, unless
+    /// it is already encoded.
     pub fn save(&mut self, store: &Store, id: &str) {
         if *id >= *self.next && !self.saved.contains_key(id) {
             let bytes = self.saved.entry(id.to_owned()).or_default();
@@ -30,7 +34,8 @@ impl Draft {
         }
     }
 
-    /// Appends groups with about this many items. Returns whether those were the last.
+    /// Appends the next groups, with a total weight of about `items`. Returns whether the encoding
+    /// is complete.
     pub fn step(&mut self, store: &Store, mut items: usize, out: &mut Vec<u8>) -> bool {
         for (id, group) in store.groups_from(&self.next.clone()) {
             if items == 0 {
@@ -39,7 +44,9 @@ impl Draft {
             }
             items = items.saturating_sub(group.items());
             let mut was_saved = false;
-            while let Some(saved) = self.saved.first_entry().filter(|it| it.key().as_str() <= id) {
+            while let Some(saved) =
+                self.saved.first_entry().filter(|entry| entry.key().as_str() <= id)
+            {
                 was_saved = saved.key() == id;
                 out.extend(saved.remove());
             }

@@ -116,7 +116,10 @@ impl Store {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             for key in keys {
                 let Some(list) = group.staged.get_mut(&key) else { continue };
-                let Some(at) = list.iter().position(|it| it.0 == producer_id) else { continue };
+                let Some(at) = list.iter().position(|(producer, _)| *producer == producer_id)
+                else {
+                    continue;
+                };
                 let first = if commit { 0 } else { at };
                 for staged in list.drain(first..=at) {
                     self.index.remove(&id, key, &staged);
@@ -144,7 +147,7 @@ impl Store {
         for (key, offset) in offsets {
             // Nearly always, only one producer has an offset for a partition.
             let list = group.staged.entry(key).or_insert_with(|| Vec::with_capacity(1));
-            if let Some(at) = list.iter().position(|it| it.0 == producer_id) {
+            if let Some(at) = list.iter().position(|(producer, _)| *producer == producer_id) {
                 self.index.remove(id, key, &list.remove(at));
             }
             let staged = (producer_id, offset);

@@ -30,17 +30,25 @@ fn encoded(store: &Store) -> Vec<u8> {
     bytes
 }
 
-/// What was sent for each partition: the producer while its transaction is open, and the offset
-/// unless it is a deletion.
-type History = BTreeMap<(&'static str, u32), Vec<(Option<i64>, Option<i64>)>>;
+/// One commit or deletion of an offset.
+struct Sent {
+    /// The producer, while its transaction is open.
+    producer: Option<i64>,
+    /// `None` for a deletion.
+    offset: Option<i64>,
+}
+
+/// Everything that was sent for each group and partition.
+type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 
 fn compare(store: &Store, history: &History) {
     let mut format = PLAIN;
     for ((id, key), sent) in history {
         let (group, key) = (store.group(id).cloned().unwrap_or_default(), PartitionKey(*key));
-        let last_valid = sent.iter().rfind(|it| it.0.is_none()).and_then(|it| it.1);
-        assert_eq!(group.offsets.get(&key).map(|it| it.offset), last_valid);
-        let may_change = sent.last().is_some_and(|it| it.0.is_some());
+        let last_valid =
+            sent.iter().rfind(|sent| sent.producer.is_none()).and_then(|sent| sent.offset);
+        assert_eq!(group.offsets.get(&key).map(|committed| committed.offset), last_valid);
+        let may_change = sent.last().is_some_and(|last| last.producer.is_some());
         assert_eq!(group.staged.contains_key(&key), may_change);
         format = if may_change { WITH_STAGED } else { format };
     }
@@ -61,25 +69,28 @@ proptest! {
             match what {
                 0 => {
                     store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, offset) });
-                    sent.push((None, Some(offset)));
+                    sent.push(Sent { producer: None, offset: Some(offset) });
                 }
                 1 => {
                     let partitions = vec![PartitionKey(key)];
                     store.apply(Record::OffsetsDeleted { group, partitions });
-                    sent.push((None, None));
+                    sent.push(Sent { producer: None, offset: None });
                 }
                 2 => {
                     store.end_transaction(producer, true);
-                    let own = history.values_mut().flatten().filter(|it| it.0 == Some(producer));
-                    own.for_each(|it| it.0 = None);
+                    let all = history.values_mut().flatten();
+                    let own = all.filter(|sent| sent.producer == Some(producer));
+                    own.for_each(|sent| sent.producer = None);
                 }
                 3 => {
                     store.end_transaction(producer, false);
-                    history.values_mut().for_each(|sent| sent.retain(|it| it.0 != Some(producer)));
+                    for all in history.values_mut() {
+                        all.retain(|sent| sent.producer != Some(producer));
+                    }
                 }
                 _ => {
                     store.apply(staged(&group, producer, key, offset));
-                    sent.push((Some(producer), Some(offset)));
+                    sent.push(Sent { producer: Some(producer), offset: Some(offset) });
                 }
             }
             compare(&store, &history);
@@ -119,24 +130,29 @@ proptest! {
         let (mut wanted, mut out) = (Vec::new(), Vec::new());
         for (at, (kind, group, key)) in changes.into_iter().enumerate() {
             if at == 25 {
-                (wanted, draft) = (encoded(&store), Some(Draft::begin(&store, &mut out)));
+                wanted = encoded(&store);
+                draft = Some(Draft::begin(&store, &mut out));
             }
             let group = format!("g{group}");
-            draft.iter_mut().for_each(|it| it.save(&store, &group));
+            if let Some(draft) = &mut draft {
+                draft.save(&store, &group);
+            }
             match kind {
                 0 => store.apply(Record::GroupDeleted { group }),
                 1 => store.apply(staged(&group, 7, key, at as i64)),
-                2 => drop(draft.take_if(|it| it.step(&store, 2, &mut out))),
+                2 => drop(draft.take_if(|draft| draft.step(&store, 2, &mut out))),
                 3 => {
                     for id in store.staged_by(7) {
-                        draft.iter_mut().for_each(|it| it.save(&store, id));
+                        if let Some(draft) = &mut draft {
+                            draft.save(&store, id);
+                        }
                     }
                     store.end_transaction(7, key > 0);
                 }
                 _ => store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, 1) }),
             }
         }
-        prop_assert!(draft.is_none_or(|mut it| it.step(&store, usize::MAX, &mut out)));
+        prop_assert!(draft.is_none_or(|mut draft| draft.step(&store, usize::MAX, &mut out)));
         prop_assert_eq!(out, wanted);
     }
 }

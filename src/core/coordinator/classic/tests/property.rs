@@ -157,7 +157,7 @@ impl World {
                 assignments[usize::from(partition) % count].1.push(partition);
             }
         }
-        let assignments = assignments.into_iter().map(|(id, a)| (id, a.into())).collect();
+        let assignments = assignments.into_iter().map(|(id, bytes)| (id, bytes.into())).collect();
         let sync = syncing(caller, self.member(client), assignments);
         self.host.with(|c, context, _| c.classic().sync(context, sync));
     }

@@ -29,7 +29,7 @@ pub fn check(script: &str, expected: &str) {
     check_with(0, script, expected);
 }
 
-/// The same, but an empty group waits this many milliseconds for more members.
+/// Like [`check`], but an empty group waits this many milliseconds for more members.
 pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     let mut rig = Rig::default();
     rig.host.settings.initial_rebalance_delay = Duration::from_millis(delay_ms);
@@ -47,7 +47,7 @@ pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     assert_eq!(said, wanted, "the whole run:\n{}", rig.lines.join("\n"));
 }
 
-/// What the members are told while a group of two forms.
+/// The answers that the members get while a group of two forms.
 pub const TWO_TOLD: &str = "
     a: generation 1 of range, leads [a]
     a: generation 2 of range, leads [a b]
@@ -56,7 +56,7 @@ pub const TWO_TOLD: &str = "
     b: got 2
 ";
 
-/// The same as [`check`], after a script `two` that gives members a and b their assignments.
+/// Like [`check`], after a script `two` that gives members a and b their assignments.
 pub fn check_after(two: &str, script: &str, expected: &str) {
     check(&format!("{two}\n{script}"), &format!("{TWO_TOLD}\n{expected}"));
 }

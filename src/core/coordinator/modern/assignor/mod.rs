@@ -68,7 +68,7 @@ pub struct PlanMember<'a> {
     pub instance_id: Option<&'a str>,
     /// The index of its subscription in the plan.
     pub subscription: usize,
-    /// Its previous target. No partition is in two targets.
+    /// The member's previous target. No partition is in two targets.
     pub target: &'a Partitions,
 }
 

@@ -23,7 +23,7 @@ struct Client {
     owned: Partitions,
     /// The partitions that it was told to use.
     told: Partitions,
-    /// Whether its last request got no answer, so that the next one must be a full one.
+    /// Whether the client's last request got no answer, so that the next one must be a full one.
     unsure: bool,
 }
 

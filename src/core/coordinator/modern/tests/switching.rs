@@ -31,7 +31,10 @@ fn classic_member(id: &str, assigned: &str) -> SwitchedMember {
         rack_id: None,
         session_timeout_ms: 10_000,
         rebalance_timeout_ms: 20_000,
-        protocols: PROTOCOLS.iter().map(|(name, b)| ((*name).to_owned(), b.to_vec())).collect(),
+        protocols: PROTOCOLS
+            .iter()
+            .map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec()))
+            .collect(),
         topics: vec!["a".to_owned()],
         assigned: parts(assigned),
         claimed: Partitions::EMPTY,
