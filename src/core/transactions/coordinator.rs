@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::id_state::{IdState, Phase, Rise, Verdict};
+use super::id_state::{IdState, Novelty, Phase, Rise};
 use super::leader::{Context, Leader};
 use super::message::{Asker, Enrolment, Message};
 use super::outbox::{Outbox, Step, Then, Waiter};
@@ -92,7 +92,7 @@ impl LiveId {
     pub(super) fn release_waiters(&mut self, outbox: &mut Outbox) {
         let is_free = |waiter: &mut Waiter| {
             let mut owed = self.state.unconfirmed.iter();
-            !owed.any(|(to, it)| it.number <= waiter.number && waiter.groups.contains(to))
+            !owed.any(|(to, outcome)| outcome.number <= waiter.number && waiter.groups.contains(to))
         };
         for waiter in self.waiters.extract_if(.., is_free) {
             self.heir.take_if(|heir| *heir == waiter.caller);
@@ -184,7 +184,7 @@ impl Leader {
         context: &mut Context<'_>,
     ) -> Result<(), Fault> {
         let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
-        if live.state.judge_init(named)? == Verdict::Repeated {
+        if live.state.judge_init(named)? == Novelty::Repeated {
             return Ok(());
         }
         live.state.timeout_ms = timeout_ms;
@@ -219,7 +219,8 @@ impl Leader {
         groups: Vec<RaftGroupId>,
         now: Now,
     ) {
-        let joined = self.join(enrolment, &groups, now).map(|it| it.connection = Some(connection));
+        let joined =
+            self.join(enrolment, &groups, now).map(|live| live.connection = Some(connection));
         self.answer_when_confirmed(caller, enrolment.id, joined.map(|()| groups), now);
     }
 
@@ -236,7 +237,7 @@ impl Leader {
             let (producer, until) = (state.producer, now.time.after_ms(TRANSACTION_WAIT_MS));
             Then::Step(Step::Await(id.clone(), Waiter { caller, producer, groups, number, until }))
         });
-        self.outbox.then(then.unwrap_or_else(|it| Then::Answer(caller, Answer::Refused(it))));
+        self.outbox.then(then.unwrap_or_else(|fault| Then::Answer(caller, Answer::Refused(fault))));
     }
 
     /// Adds groups and parts to the open transaction, which may begin with that.
@@ -253,7 +254,8 @@ impl Leader {
             return Err(Fault::Busy);
         }
         let named = if enrolment.protocol == Protocol::V1 { enrolment.parts } else { &[] };
-        let parts: Vec<_> = named.iter().copied().filter(|it| !live.parts.contains(it)).collect();
+        let parts: Vec<_> =
+            named.iter().copied().filter(|part| !live.parts.contains(part)).collect();
         if live.parts.len() + parts.len() > TRANSACTION_PARTS_MAX
             || self.parts + parts.len() > OPEN_TRANSACTION_PARTS_MAX
         {
@@ -315,7 +317,7 @@ impl Leader {
             Err(fault) => (Message::Refuse { asker, fault }, None),
         };
         let (id, producer) = (enrolment.id.into(), enrolment.producer);
-        match proven == self.term() && recorded.is_some_and(|it| self.outbox.is_applied(it)) {
+        match proven == self.term() && recorded.is_some_and(|batch| self.outbox.is_applied(batch)) {
             true => self.outbox.send(from, &id, producer, message),
             false => self.outbox.then_send(from, &id, producer, message),
         }
@@ -357,7 +359,7 @@ impl Leader {
             // A client that still uses the connection asks again.
             if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
         });
-        if verdict == Ok(Verdict::New) {
+        if verdict == Ok(Novelty::New) {
             self.decide(id, End::Asked { commit, protocol }, context);
         }
         let done = |_| Answer::Done(self.ids[id].state.producer);
@@ -411,7 +413,9 @@ impl Leader {
     ) {
         let Some(live) = self.ids.get_mut(id) else { return };
         let confirmed = (from, producer_id, number);
-        live.drop_outcomes(&mut self.outbox, |to, it| (to, it.producer.id, it.number) == confirmed);
+        live.drop_outcomes(&mut self.outbox, |to, outcome| {
+            (to, outcome.producer.id, outcome.number) == confirmed
+        });
     }
 
     pub(super) fn on_remind(
@@ -424,13 +428,15 @@ impl Leader {
         context: &mut Context<'_>,
     ) {
         let state = self.ids.get(id).map(|live| &live.state);
-        let is_ours = |it: &&IdState| it.check(producer) != Err(Fault::UnknownProducer);
+        let is_ours = |state: &&IdState| state.check(producer) != Err(Fault::UnknownProducer);
         let last = state.filter(is_ours).filter(|state| state.number == number);
         if last.is_some_and(|state| state.groups.contains(&from)) {
             if abort {
                 self.decide(id, End::Forced { timed_out: false }, context);
             }
-        } else if !state.is_some_and(|state| state.owed_to(from).any(|it| it.number == number)) {
+        } else if !state
+            .is_some_and(|state| state.owed_to(from).any(|outcome| outcome.number == number))
+        {
             // Either the participant has ended it since, or the two journals were restored from
             // different moments. Then it would stay open for ever.
             let commit = last.is_some_and(|state| state.phase == Phase::Committed);

@@ -47,9 +47,9 @@ pub enum Rise {
 
 /// Whether an accepted request changes anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Novelty {
     New,
-    /// It was carried out before, and gets the same answer.
+    /// The request was carried out before, and gets the same answer.
     Repeated,
 }
 
@@ -84,11 +84,11 @@ impl IdState {
 
     /// Judges InitProducerId. The epoch is compared in every phase, so that a fenced instance
     /// can't abort the transaction of its successor.
-    pub(super) fn judge_init(&self, named: Option<Producer>) -> Result<Verdict, Fault> {
+    pub(super) fn judge_init(&self, named: Option<Producer>) -> Result<Novelty, Fault> {
         match named {
-            Some(named) if self.rise_from(named).is_some() => Ok(Verdict::Repeated),
+            Some(named) if self.rise_from(named).is_some() => Ok(Novelty::Repeated),
             Some(named) if named != self.producer => Err(Fault::Fenced),
-            _ => Ok(Verdict::New),
+            _ => Ok(Novelty::New),
         }
     }
 
@@ -98,9 +98,9 @@ impl IdState {
         named: Producer,
         commit: bool,
         protocol: Protocol,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Novelty, Fault> {
         let ended_so = self.phase == if commit { Phase::Committed } else { Phase::Aborted };
-        let repeated = if ended_so { Ok(Verdict::Repeated) } else { Err(Fault::WrongState) };
+        let repeated = if ended_so { Ok(Novelty::Repeated) } else { Err(Fault::WrongState) };
         match (self.rise_from(named), protocol) {
             // Flink repeats a commit from another process, which may use the other protocol.
             (Some(Rise::End), _) => return repeated,
@@ -108,11 +108,11 @@ impl IdState {
             _ => self.check(named)?,
         }
         match protocol {
-            _ if self.phase == Phase::Ongoing => Ok(Verdict::New),
+            _ if self.phase == Phase::Ongoing => Ok(Novelty::New),
             Protocol::V1 => repeated,
             Protocol::V2 if commit => Err(Fault::WrongState),
             // The client can't know whether a batch of it is still on its way.
-            Protocol::V2 => Ok(Verdict::New),
+            Protocol::V2 => Ok(Novelty::New),
         }
     }
 

@@ -54,7 +54,7 @@ pub struct Context<'a> {
 pub struct Numbers {
     /// The ids whose coordinator the group is.
     pub ids: u64,
-    /// Their open transactions.
+    /// How many transactions of the coordinator's ids are open.
     pub open: u64,
     pub oldest_open_ms: u64,
     /// The transactions of any coordinator that are open in this group well after their time-out.
@@ -192,7 +192,8 @@ impl Leader {
     pub fn numbers(&self, store: &Store, counted: Numbers, now: Wallclock) -> Numbers {
         let states = || self.ids.values().map(|live| &live.state);
         let open = || states().filter(|state| state.phase == Phase::Ongoing);
-        let overdue = store.all_opened().map(|it| now.0 - it.since.0 - i64::from(it.timeout_ms));
+        let overdue =
+            store.all_opened().map(|opened| now.0 - opened.since.0 - i64::from(opened.timeout_ms));
         Numbers {
             ids: self.ids.len() as u64,
             open: open().count() as u64,

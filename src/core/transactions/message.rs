@@ -42,9 +42,9 @@ pub enum Message {
     /// To the coordinator: may the producer write here? `proven` is a term in which the coordinator
     /// is known to have led since the sender does, or 0.
     Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
-    /// It may, once the outcomes `owed` are written.
+    /// To a participant: the producer may write there, once the outcomes `owed` are written.
     Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
-    /// It may not.
+    /// To a participant: the producer may not write there.
     Refuse { asker: Asker, fault: Fault },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },
@@ -92,12 +92,12 @@ impl Message {
             Message::Enrol { caller, proven, protocol, parts } => {
                 begin(1, &[caller.0, proven.0]);
                 out.push((*protocol == Protocol::V2).into());
-                put_list(out, parts, |out, it| it.encode(out));
+                put_list(out, parts, |out, part| part.encode(out));
             }
             Message::Admit { asker, number, timeout_ms, owed } => {
                 begin(2, &[asker.term.0, asker.caller.0, *number]);
                 out.extend(timeout_ms.to_le_bytes());
-                put_list(out, owed, |out, it| it.encode(out));
+                put_list(out, owed, |out, outcome| outcome.encode(out));
             }
             Message::Refuse { asker, fault } => {
                 begin(3, &[asker.term.0, asker.caller.0]);

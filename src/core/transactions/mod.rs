@@ -5,8 +5,8 @@
 //! that accepts any data. The end is one record at the coordinator, and then one record with
 //! markers at each participant.
 //!
-//! They have the shape of [`crate::replicated`], with a [`Store`] and a [`Leader`]. The leader
-//! reports nothing before it is applied.
+//! Transactions have the shape of [`crate::replicated`], with a [`Store`] and a [`Leader`]. The
+//! leader reports nothing before it is applied.
 //!
 //! - `words`: the small types that all others share
 //! - `id_state`: the state of a transactional id, and Kafka's rules for its requests

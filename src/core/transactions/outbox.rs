@@ -70,7 +70,7 @@ impl Outbox {
         let batch = self.batch();
         let Outcome { producer, commit, .. } = ending.outcome;
         let ended = Record::Ended { producer_id: producer.id, commit };
-        decision.into_iter().chain([&ended]).for_each(|it| it.encode(&mut batch.records));
+        decision.into_iter().chain([&ended]).for_each(|record| record.encode(&mut batch.records));
         batch.partition_bytes += ending.partitions.len() * MARKER_RUN_BYTES;
         let number = batch.number;
         self.own.endings.push_back((number, ending));

@@ -125,7 +125,7 @@ impl Participant {
 
     /// Ends a transaction if it is open here, and returns its markers.
     pub(super) fn close(&mut self, outcome: Outcome, coordinator_term: Term) -> Option<Ending> {
-        self.open.get(&outcome.producer.id).filter(|it| it.opened.number == outcome.number)?;
+        self.open.get(&outcome.producer.id).filter(|open| open.opened.number == outcome.number)?;
         let written = self.open.remove(&outcome.producer.id)?.written;
         self.written -= written.len();
         Some(Ending { outcome, coordinator_term, partitions: written.into_iter().collect() })
@@ -242,7 +242,8 @@ impl Leader {
             // left from journals that were restored from different moments.
             let orphan =
                 known.map(|(producer, number)| Outcome { producer, number, commit: false });
-            if let Some(ending) = orphan.and_then(|it| self.participant.close(it, Term(0))) {
+            if let Some(ending) = orphan.and_then(|orphan| self.participant.close(orphan, Term(0)))
+            {
                 self.outbox.end(None, ending);
             }
             self.outbox.record(&Record::Opened(opened.clone()));
@@ -334,7 +335,7 @@ impl Leader {
         key: PartitionKey,
     ) -> Result<bool, Fault> {
         let open = self.participant.open.get(&producer_id);
-        let open = open.filter(|it| Pass::of(it.opened.number) == pass).ok_or(Fault::Fenced)?;
+        let open = open.filter(|open| Pass::of(open.opened.number) == pass).ok_or(Fault::Fenced)?;
         let is_first = !open.written.contains(&key);
         let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
             || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;

@@ -32,7 +32,7 @@ pub struct Opened {
     pub coordinator: RaftGroupId,
     pub producer: Producer,
     pub number: u64,
-    /// When it came to this group.
+    /// When the transaction came to this Raft group.
     pub since: Wallclock,
     pub timeout_ms: u32,
 }
@@ -49,7 +49,7 @@ impl Record {
             Record::Added { id, parts } => {
                 out.push(2);
                 put_text(out, id);
-                put_list(out, parts, |out, it| it.encode(out));
+                put_list(out, parts, |out, part| part.encode(out));
             }
             Record::Expired { id } => {
                 out.push(3);
@@ -131,8 +131,8 @@ fn decode_state(reader: &mut Reader<'_>) -> Result<IdState, DecodeError> {
         since: Wallclock(reader.i64()?),
         is_extended: reader.boolean()?,
         groups: read_list(reader, usize::MAX, |reader| Ok(RaftGroupId(reader.u32()?)))?,
-        unconfirmed: read_list(reader, usize::MAX, |it| {
-            Ok((RaftGroupId(it.u32()?), Outcome::decode(it)?))
+        unconfirmed: read_list(reader, usize::MAX, |reader| {
+            Ok((RaftGroupId(reader.u32()?), Outcome::decode(reader)?))
         })?,
     })
 }

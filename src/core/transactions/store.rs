@@ -91,7 +91,7 @@ impl Store {
     /// Reads the store in `bytes`, which must contain nothing else.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
+    /// The bytes aren't a valid encoding of the store.
     pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
         let mut store = Store::default();
         for record in Record::decode_all(bytes) {

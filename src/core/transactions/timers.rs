@@ -25,8 +25,8 @@ const EXTENSION_MS: i64 = 3000;
 /// A new leader keeps an unused id at least this long, for the same reasons.
 const ID_EXTENSION_MS: i64 = 600_000;
 
-/// One timer for each id. It is never later than the id's earliest deadline, so that a producer in
-/// steady work seldom moves it.
+/// The timers of the transactional ids. An id's timer is never later than its earliest deadline,
+/// but may be earlier, so that a producer in steady work seldom moves it.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Time, Rc<str>)>,
@@ -132,7 +132,9 @@ impl Leader {
         let newest = live.state.unconfirmed.last().map_or(0, |(_, outcome)| outcome.number);
         let owed_then = std::mem::replace(&mut live.clock.owed_then, newest);
         let old = if live.clock.started.after_ms(REPEAT_MS) <= now { newest } else { owed_then };
-        for (to, outcome) in live.state.unconfirmed.iter().filter(|(_, it)| it.number <= old) {
+        for (to, outcome) in
+            live.state.unconfirmed.iter().filter(|(_, outcome)| outcome.number <= old)
+        {
             let message = Message::Outcome { number: outcome.number, commit: outcome.commit };
             if is_durable {
                 self.outbox.send(*to, &id, outcome.producer, message);

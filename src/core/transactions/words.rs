@@ -128,7 +128,10 @@ pub(super) fn one_of<T: Copy>(
     tag_of: impl Fn(T) -> u8,
 ) -> Result<T, DecodeError> {
     let tag = reader.u8()?;
-    all.iter().copied().find(|it| tag_of(*it) == tag).ok_or(DecodeError::UnknownTag { what, tag })
+    all.iter()
+        .copied()
+        .find(|value| tag_of(*value) == tag)
+        .ok_or(DecodeError::UnknownTag { what, tag })
 }
 
 pub(super) fn read_id(reader: &mut Reader<'_>) -> Result<Rc<str>, DecodeError> {
