@@ -23,7 +23,7 @@ pub struct Caller(pub u64);
 
 /// The result of all applied records of one kind. Equal journals produce equal bytes.
 pub trait Store {
-    /// Whether it is as if there never was a record.
+    /// Whether the store is as if no record had ever been applied.
     fn is_empty(&self) -> bool;
 
     /// Appends the store to a checkpoint.
@@ -32,6 +32,6 @@ pub trait Store {
     /// Replaces the store by the one in `bytes`, which must contain nothing else.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
+    /// The bytes aren't a valid encoding of the store.
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError>;
 }
