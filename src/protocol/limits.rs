@@ -33,7 +33,8 @@ pub const RECORD_BATCH_BYTES_MAX: usize = 16 << 20;
 /// The largest record batch that a topic allows by default, as in Kafka.
 pub const RECORD_BATCH_BYTES_DEFAULT: usize = 1_048_588;
 
-/// The least time that a Produce request with `acks=1`, or without a timeout, gets for its level.
+/// The least time that a Produce request with `acks=1`, or without a timeout, may wait for its
+/// acknowledgement.
 pub const PRODUCE_DISK_WAIT_MS: u32 = 5000;
 
 /// Journal writes begin at multiples of this, and their sizes are multiples of it. O_DIRECT works
@@ -48,12 +49,13 @@ pub const ENTRY_BYTES_MAX: usize = 20 << 20;
 
 /// How many journal writes of one group may be under way at the same time.
 pub const JOURNAL_WRITES_IN_FLIGHT_MAX: usize = 8;
-/// How many entries these writes may hold. Recovery relies on it: if two entries are further apart
-/// than this, the first was on disk before the write of the second began.
+/// How many entries a group's journal writes that are under way may hold together. Recovery relies
+/// on this: if two entries are further apart, the first was on disk before the write of the second
+/// began.
 pub const JOURNAL_ENTRIES_IN_FLIGHT_MAX: usize = 64;
 /// How many entries may share one disk write, if they arrive faster than the disk can write them.
 pub const JOURNAL_ENTRIES_PER_WRITE_MAX: usize = JOURNAL_ENTRIES_IN_FLIGHT_MAX / 2;
-/// The most bytes of such a write.
+/// The most bytes of a disk write that several journal entries share.
 pub const JOURNAL_JOINT_WRITE_BYTES_MAX: usize = 256 << 10;
 /// While a journal write is under way, the requests and entries behind it wait until they have this
 /// many bytes. A disk needs about as long to begin a write as for this many bytes. So for larger
@@ -76,9 +78,10 @@ pub const RAFT_NUMBER_MAX: u64 = 1 << 62;
 /// How many bytes of one shard's messages may wait for another shard of the node. Beyond that, the
 /// messages that may be lost are dropped.
 pub const SHARD_MAIL_BYTES_FULL: usize = 8 << 20;
-/// The same for all other messages. A shard that leaves so many unread hangs, and the node ends.
+/// How many bytes of messages that must not be lost may wait for another shard. A shard that leaves
+/// so many unread is taken to hang, and the node ends.
 pub const SHARD_MAIL_BYTES_MAX: usize = 512 << 20;
-/// How many bytes of such messages a shard takes out of its mailbox for one turn.
+/// How many bytes of other shards' messages a shard takes out of its mailbox for one turn.
 pub const SHARD_MAIL_BYTES_PER_TURN: usize = 4 << 20;
 
 /// How many requests to one shard of another node may wait for their answers.
@@ -119,18 +122,20 @@ pub const JOURNAL_BYTES_DEFAULT: u64 = 1 << 30;
 /// kept segment takes a quarter of it.
 pub(crate) const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
 
-/// Producers are slowed while a journal that must be copied has over this many times its size.
+/// Producers are slowed down while a journal whose records must be copied out has grown to over
+/// this many times its intended size.
 pub const JOURNAL_TIMES_MAX: u64 = 16;
 
 /// The size of a block in a dense file, unless a single batch is larger. It is what clients fetch
 /// of a partition by default.
 pub const DENSE_BLOCK_BYTES: usize = 1 << 20;
 
-/// Files whose blocks are smaller than this on average are rewritten, since each costs a read.
+/// Dense files whose blocks are smaller than this on average are rewritten, since each block costs
+/// a read.
 pub const SMALL_BLOCK_BYTES: u64 = DENSE_BLOCK_BYTES as u64 / 4;
 
-/// Runs below this size are copied out of a kept segment. A read takes whole pages, so they would
-/// cost over one and a half times their bytes.
+/// If a partition's batches in one journal entry are smaller than this, they are copied out of a
+/// kept segment. A read takes whole pages, so it would cost over one and a half times their bytes.
 pub const SMALL_RUN_BYTES: usize = 8 << 10;
 
 /// How many small blocks of kept segments a shard lists in memory. Beyond that, they are copied
@@ -154,7 +159,8 @@ pub const SETTLED_QUESTIONS_MAX: usize = 8;
 /// An answer with settled records ends after this many bytes, since Raft's messages wait behind it.
 pub const SETTLED_ANSWER_BYTES: usize = 2 << 20;
 
-/// How many bytes of such answers a group gathers in memory for one file.
+/// How many bytes of records that it has fetched from other nodes a group gathers in memory for one
+/// dense file.
 pub(crate) const SETTLED_GATHER_BYTES: usize = 64 << 20;
 
 /// The memory that compaction needs for a key.
@@ -253,7 +259,7 @@ pub const HOST_BYTES_MAX: usize = 255;
 pub const RACK_BYTES_MAX: usize = 128;
 /// The most bytes of a file in one answer to a backup of the cluster.
 pub const FILE_PART_BYTES_MAX: usize = 1 << 20;
-/// The most such answers that a shard prepares at a time.
+/// How many answers with parts of files a shard prepares for backups at a time.
 pub const FILE_PARTS_IN_FLIGHT_MAX: usize = 2;
 /// The longest time for which one request of a backup keeps transactions from ending.
 pub const CUT_HOLD_MS_MAX: u32 = 5000;
@@ -354,7 +360,7 @@ pub const QUEUE_IMAGE_BYTES_MAX: usize = 3 << 20;
 /// How many share groups a cluster may have.
 pub const SHARE_GROUPS_MAX: usize = 10_000;
 
-/// How many subscriptions all share groups may have. Each is one group's to one topic.
+/// How many subscriptions all share groups may have. A subscription is one group's to one topic.
 pub const SHARE_SUBSCRIPTIONS_MAX: usize = 10_000;
 
 /// For how many partitions all share groups together may have altered start offsets.
@@ -376,7 +382,8 @@ pub const SHARE_OFFSETS_PER_REQUEST_MAX: usize = 200_000;
 /// How many queues a Raft group may have. Each is one share group's state in one partition.
 pub const QUEUES_MAX: usize = 100_000;
 
-/// Up to this product of a share group's members and a topic's partitions, each member gets all.
+/// While a share group's members times a topic's partitions are at most this many, each member is
+/// assigned all partitions.
 pub const SHARE_ASSIGNED_MAX: usize = 1_000;
 
 /// How many records of one priority may wait in a queue for a retry, their key or a dead letter.
@@ -384,7 +391,7 @@ pub const SHARE_ASSIGNED_MAX: usize = 1_000;
 pub const QUEUE_UNFINISHED_MAX: u64 = 100_000;
 
 /// How many stretches of delayed records a queue may have for one priority. Beyond that, new
-/// records aren't looked at.
+/// records aren't read.
 pub const QUEUE_STRETCHES_MAX: usize = 70_000;
 
 /// How many bytes of a partition one stretch of delayed records covers, while there are few.
@@ -394,7 +401,8 @@ pub const QUEUE_STRETCH_BYTES: usize = 256 << 10;
 /// stretches. Beyond that, a queue that has any of them takes no new records.
 pub const QUEUE_PLACES_MAX: usize = 250_000;
 
-/// These four bounds. The simulator has smaller ones, so that its queues meet them.
+/// The limits on the size of queues. The simulator sets smaller ones, so that its queues reach
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueBounds {
     pub unfinished: u64,
@@ -410,13 +418,14 @@ pub const QUEUE_OPENED_BYTES_MAX: usize = 16 << 20;
 /// `offset.metadata.max.bytes`, although it counts characters.
 pub const OFFSET_METADATA_CHARS_MAX: usize = 4096;
 
-/// How many bytes of such metadata one commit may have.
+/// How many bytes of metadata all offsets of one commit may have together.
 pub const COMMIT_METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// For how many partitions of consumer groups the metrics of a node have separate lines.
 pub const METRICS_OFFSETS_MAX: usize = 10_000;
 
-/// How many partitions, blocks, groups or queues one step of a shard's upkeep goes through.
+/// How many partitions, blocks, groups or queues one step of a shard's background work goes
+/// through.
 pub const STEP_ITEMS: usize = 2048;
 
 /// How many consumer groups and offsets, or ends of partitions, a shard reports to the metrics
@@ -458,7 +467,8 @@ pub const CONSUMER_GROUP_REGEXES_MAX: usize = 32;
 /// of the largest size to the new protocol, including the target assignments of all members.
 pub const CONSUMER_GROUP_RECORDS_MAX: usize = 4 * CONSUMER_GROUP_MEMBERS_MAX + 64;
 
-/// The most bytes of those records. They must fit into a journal entry beside others.
+/// The most bytes of the records that are written together for one consumer group. They must fit
+/// into a journal entry beside others.
 pub const CONSUMER_GROUP_BATCH_BYTES_MAX: usize = 2 * CONSUMER_GROUP_BYTES_MAX;
 
 /// The longest name of a user. The subject of a certificate is such a name.
@@ -481,13 +491,13 @@ pub(crate) const SCRAM_MESSAGE_BYTES_MAX: usize = 8 << 10;
 
 /// How many ACLs a cluster may have. Every shard has all of them in memory.
 pub const ACLS_MAX: usize = 200_000;
-/// How many bytes their principals, names and hosts may have together.
+/// How many bytes the principals, names and hosts of all ACLs may have together.
 pub const ACLS_BYTES_MAX: usize = 32 << 20;
 /// The longest name of a resource in an ACL.
 pub const ACL_NAME_BYTES_MAX: usize = 1024;
 /// How many ACLs one request may create or delete, as in Kafka.
 pub const ACLS_PER_CHANGE_MAX: usize = 10_000;
-/// How many bytes these may have.
+/// How many bytes the ACLs that one request creates or deletes may have.
 pub const ACL_CHANGE_BYTES_MAX: usize = SMALL_FRAME_BYTES_MAX;
 /// After this many comparisons with ACLs, the further filters of a request are refused.
 pub const ACL_COMPARISONS_MAX: usize = 2_000_000;
@@ -497,7 +507,8 @@ pub const WRITABLE_TOPICS_REMEMBERED: u32 = 1 << 16;
 
 /// How many users, client ids and addresses may have quotas.
 pub const QUOTAS_MAX: usize = 20_000;
-/// For how many of them a shard counts at the same time. A default quota counts for each name.
+/// For how many users, client ids and addresses a shard tracks a quota at the same time. A default
+/// quota is tracked for each name that it applies to.
 pub const QUOTA_BUDGETS_MAX: usize = 100_000;
 
 /// How many credentials or quotas one request may change.
@@ -566,8 +577,9 @@ pub struct MemorySizes {
     pub long_poll_partitions: usize,
     pub fetch_session_partitions: usize,
     pub dense_cache: usize,
-    /// The reads for consumers that may be under way. If it is set, they also wait while more than
-    /// `unsent` is unread, since each response has at least one whole batch.
+    /// How many disk reads for consumers may be under way. If this is set, reads also wait while
+    /// clients have more than `unsent` bytes unread, since each response has at least one whole
+    /// batch.
     pub consumer_reads: Option<usize>,
     pub settled_gather: usize,
     pub peer_unsent: usize,
@@ -584,7 +596,7 @@ pub struct MemorySizes {
     pub aborted_transactions: usize,
     // For the thread that settles.
     pub settle: usize,
-    /// In huge pages, disk buffers are faster, but can take twice their size.
+    /// Whether disk buffers lie in huge pages, where they are faster but can take twice their size.
     pub has_huge_pages: bool,
 }
 
@@ -621,16 +633,17 @@ impl MemorySizes {
     };
 }
 
-/// The sizes that only a node with a bucket needs.
+/// The sizes for tiered storage. A *pack* is one object in the bucket, with blocks of many
+/// partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PackSizes {
     /// A pack is full at this size.
     pub pack: usize,
-    /// A partition takes part in packs once this much of it waits.
+    /// A partition's records go into the next pack once this many bytes of them wait for upload.
     pub block: usize,
-    /// An index is made when the newest packs have this many blocks.
+    /// An index of the packs in the bucket is written when the newest packs have this many blocks.
     pub index_lines: usize,
-    /// The packed blocks that a shard keeps for consumers, or is reading.
+    /// The memory for blocks from the bucket that a shard keeps for consumers, or is reading.
     pub cache: usize,
 }
 
@@ -641,14 +654,16 @@ impl PackSizes {
     }
 }
 
-/// How many packs a node makes and uploads at a time. One that has grown counts twice.
+/// How many packs a node builds and uploads at a time. A pack that is much larger than a full one
+/// is counted as two.
 pub const PACKS_IN_FLIGHT_MAX: usize = 4;
 
-/// How long a shard keeps its files for a backup that has fallen silent, and for how many backups.
+/// How long a shard keeps files from being deleted for a backup that has fallen silent.
 pub const PIN_MS_MAX: u32 = 120_000;
+/// For how many backups at a time a shard keeps files from being deleted.
 pub const PINS_MAX: usize = 64;
 
-// How a young journal grows.
+// The growth of a young journal, which doesn't get the disk space for whole segments at once.
 
 /// A young journal keeps this much space ahead of its end, besides as much as it has written. That
 /// is the reserve for a full disk, and an entry of the usual size.
@@ -657,7 +672,8 @@ pub const YOUNG_AHEAD_BYTES: u64 = 9 << 20;
 /// A young journal grows by multiples of this.
 pub const YOUNG_STEP_BYTES: u64 = 5 << 20;
 
-/// The most that it grows at once. Entries may have to wait until that much is filled with zeros.
+/// The most that a young journal grows at once. Entries may have to wait until that much is filled
+/// with zeros.
 pub const YOUNG_STEP_BYTES_MAX: u64 = 4 * YOUNG_STEP_BYTES;
 
 // An executor on epoll.
@@ -670,9 +686,9 @@ pub const DISK_READERS_MAX: usize = 8;
 /// Containers often allow 1,024 threads, and the node needs some for other work.
 pub const DISK_THREADS_MAX: usize = 512;
 
-// The HTTP servers of the page and of the metrics.
+// The HTTP servers of the web UI and of the metrics.
 
-/// The most answers that are worked on at the same time. Readiness probes have as many again.
+/// The most HTTP requests that are worked on at the same time. Readiness probes have as many again.
 pub const HTTP_JOBS_MAX: u64 = 4;
 
 /// The largest request, with its headers and its body.
@@ -681,7 +697,8 @@ pub const HTTP_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The most headers of a request.
 pub const HTTP_HEADERS_MAX: usize = 128;
 
-/// How many topics have lines of their own. Each line is a time series that somebody must store.
+/// How many topics have lines of their own in the metrics. Each line is a time series that somebody
+/// must store.
 pub const METRICS_TOPICS_MAX: usize = 2000;
 
 // Transactions.
@@ -694,7 +711,7 @@ pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
 /// How many partitions a transaction may add, and write to in one group. All its markers there must
 /// fit into one entry.
 pub const TRANSACTION_PARTS_MAX: usize = 100_000;
-/// The same for all open transactions of a group together.
+/// How many partitions all open transactions of a Raft group may have together.
 pub const OPEN_TRANSACTION_PARTS_MAX: usize = 4_000_000;
 /// The most bytes that a marker takes in an entry.
 pub const MARKER_RUN_BYTES: usize = 118;
@@ -719,7 +736,7 @@ pub const TRANSACTION_WAIT_MS: u32 = 10_000;
 pub const TRANSACTION_REQUESTS_UNHELD_MAX: usize = 16_384;
 /// How many answers may wait for a group's journal before other groups' messages are dropped.
 pub const TRANSACTION_ANSWERS_WAITING_MAX: usize = 200_000;
-/// How many ids a coordinator looks at in one turn because their time has come.
+/// How many transactional ids with a due timer a coordinator handles in one turn.
 pub const TRANSACTION_TIMERS_PER_TURN_MAX: usize = 1024;
 
 const _: () = {

@@ -16,16 +16,16 @@ const ANSWER: u32 = Serial::COUNT;
 /// Whether a frame is a request or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The sender has numbered it.
+    /// A request, which its sender has numbered.
     Request,
-    /// It has the number of the receiver's request that it answers.
+    /// An answer, which has the number of the request that it answers.
     Answer,
 }
 
 /// A complete frame within the received bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// Whether it is a request or an answer.
+    /// Whether the frame is a request or an answer.
     pub kind: Kind,
     /// The number of the request.
     pub serial: Serial,

@@ -3,6 +3,8 @@
 //! The table is the only place that says what this broker supports. Before the crate decodes a
 //! request, `bounds` has checked its bytes, since the crate trusts the counts that it reads.
 
+use std::ops::RangeInclusive;
+
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -286,7 +288,8 @@ fn decode_by_hand(
         return Ok(None);
     }
     let (request, bytes) = if share::KEYS.contains(&api_key) {
-        // The crate reads these as the version before, which lacks a few flags.
+        // The `kafka_protocol` crate reads these requests as the previous version, which lacks a
+        // few flags.
         let mut earlier = share::without_flags(api_key, body)?;
         let request = decode_body(api_key, api_version - 1, &mut earlier)?;
         (request, body.len() - earlier.len())
@@ -301,7 +304,8 @@ fn decode_by_hand(
     Ok(Some(request))
 }
 
-/// Whether the crate doesn't support requests of this version.
+/// Whether requests of this version are decoded here, because the `kafka_protocol` crate doesn't
+/// support them.
 pub(super) fn is_read_by_hand(api_key: i16, api_version: i16) -> bool {
     match api_key {
         OFFSET_COMMIT_KEY | OFFSET_FETCH_KEY => api_version >= TOPIC_IDS_FROM,
@@ -356,8 +360,8 @@ pub fn encode_response<M: Encodable + HeaderVersion>(
 pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> ApiVersionsResponse {
     let offered = is_offered(API_VERSIONS_KEY, version);
     let unsupported = super::error_code::ErrorCode::UNSUPPORTED_VERSION.code();
-    // A refusal names only this API, as in Kafka (KIP-511). Given the whole table, franz-go doesn't
-    // ask again, and so never learns the features.
+    // The answer to an unsupported version only lists ApiVersions itself, as in Kafka (KIP-511).
+    // Given the whole table, franz-go doesn't ask again, and so never learns the features.
     let ranges = APIS.iter().filter(|api| offered || api.key == API_VERSIONS_KEY);
     let has_queues = level.is_none_or(|level| FeatureLevel(level) >= FeatureLevel::QUEUES);
     let ranges = ranges.filter(|api| has_queues || !share::KEYS.contains(&api.key)).map(|api| {
@@ -370,17 +374,18 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
         .with_error_code(if offered { error } else { unsupported })
         .with_api_keys(ranges.collect());
     if offered && version >= FEATURES_FROM {
-        add_feature(&mut response, GROUP_VERSION, (0, 1), 1);
+        add_feature(&mut response, GROUP_VERSION, 0..=1, 1);
         if let Some(level) = level {
             add_feature(
                 &mut response,
                 LEVEL_FEATURE,
-                (1, FeatureLevel::NEWEST.0 as i16),
+                1..=FeatureLevel::NEWEST.0 as i16,
                 level as i16,
             );
-            add_feature(&mut response, SHARE_VERSION, (0, 2), if has_queues { 2 } else { 0 });
+            add_feature(&mut response, SHARE_VERSION, 0..=2, if has_queues { 2 } else { 0 });
         }
-        // The epoch rises whenever the features change. These only change with the level.
+        // The features' epoch must rise whenever they change. The features listed so far only
+        // change with the cluster's level.
         response.finalized_features_epoch = level.map_or(0, i64::from);
     }
     response
@@ -390,7 +395,7 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
 /// features, so it must rise whenever one of them changes.
 pub fn add_transaction_version(response: &mut ApiVersionsResponse, finalized: i16, epoch: i64) {
     if !response.supported_features.is_empty() {
-        add_feature(response, TRANSACTION_VERSION, (0, 2), finalized);
+        add_feature(response, TRANSACTION_VERSION, 0..=2, finalized);
         response.finalized_features_epoch = epoch;
     }
 }
@@ -398,15 +403,15 @@ pub fn add_transaction_version(response: &mut ApiVersionsResponse, finalized: i1
 fn add_feature(
     response: &mut ApiVersionsResponse,
     name: &'static str,
-    (min, max): (i16, i16),
+    supported: RangeInclusive<i16>,
     finalized: i16,
 ) {
     let name = StrBytes::from_static_str(name);
     response.supported_features.push(
         SupportedFeatureKey::default()
             .with_name(name.clone())
-            .with_min_version(min)
-            .with_max_version(max),
+            .with_min_version(*supported.start())
+            .with_max_version(*supported.end()),
     );
     // Level 0 means "off", and Kafka leaves it out.
     if finalized > 0 {

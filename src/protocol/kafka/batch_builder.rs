@@ -13,7 +13,7 @@ use super::varint::put_signed;
 pub struct Producer {
     /// The producer id, or -1.
     pub id: i64,
-    /// Its epoch, or -1.
+    /// The producer's epoch, or -1.
     pub epoch: i16,
     /// The sequence number of the batch's first record, or -1.
     pub base_sequence: i32,
@@ -31,7 +31,7 @@ pub struct NewRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// The value, or null.
     pub value: Option<&'a [u8]>,
-    /// Its timestamp minus the batch's base timestamp, in milliseconds.
+    /// The record's timestamp minus the batch's base timestamp, in milliseconds.
     pub timestamp_delta_ms: i64,
 }
 
@@ -53,7 +53,7 @@ pub fn build_batch(
     build(records.map(|record| (record, &[][..])), base_timestamp, producer)
 }
 
-/// The same for records with their own timestamps, which may also have null values.
+/// Like [`build_batch`], for records with their own timestamps, which may also have null values.
 pub fn build_timed_batch(
     records: &[NewRecord<'_>],
     base_timestamp: i64,
@@ -62,7 +62,7 @@ pub fn build_timed_batch(
     build(records.iter().map(|record| (*record, &[][..])), base_timestamp, producer)
 }
 
-/// The same for records with headers, compressed with `codec`.
+/// Like [`build_timed_batch`], for records with headers, compressed with `codec`.
 pub fn build_full_batch<'a>(
     records: impl Iterator<Item = (NewRecord<'a>, &'a [NewHeader])>,
     base_timestamp: i64,

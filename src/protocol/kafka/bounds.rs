@@ -90,8 +90,8 @@ pub fn walk(api_key: i16, version: i16, body: &[u8]) -> Result<usize, DecodeErro
     Ok(walk.reader.at())
 }
 
-/// A valid body with U+FFFD for the bytes of its strings that aren't UTF-8, which is how Kafka
-/// reads them. `None` if there are no such bytes.
+/// A copy of a valid request body in which U+FFFD replaces the bytes of its strings that aren't
+/// UTF-8, which is how Kafka reads them. `None` if there are no such bytes.
 #[cold]
 pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Option<Vec<u8>> {
     let mut walk = Walk { invalid: Some(Vec::new()), ..Walk::new(api_key, version, body) };
@@ -145,7 +145,8 @@ struct Walk<'a> {
     /// How many bytes the remaining elements may take, if each is as short as possible.
     element_bytes_left: usize,
     element_bytes_min: usize,
-    /// If they are wanted: the strings that aren't UTF-8, each behind the place of its field.
+    /// The strings that aren't UTF-8, each with the range of its field in the body. `None` if they
+    /// aren't collected.
     invalid: Option<Vec<(Range<usize>, &'a [u8])>>,
     #[cfg(test)]
     counts: Vec<usize>,

@@ -7,20 +7,22 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 
 use crate::model::codec::{Reader, put_list, put_option, put_text, read_list};
 
-/// Kafka numbers its own tags from 0.
+/// The tag of the fields about the bucket. It is far above Kafka's own tags, which begin at 0.
 const TAG: i32 = 10_000;
 
-/// The size of a partition with records in the bucket. Kafka's field only has that on the disk.
+/// The size of a partition that uses tiered storage. Kafka's own field only has its size on the
+/// disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TieredSize {
-    /// `None` on a follower, and until a new leader has read its indexes.
+    /// The size of the partition's batches in the bucket. `None` on a follower, and until a new
+    /// leader has read the bucket's indexes.
     pub packed_bytes: Option<u64>,
-    /// The batches that only the disks have.
+    /// The size of the batches that aren't in the bucket yet.
     pub unpacked_bytes: u64,
 }
 
 impl TieredSize {
-    /// Adds it to the description of its partition.
+    /// Adds these sizes to the description of their partition, as a tagged field.
     pub fn tag(self, partition: DescribeLogDirsPartition) -> DescribeLogDirsPartition {
         let mut out = Vec::new();
         put_option(&mut out, self.packed_bytes, |out, bytes| out.extend(bytes.to_le_bytes()));
@@ -28,7 +30,8 @@ impl TieredSize {
         partition.with_unknown_tagged_field(TAG, out.into())
     }
 
-    /// `None` if the partition has no records in a bucket.
+    /// Reads the sizes from a partition's description. `None` if the partition has no records in a
+    /// bucket.
     pub fn of(partition: &DescribeLogDirsPartition) -> Option<TieredSize> {
         let mut reader = Reader::new(partition.unknown_tagged_fields.get(&TAG)?);
         let packed_bytes = reader.option(Reader::u64).ok()?;
@@ -39,18 +42,22 @@ impl TieredSize {
 /// The state of the bucket, as a broker sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketHealth {
-    /// It is empty if the node has no bucket, and on all shards but the first.
+    /// The bucket's address. It is empty if the node has no bucket, and on all shards but the
+    /// first.
     pub address: String,
-    /// When the newest backup was made, or 0. `None` if backups are off.
+    /// When the newest backup was made, in milliseconds since 1970, or 0 if there is none. `None`
+    /// if backups are off.
     pub backed_up_at_ms: Option<i64>,
-    /// The owners there whose objects this cluster doesn't collect, except running twins.
+    /// The ids of other owners of objects in the bucket, whose garbage this cluster doesn't
+    /// collect. Copies of this cluster that are still running are left out.
     pub silent_owners: Vec<u64>,
-    /// A sentence for each thing that an operator must mend.
+    /// A sentence for each problem that an operator must fix.
     pub problems: Vec<String>,
 }
 
 impl BucketHealth {
-    /// Adds it to the description of a directory, unless there is nothing to tell.
+    /// Adds the bucket's state to the description of a directory as a tagged field, unless there is
+    /// nothing to tell.
     pub fn tag(&self, directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
         if *self == BucketHealth::default() {
             return directory;
@@ -63,7 +70,8 @@ impl BucketHealth {
         directory.with_unknown_tagged_field(TAG, out.into())
     }
 
-    /// `None` if the broker has nothing to tell.
+    /// Reads the bucket's state from a directory's description. `None` if the broker has added
+    /// none.
     pub fn of(directory: &DescribeLogDirsResult) -> Option<BucketHealth> {
         let bytes = directory.unknown_tagged_fields.get(&TAG)?;
         let (mut reader, most) = (Reader::new(bytes), bytes.len());
@@ -71,7 +79,8 @@ impl BucketHealth {
             address: reader.text(most).ok()?.into(),
             backed_up_at_ms: reader.option(Reader::i64).ok()?,
             silent_owners: read_list(&mut reader, most, Reader::u64).ok()?,
-            problems: read_list(&mut reader, most, |it| it.text(most).map(String::from)).ok()?,
+            problems: read_list(&mut reader, most, |reader| reader.text(most).map(String::from))
+                .ok()?,
         })
     }
 }

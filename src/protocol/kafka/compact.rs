@@ -23,14 +23,14 @@ use crate::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 
-/// What compaction needs to know of a record.
+/// The fields of a record that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyed<'a> {
-    /// Its offset in the partition.
+    /// The record's offset in the partition.
     pub offset: i64,
-    /// Its key. An empty key is a key like any other.
+    /// The record's key. An empty key is a key like any other.
     pub key: Option<&'a [u8]>,
-    /// Whether its value is null, which deletes the key.
+    /// Whether the record's value is null, which deletes the key.
     pub is_tombstone: bool,
 }
 

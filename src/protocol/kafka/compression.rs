@@ -45,12 +45,14 @@ const SNAPPY_RATIO_MAX: usize = 22;
 /// output fills it. So it is limited by how much output the caller accepts.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// A context of zstd up to this size is kept. That holds the window of the default level, 2 MiB.
+/// A zstd decoder up to this size is kept for the next batch. That is enough for the 2 MiB window
+/// of the default compression level.
 const ZSTD_KEPT_BYTES_MAX: usize = 3 << 20;
 
 thread_local! {
-    /// The context of the last batch. A new one asks the CPU for its features, which a virtual
-    /// machine answers slowly, and allocates its tables and its window.
+    /// The zstd decoder of this thread's last batch. It is reused because a new one asks the CPU
+    /// for its features, which is slow in a virtual machine, and allocates its tables and its
+    /// window.
     static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
@@ -75,8 +77,9 @@ pub fn reader<'a>(
     Some(Bounded { input, bytes_left })
 }
 
-/// Whether Java's client can read the framing of these bytes of LZ4. The decoder here also takes
-/// linked blocks, the legacy format, several frames and a missing end mark. They may be stored.
+/// Whether Java's client can read the framing of these LZ4 bytes. Hutong's own decoder is more
+/// lenient, because stored batches may have linked blocks, the legacy format, several frames or no
+/// end mark.
 #[inline(never)]
 pub(super) fn is_portable_lz4(bytes: &[u8]) -> bool {
     let Some([flags, _block_size, rest @ ..]) = bytes.strip_prefix(&LZ4_MAGIC) else {
@@ -165,7 +168,8 @@ impl Read for Bounded<'_> {
     }
 }
 
-/// One member of gzip, or several in a row. Like Java, it ignores other bytes behind them.
+/// Decodes one gzip member, or several in a row. Like Java's decoder, it ignores other bytes behind
+/// them.
 struct Gzip<'a>(GzDecoder<&'a [u8]>);
 
 impl Read for Gzip<'_> {
@@ -181,9 +185,9 @@ impl Read for Gzip<'_> {
     }
 }
 
-/// One frame of zstd, or several in a row.
+/// Decodes one zstd frame, or several in a row.
 struct Zstd<'a> {
-    /// It is only taken away when this is dropped.
+    /// Always `Some`, until `drop` hands the decoder back for reuse.
     context: Option<DCtx<'static>>,
     input: InBuffer<'a>,
     is_in_frame: bool,
@@ -219,7 +223,8 @@ impl Read for Zstd<'_> {
 
 impl Drop for Zstd<'_> {
     fn drop(&mut self) {
-        ZSTD_CONTEXT.set(self.context.take().filter(|it| it.sizeof() <= ZSTD_KEPT_BYTES_MAX));
+        ZSTD_CONTEXT
+            .set(self.context.take().filter(|context| context.sizeof() <= ZSTD_KEPT_BYTES_MAX));
     }
 }
 
@@ -303,7 +308,8 @@ impl Read for Snappy<'_> {
     }
 }
 
-/// This kind of error tells it apart from invalid data.
+/// The error for data that decompresses to more than its limit. Its kind tells it apart from
+/// invalid data.
 fn too_large() -> Error {
     Error::new(ErrorKind::FileTooLarge, "more comes out than is allowed")
 }

@@ -182,7 +182,8 @@ impl FetchResponseEncoder {
         self.partition_with(header, None);
     }
 
-    /// The same with the list of aborted transactions. Readers of uncommitted records get none.
+    /// Adds a partition with its list of aborted transactions. Readers of uncommitted records get
+    /// no list.
     pub fn partition_with(
         &mut self,
         header: &FetchPartitionHeader,

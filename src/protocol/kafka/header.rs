@@ -1,7 +1,7 @@
 //! The request header: the API, its version, and the number that the response must repeat.
 //!
-//! It is read for every request. So it allocates nothing, and checks the client id for UTF-8 only
-//! on demand.
+//! A header is read for every request. So reading it allocates nothing, and checks the client id
+//! for UTF-8 only on demand.
 
 use super::api;
 use super::decode_error::DecodeError;

@@ -75,7 +75,7 @@ impl Excerpt {
         self.0.len() - FROM_BYTES
     }
 
-    /// Its bytes in the request.
+    /// Returns the excerpt's bytes for the request.
     pub fn finish(mut self) -> Bytes {
         self.0.shrink_to_fit();
         self.0.into()
@@ -109,7 +109,7 @@ pub fn check(excerpt: &[u8]) -> Result<(), &'static str> {
         if header.base_offset < next || last >= OFFSET_END || !has_room {
             return Err("a mirror's batches must have records, whose offsets rise");
         }
-        let is_marker = offsets == 1 && Marker::read(batch).is_some_and(|it| it.commit);
+        let is_marker = offsets == 1 && Marker::read(batch).is_some_and(|marker| marker.commit);
         if header.producer_id != -1
             || [header.is_control(), header.is_transactional()] != [is_marker; 2]
         {

@@ -1,8 +1,8 @@
-//! The tagged fields by which a mirror copies and compares what isn't a record.
+//! The tagged fields by which a mirror copies and compares offsets, queues and ACLs.
 //!
-//! The target remembers what was copied last. So a mirror without state can tell a change at the
-//! source from one at the target. All fields have [`MIRROR_TAG`], and the notation of
-//! `model::codec`. Kafka and earlier releases pass over them.
+//! The target cluster remembers what was copied last. So a mirror, which keeps no state, can tell a
+//! change at the source from one at the target. All fields have [`MIRROR_TAG`], and the notation of
+//! `model::codec`. Brokers that don't know the tag skip them.
 //!
 //! | request | its field | effect |
 //! |---|---|---|
@@ -28,19 +28,20 @@ use crate::model::codec::{
 use crate::model::ids::TopicId;
 use crate::model::release::FeatureLevel;
 
-/// The tag of these fields.
+/// The tag of all tagged fields that a mirror uses.
 pub const MIRROR_TAG: i32 = 10_001;
 
 /// How many queues one request names at most.
 pub const QUEUES_PER_REQUEST: usize = 1000;
 
-/// A hash that is stored, and so must be the same in each release.
+/// A 64-bit hash of `bytes`. Such hashes are stored, so the function must be the same in each
+/// release.
 pub fn fingerprint(bytes: &[u8]) -> u64 {
     let hash = digest(&SHA256, bytes);
     u64::from_le_bytes(*hash.as_ref().first_chunk().expect("it has 32 bytes"))
 }
 
-/// What a cluster remembers of its promotions.
+/// A cluster's feature level, and the mirrored topics that were promoted in it to take writes.
 #[derive(Debug)]
 pub struct Memory {
     pub level: FeatureLevel,
@@ -49,7 +50,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// The field's bytes.
+    /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = self.level.0.to_le_bytes().to_vec();
         put_list(&mut out, &self.promoted, |out, (name, origin)| {
@@ -62,38 +63,42 @@ impl Memory {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<Memory, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let text = |it: &mut Reader<'_>| it.text(usize::MAX).map(str::to_owned);
+        let text = |reader: &mut Reader<'_>| reader.text(usize::MAX).map(str::to_owned);
         let level = FeatureLevel(reader.u16()?);
-        let promoted = read_list(reader, PROMOTED_TOPICS_MAX, |it| Ok((text(it)?, text(it)?)))?;
+        let promoted =
+            read_list(reader, PROMOTED_TOPICS_MAX, |reader| Ok((text(reader)?, text(reader)?)))?;
         Ok(Memory { level, promoted })
     }
 }
 
-/// A group's place in a partition. For a consumer group, that is one offset.
+/// A group's progress in a partition, as a mirror copies it. For a consumer group, that is one
+/// offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
     /// All records before this offset are finished.
     pub start: i64,
-    /// None is finished from this offset on.
+    /// No record from this offset on is finished.
     pub seen: i64,
-    /// How many between the two are finished at most.
+    /// At most this many records between `start` and `seen` are finished.
     pub finished: i64,
-    /// Equal places have equal fingerprints. It is `start` if that says all, and otherwise has its
-    /// highest bit set.
+    /// A fingerprint, which is equal for equal progress. It is `start` if that describes the
+    /// progress completely, and otherwise has its highest bit set.
     pub print: u64,
-    /// The fingerprint of the place that a mirror has copied here last.
+    /// The fingerprint of the progress that a mirror has last copied to this cluster.
     pub copied: Option<u64>,
-    /// Whether the group has gone on here since then. Without a copy, whether it has ever run here.
+    /// Whether the group has consumed in this cluster since a mirror last copied its progress.
+    /// Without such a copy, whether it has ever run here.
     pub has_run: bool,
-    /// Whether somebody has reset it here since then.
+    /// Whether somebody has reset the group in this cluster since a mirror last copied its
+    /// progress.
     pub is_reset: bool,
-    /// A queue's unfinished records, which only brokers read. It is empty if `start` says all, or
-    /// if they are too many.
+    /// A queue's unfinished records, in a form that only brokers read. It is empty if `start`
+    /// describes the progress completely, or if the records are too many.
     pub lanes: Vec<u8>,
 }
 
 impl Image {
-    /// The place of a group that has finished the records before an offset, and no others.
+    /// The progress of a group that has finished the records before an offset, and no others.
     pub fn at(start: i64) -> Image {
         Image { start, seen: start, print: start as u64, ..Image::default() }
     }
@@ -124,7 +129,7 @@ impl Image {
     }
 }
 
-/// The queues of a share group whose images a mirror wants.
+/// The queues of a share group whose state a mirror asks for.
 #[derive(Debug)]
 pub struct Wanted {
     pub group: String,
@@ -132,7 +137,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The field's bytes.
+    /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_text(&mut out, &self.group);
@@ -148,17 +153,17 @@ impl Wanted {
     }
 }
 
-/// The first of the wanted images: as many as fit. A queue has none while the group's settings
-/// still decide where it begins.
+/// The state of the queues that a mirror has asked for, in its order and as many as fit. A queue
+/// has none while the group's settings still decide where it begins.
 #[derive(Debug, Default)]
 pub struct Images(pub Vec<Result<Option<Image>, ErrorCode>>);
 
 impl Images {
-    /// The field's bytes.
+    /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_list(&mut out, &self.0, |out, found| {
-            out.extend(found.as_ref().err().map_or(0, |it| it.code()).to_le_bytes());
+            out.extend(found.as_ref().err().map_or(0, |code| code.code()).to_le_bytes());
             put_option(out, found.iter().flatten().next(), |out, image| image.encode(out));
         });
         out
@@ -166,40 +171,40 @@ impl Images {
 
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<Images, DecodeError> {
-        let all = read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |it| {
-            let (code, image) = (ErrorCode(it.i16()?), it.option(Image::decode)?);
+        let all = read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
+            let (code, image) = (ErrorCode(reader.i16()?), reader.option(Image::decode)?);
             Ok(if code.is_none() { Ok(image) } else { Err(code) })
         });
         all.map(Images)
     }
 }
 
-/// The new state of a queue.
+/// A mirror's request to replace the state of a queue.
 #[derive(Debug)]
 pub struct Import {
     pub partition: (TopicId, i32),
-    /// The fingerprint that the queue must still have.
+    /// The fingerprint that the queue must still have to be replaced.
     pub replaces: Option<u64>,
     pub image: Image,
 }
 
 impl Import {
-    /// The field's bytes.
+    /// Encodes the queues for their tagged field.
     pub fn encode_all(all: &[Import]) -> Vec<u8> {
         let mut out = Vec::new();
-        put_list(&mut out, all, |out, it| {
-            put_partition(out, &it.partition);
-            put_option(out, it.replaces, |out, print| out.extend(print.to_le_bytes()));
-            it.image.encode(out);
+        put_list(&mut out, all, |out, import| {
+            put_partition(out, &import.partition);
+            put_option(out, import.replaces, |out, print| out.extend(print.to_le_bytes()));
+            import.image.encode(out);
         });
         out
     }
 
     /// Reads what `encode_all` wrote.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Import>, DecodeError> {
-        read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |it| {
-            let (partition, replaces) = (read_partition(it)?, it.option(Reader::u64)?);
-            Ok(Import { partition, replaces, image: Image::decode(it)? })
+        read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
+            let (partition, replaces) = (read_partition(reader)?, reader.option(Reader::u64)?);
+            Ok(Import { partition, replaces, image: Image::decode(reader)? })
         })
     }
 }

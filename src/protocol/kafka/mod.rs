@@ -16,11 +16,11 @@
 //!   tools
 //! - `control_batch`: the marker that ends a transaction
 //! - `mirror`: batches that keep the offsets of another cluster
-//! - `mirror_fields`: the tagged fields by which a mirror copies and compares all else
+//! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
-//! - `bucket_fields`: those in which DescribeLogDirs tells of the bucket
-//! - `node_health`: the one in which it tells of a hung disk, a failed link or an old catalog
-//! - `admin_fields`: those by which commands make sure of what they read and change
+//! - `bucket_fields`: the tagged fields in which DescribeLogDirs tells of the bucket
+//! - `node_health`: the tagged field that tells of a hung disk, a failed link or an old catalog
+//! - `admin_fields`: the tagged fields by which commands get current data, and prepare ACLs
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records

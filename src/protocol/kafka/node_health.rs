@@ -6,19 +6,20 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use crate::limits::NODES_MAX;
 use crate::model::codec::{Reader, put_list, read_list};
 
-/// It follows the tag of `bucket_fields`.
+/// The tag of a node's health in DescribeLogDirs. It follows the tag in `bucket_fields`.
 const TAG: i32 = 10_001;
 
 /// The problems of a node, as one of its shards sees them. The default has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeHealth {
-    /// Whether its disk has finished no write for seconds.
+    /// Whether the node's disk has finished no write for seconds.
     pub disk_hangs: bool,
-    /// Whether it serves no clients, because it lacks changes of the catalog.
+    /// Whether the node serves no clients, because it lacks changes of the catalog.
     pub is_out_of_date: bool,
-    /// Whether deletions have long waited for a majority to confirm its settings and its clock.
+    /// Whether the node's deletions have long been waiting for a majority to confirm its settings
+    /// and its clock.
     pub lacks_evidence: bool,
-    /// The running nodes to which it has no link.
+    /// The running nodes to which this node has no link.
     pub unreached: Vec<u32>,
 }
 
@@ -28,7 +29,7 @@ impl NodeHealth {
         *self == NodeHealth::default()
     }
 
-    /// Adds what another shard of the node sees.
+    /// Adds the problems that another shard of the node sees.
     pub fn add(&mut self, other: NodeHealth) {
         self.disk_hangs |= other.disk_hangs;
         self.is_out_of_date |= other.is_out_of_date;
@@ -38,7 +39,8 @@ impl NodeHealth {
         self.unreached.dedup();
     }
 
-    /// Adds it to the description of a directory, unless there is nothing to tell.
+    /// Adds the node's problems to the description of a directory as a tagged field, unless it has
+    /// none.
     pub fn tag(&self, directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
         if self.is_good() {
             return directory;
@@ -49,7 +51,7 @@ impl NodeHealth {
         directory.with_unknown_tagged_field(TAG, out.into())
     }
 
-    /// `None` if the broker has nothing to tell.
+    /// Reads a node's problems from a directory's description. `None` if the broker has added none.
     pub fn of(directory: &DescribeLogDirsResult) -> Option<NodeHealth> {
         let (flags, rest) = directory.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
         let [disk_hangs, is_out_of_date, lacks_evidence] = flags.map(|flag| flag != 0);

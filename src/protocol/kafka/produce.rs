@@ -26,7 +26,7 @@ pub const PRODUCE_VERSION_MIN: i16 = 3;
 pub(crate) const PRODUCE_VERSION_MAX: i16 = 13;
 /// The first version that has the ids of topics in place of their names (KIP-516).
 pub const PRODUCE_TOPIC_IDS_FROM: i16 = 13;
-/// The size of such an id.
+/// The size of a topic's id.
 pub(super) const TOPIC_ID_BYTES: usize = 16;
 /// The first version in the flexible encoding.
 pub(super) const PRODUCE_FLEXIBLE_FROM: i16 = 9;
@@ -36,15 +36,16 @@ pub(super) const PRODUCE_FLEXIBLE_FROM: i16 = 9;
 pub struct ProduceRequest<'a> {
     /// The requested acknowledgement level, as it was sent. See `model::ack_level`.
     pub acks: i16,
-    /// How many milliseconds the client waits for it, as it was sent. It may be negative.
+    /// How many milliseconds the client waits for the acknowledgement, as it was sent. It may be
+    /// negative.
     pub timeout_ms: i32,
-    /// Whether it names a transactional id.
+    /// Whether the request names a transactional id.
     pub transactional: bool,
     /// The transactional id's raw bytes, not checked for UTF-8.
     pub transactional_id: Option<&'a [u8]>,
     /// How many topics the client has announced. The size of the remaining frame limits it.
     pub topic_count: usize,
-    /// Whether it has the ids of its topics in place of their names.
+    /// Whether the request has the ids of its topics in place of their names.
     pub by_id: bool,
     topics: KafkaFields<'a>,
     flexible: bool,
@@ -59,19 +60,6 @@ pub struct ProducePartition<'a> {
     pub partition: i32,
     /// The range of the records in the frame. `None` for null.
     pub records: Option<Range<usize>>,
-}
-
-/// How long a request with these fields may wait for its level, in milliseconds.
-///
-/// In Kafka the timeout only bounds the wait for other replicas, so `acks=1` succeeds with any.
-/// Here that waits for the disk, and must get enough time for it. So must a request without a
-/// timeout.
-#[inline(always)]
-pub fn produce_wait_ms(acks: i16, timeout_ms: i32) -> u32 {
-    match timeout_ms < PRODUCE_DISK_WAIT_MS as i32 && (acks == 1 || timeout_ms <= 0) {
-        true => PRODUCE_DISK_WAIT_MS,
-        false => timeout_ms as u32,
-    }
 }
 
 impl<'a> ProduceRequest<'a> {
@@ -110,17 +98,27 @@ impl<'a> ProduceRequest<'a> {
         })
     }
 
-    /// The transactional id, as the other requests of its producer are decoded.
+    /// The transactional id as text. Bytes that aren't UTF-8 become U+FFFD, as in the producer's
+    /// other requests.
     #[inline]
     pub fn transactional_id_text(&self) -> Option<Cow<'a, str>> {
         let text = |id| str::from_utf8(id).map_or_else(|_| String::from_utf8_lossy(id), Cow::from);
         self.transactional_id.map(text)
     }
 
-    /// How long its batches may take to reach their level, in milliseconds.
+    /// How long the request's batches may take to reach the level that `acks` asks for, in
+    /// milliseconds.
+    ///
+    /// In Kafka the timeout only bounds the wait for other replicas, so `acks=1` succeeds with any
+    /// timeout. Here `acks=1` waits for the disk, and so gets at least `PRODUCE_DISK_WAIT_MS`. So
+    /// does a request without a timeout.
     #[inline(always)]
     pub fn wait_ms(&self) -> u32 {
-        produce_wait_ms(self.acks, self.timeout_ms)
+        let Self { acks, timeout_ms, .. } = *self;
+        match timeout_ms < PRODUCE_DISK_WAIT_MS as i32 && (acks == 1 || timeout_ms <= 0) {
+            true => PRODUCE_DISK_WAIT_MS,
+            false => timeout_ms as u32,
+        }
     }
 
     /// The partitions of all topics, in the order of the frame. It ends after the first error.

@@ -129,7 +129,8 @@ impl<'a> ProduceResponseEncoder<'a> {
         self.partition_blaming(partition, outcome, BadRecords::NONE);
     }
 
-    /// The same, and names the records that are to blame, from version 8 on.
+    /// Adds a partition's outcome. From version 8 on, it also names the records that are to blame
+    /// for an error.
     ///
     /// # Panics
     /// If the topic already has all its partitions.

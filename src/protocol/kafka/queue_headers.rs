@@ -20,11 +20,12 @@ pub const LETTER_SOURCE: &str = "hutong.letter.source";
 
 /// The number in a header. `Some(None)` if the header is there but has no such number.
 fn number(record: &Record<'_>, name: &str) -> Option<Option<i64>> {
-    let digits = record.header(name)?.filter(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
+    let digits = record.header(name)?.filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
     Some(digits.and_then(|digits| digits.parse().ok()))
 }
 
-/// What a dead letter says about its record, in the header whose name ends like this.
+/// The value of one of a dead letter's own headers. `name` is the header's name without the common
+/// prefix.
 pub fn of_letter<T: FromStr>(letter: &Record<'_>, name: &str) -> Option<T> {
     letter.header(&format!("{LETTER_PREFIX}{name}"))??.parse().ok()
 }

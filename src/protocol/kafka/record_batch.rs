@@ -54,7 +54,7 @@ pub struct BatchHeader {
     /// The size of the whole batch, from its base offset to its last record. It is at least
     /// `BATCH_HEADER_BYTES`.
     pub batch_bytes: usize,
-    /// The epoch of the leader that has appended it.
+    /// The epoch of the leader that has appended the batch.
     pub leader_epoch: i32,
     /// The format's version: always 2.
     pub magic: i8,
@@ -128,7 +128,8 @@ impl BatchHeader {
         self.attributes & APPEND_TIME_BIT != 0
     }
 
-    /// Whether compaction has taken out records, so that some of its offsets have none.
+    /// Whether compaction has taken records out of the batch, so that some of its offsets have
+    /// none.
     pub fn has_gaps(&self) -> bool {
         self.record_count <= self.last_offset_delta
     }
@@ -138,7 +139,8 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Whether its crc is that of `batch`, which must be its whole batch and nothing else.
+    /// Whether the header's crc matches `batch`, which must be the header's whole batch and nothing
+    /// else.
     pub fn has_crc_of(&self, batch: &[u8]) -> bool {
         crc32c(&batch[ATTRIBUTES_AT..]) == self.crc
     }
@@ -246,9 +248,9 @@ pub enum BatchError {
          message.timestamp.after.max.ms"
     )]
     TooNew {
-        /// How far it is ahead.
+        /// How far the timestamp is ahead of the broker's clock.
         ahead_ms: i64,
-        /// How far it may be ahead.
+        /// How far ahead the topic allows a timestamp to be.
         after_max_ms: i64,
     },
     /// A record is older than its topic allows.
@@ -257,9 +259,9 @@ pub enum BatchError {
          {before_max_ms} ms: message.timestamp.before.max.ms allows more"
     )]
     TooOld {
-        /// How old it is.
+        /// How far the timestamp is behind the broker's clock.
         behind_ms: i64,
-        /// How old it may be.
+        /// How old the topic allows a record to be.
         before_max_ms: i64,
     },
     /// Only brokers write control batches.
@@ -346,7 +348,7 @@ pub fn check(
 /// have passed [`check`].
 #[inline(always)]
 pub fn check_as_sent(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
-    // An uncompressed batch only pays for this comparison.
+    // An uncompressed batch with base offset 0, the usual case, only pays for this one comparison.
     if header.base_offset | i64::from(header.codec()) == 0 {
         Ok(())
     } else if header.base_offset != 0 {
@@ -451,7 +453,7 @@ pub fn update_crc(batch: &mut [u8]) {
 
 /// The consecutive batches in `records`, each with its range.
 ///
-/// It ends at the first batch that is invalid or incomplete. The crcs aren't checked.
+/// The iterator ends at the first batch that is invalid or incomplete. The crcs aren't checked.
 pub fn batches(records: &[u8]) -> impl Iterator<Item = (Range<usize>, BatchHeader)> + Clone + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {

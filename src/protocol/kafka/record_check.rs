@@ -79,7 +79,7 @@ pub fn check_records(
     check_each(header, batch, bytes_left, |_| {})
 }
 
-/// The same as [`check_records`] for a compacted topic, where each record must also have a key.
+/// Like [`check_records`] for a compacted topic, where each record must also have a key.
 #[inline(never)]
 pub fn check_keyed_records(
     header: BatchHeader,

@@ -6,10 +6,10 @@
 //!   | header count varint, headers (key length varint, key, value length varint, value)
 //! ```
 //!
-//! They were written by strangers, so every step is checked. Only the two deltas of a record are
+//! The records come from clients, so every step is checked. Only the two deltas of a record are
 //! kept in memory, whatever lengths it claims.
 //!
-//! Errors are only their kind. An `io::Error` would have to be dropped after each number.
+//! Errors are plain `ErrorKind`s, because an `io::Error` would cost a drop after each number.
 
 use std::io::{BufRead, ErrorKind, Read};
 
@@ -18,9 +18,9 @@ use super::varint::{Source, take_signed, take_varint, take_varint_of};
 /// The position of a record in its batch, and whether it has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordDeltas {
-    /// Its timestamp minus the batch's base timestamp, in milliseconds.
+    /// The record's timestamp minus the batch's base timestamp, in milliseconds.
     pub timestamp: i64,
-    /// Its offset minus the batch's base offset.
+    /// The record's offset minus the batch's base offset.
     pub offset: i64,
     pub has_key: bool,
 }
@@ -66,10 +66,10 @@ pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 /// The smallest size of a record: its length, attributes, two deltas, two lengths and a count.
 pub(super) const RECORD_BYTES_MIN: usize = 7;
 
-/// How many bits the varints of a new record may take, apart from its timestamp. Java's client
-/// reads no longer ones.
+/// How many bits the varints of a record from a producer may take, apart from its timestamp. Java's
+/// client reads no longer ones.
 pub(super) const SENT: u32 = 32;
-/// The same for a record that is stored, and may have longer ones.
+/// How many bits the varints of a stored record may take.
 pub(super) const STORED: u32 = 64;
 
 /// Reads the next record. `BITS` is [`SENT`] or [`STORED`].
@@ -85,7 +85,8 @@ pub(super) fn take_record<const BITS: u32>(
     let mut rest = held;
     // Nearly every record is completely in the buffer, and a slice is read much faster.
     if let Ok(record_bytes) = take_length::<BITS>(&mut rest)
-        && let Some(mut record) = usize::try_from(record_bytes).ok().and_then(|n| rest.get(..n))
+        && let Some(mut record) =
+            usize::try_from(record_bytes).ok().and_then(|bytes| rest.get(..bytes))
     {
         let read = held.len() - rest.len() + record.len();
         let deltas = inside::<BITS>(&mut record)?;

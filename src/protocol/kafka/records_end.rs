@@ -4,10 +4,12 @@
 use bytes::Bytes;
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
-/// A request asks for the field with an empty one of the same tag.
+/// The tag of the field with the end of a partition's records. A request asks for it with an empty
+/// field of the same tag.
 pub const TAG: i32 = 10_000;
 
-/// Adds the field to the answer for a partition's latest offset, if it tells more than that.
+/// Adds the end of the records to the answer for a partition's latest offset, if it lies before
+/// that offset.
 pub fn add_to(answer: &mut ListOffsetsPartitionResponse, end: i64) {
     if end < answer.offset {
         answer.unknown_tagged_fields.insert(TAG, Bytes::copy_from_slice(&end.to_be_bytes()));

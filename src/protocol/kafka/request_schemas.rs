@@ -1,8 +1,8 @@
 //! The schemas of all requests except Produce, for the check in `bounds`.
 //!
-//! They follow Kafka's message definitions, without names and defaults. All that matters here is
-//! how many bytes a field takes, and where the counts are. The API table says whether lengths are
-//! compact and tagged fields follow.
+//! The schemas follow Kafka's message definitions, without names and defaults. All that matters
+//! here is how many bytes a field takes, and where the counts are. The API table says whether
+//! lengths are compact and tagged fields follow.
 
 /// A struct, with its fields in the order of the bytes, and the tagged fields that the crate knows.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) enum Kind {
     },
     /// An array of integers with this many bytes each.
     Integers(usize),
-    /// The same, or null.
+    /// An array of integers with this many bytes each, or null.
     NullableIntegers(usize),
     /// A byte string, not null.
     Bytes,
@@ -362,7 +362,7 @@ static DESCRIBE_QUORUM_TOPIC: Struct = fields(&[STRING, array(&DESCRIBE_QUORUM_P
 static DESCRIBE_QUORUM_PARTITION: Struct = fields(&[INT32]);
 
 static UPDATE_FEATURES: Struct = fields(&[INT32, array(&FEATURE_UPDATE), BOOL.since(1)]);
-/// Whether it may be a downgrade takes a byte in every version.
+/// The field that allows a downgrade of a feature takes one byte in every version.
 static FEATURE_UPDATE: Struct = fields(&[STRING, INT16, INT8]);
 
 static DESCRIBE_CLUSTER: Struct = fields(&[BOOL, INT8.since(1), BOOL.since(2)]);

@@ -37,18 +37,18 @@ pub const OPENING_EPOCH: i32 = 0;
 /// The epoch of a request that closes a share session, and of a heartbeat that leaves a group.
 pub const CLOSING_EPOCH: i32 = -1;
 
-/// What a consumer says about a record.
+/// A consumer's acknowledgement of a record, with the numbers of Kafka's acknowledge types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// There is no record at the offset.
     Gap = 0,
-    /// It was processed.
+    /// The record was processed.
     Accept = 1,
-    /// It should be delivered again.
+    /// The record should be delivered again.
     Release = 2,
-    /// It can't be processed.
+    /// The record can't be processed.
     Reject = 3,
-    /// The consumer needs more time for it.
+    /// The consumer needs more time for the record.
     Renew = 4,
 }
 
@@ -124,7 +124,7 @@ pub(super) fn without_flags(api_key: i16, body: &Bytes) -> Result<Bytes, DecodeE
 pub struct Acquired {
     /// The offsets. There is at least one.
     pub offsets: std::ops::Range<i64>,
-    /// How often they have been delivered, including this time.
+    /// How often the records have been delivered, including this time.
     pub deliveries: u16,
 }
 
@@ -134,9 +134,9 @@ pub type Told<'a> = (ErrorCode, Option<&'a str>);
 /// A partition in a response.
 #[derive(Clone, Copy, Debug)]
 pub struct SharePartition<'a> {
-    /// Its topic.
+    /// The partition's topic.
     pub topic: TopicId,
-    /// Its number.
+    /// The partition's number.
     pub partition: i32,
     /// The result of reading. ShareAcknowledge has none.
     pub fetched: Told<'a>,
@@ -159,7 +159,7 @@ pub struct ShareResponse<'a> {
     pub error: Told<'a>,
     /// How long locks last.
     pub lock_ms: i32,
-    /// Those of one topic must follow each other.
+    /// The response's partitions. Those of one topic must follow each other.
     pub partitions: &'a [SharePartition<'a>],
     /// The addresses of the new leaders.
     pub endpoints: &'a [NodeEndpoint<'a>],
@@ -177,7 +177,7 @@ impl ShareResponse<'_> {
         if is_fetch || header.api_version >= FLAGS_FROM {
             out.extend(self.lock_ms.to_be_bytes());
         }
-        let topics = self.partitions.chunk_by(|a, b| a.topic == b.topic);
+        let topics = self.partitions.chunk_by(|partition, next| partition.topic == next.topic);
         put_count(out, true, topics.clone().count());
         let mut indexes = 0..;
         for partitions in topics {

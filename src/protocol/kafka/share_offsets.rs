@@ -23,35 +23,38 @@ pub struct QueueState {
     pub start: i64,
     /// How many records aren't finished. With priorities or a filter it may be too high.
     pub lag: i64,
-    /// How many of them a consumer could get now.
+    /// How many unfinished records a consumer could get now.
     pub ready: i64,
-    /// How many consumers have now.
+    /// How many records consumers hold now.
     pub locked: i64,
-    /// How many wait for a delay, a backoff, their key, the end of a pause, or room.
+    /// How many records wait for a delay, a backoff, their key, the end of a pause, or room in the
+    /// queue.
     pub waiting: i64,
-    /// How many wait for their dead letters.
+    /// How many records wait for their dead letters.
     pub dying: i64,
-    /// How many have ended badly since the partition got its leader.
+    /// How many records were rejected or delivered too often since the partition got its leader.
     pub dead: i64,
     /// The age of the oldest record that isn't finished, as it was measured a few seconds ago.
     pub age_ms: i64,
     /// How long the oldest record that is due has waited for a consumer.
     pub wait_ms: i64,
-    /// How many were deleted unfinished since the partition got its leader.
+    /// How many records were deleted unfinished since the partition got its leader.
     pub lost: i64,
-    /// 1 if the queue has reached a bound, and takes no new records.
+    /// 1 if the queue has reached a limit and takes no new records, and otherwise 0.
     pub stalled: i64,
-    /// How many records the key with the longest backlog has, if they are many.
+    /// How many records the key with the longest backlog has, or 0 if no backlog is long.
     pub key_backlog: i64,
-    /// The offset of the first of them. The key itself is only for those who may read the topic.
+    /// The offset of the first record in the longest backlog of a key. The key itself isn't told,
+    /// since the client may have no right to read the topic.
     pub key_offset: i64,
 }
 
 impl QueueState {
-    /// The size of its bytes.
+    /// The size of an encoded state.
     const BYTES: u32 = 104;
 
-    /// Adds the counts of another partition. The age is that of the older one.
+    /// Adds the counts of another partition. Of the ages and the key backlogs, the larger one is
+    /// kept.
     pub fn add(&mut self, other: &QueueState) {
         self.lag += other.lag;
         self.ready += other.ready;
@@ -66,14 +69,14 @@ impl QueueState {
         self.key_backlog = self.key_backlog.max(other.key_backlog);
     }
 
-    /// Appends its fields in their order, little-endian.
+    /// Appends all fields in their order, little-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
         self.encode_short(out);
         let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
         out.extend(more.map(i64::to_le_bytes).as_flattened());
     }
 
-    /// Appends the fields that release 0.3.0 knows.
+    /// Appends only the fields up to `age_ms`, which are all that nodes know below feature level 4.
     pub fn encode_short(&self, out: &mut Vec<u8>) {
         let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
         let all = [start, lag, ready, locked, waiting, dying, dead, age_ms];
@@ -115,7 +118,7 @@ impl QueueState {
 /// A share group in the response.
 #[derive(Clone, Debug)]
 pub struct GroupOffsets {
-    /// Its id.
+    /// The share group's id.
     pub id: String,
     /// `NONE` on success.
     pub error: ErrorCode,
@@ -126,9 +129,9 @@ pub struct GroupOffsets {
 /// A topic of a share group in the response.
 #[derive(Clone, Debug)]
 pub struct TopicOffsets {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id, or zeros if it doesn't exist.
+    /// The topic's id, or zeros if it doesn't exist.
     pub id: TopicId,
     /// The number of each partition, with its queue if it has one.
     pub partitions: Vec<(i32, Result<Option<QueueState>, ErrorCode>)>,
@@ -166,7 +169,7 @@ pub fn offsets_response(
     frame
 }
 
-/// The frame that answers a mirror's request.
+/// The frame that answers a mirror's request for the state of queues.
 pub fn images_response(header: &RequestHeader, throttle_ms: i32, images: &Images) -> Vec<u8> {
     let (mut frame, field) = (Vec::new(), images.encode());
     begin_frame(&mut frame, header.correlation_id, true);
@@ -184,10 +187,10 @@ pub fn images_response(header: &RequestHeader, throttle_ms: i32, images: &Images
 pub fn without_lags(body: &[u8]) -> Result<(Vec<u8>, Vec<i64>), super::decode_error::DecodeError> {
     let (mut reader, mut kept, mut lags) = (KafkaFields::new(body, 4), Vec::new(), Vec::new());
     let mut from = 0;
-    let skip_error = |it: &mut KafkaFields<'_>| {
-        it.i16()?;
-        it.nullable_string(true)?;
-        it.skip_tagged_fields()
+    let skip_error = |reader: &mut KafkaFields<'_>| {
+        reader.i16()?;
+        reader.nullable_string(true)?;
+        reader.skip_tagged_fields()
     };
     for _group in 0..reader.count(true)? {
         reader.nullable_string(true)?;
@@ -195,10 +198,10 @@ pub fn without_lags(body: &[u8]) -> Result<(Vec<u8>, Vec<i64>), super::decode_er
             reader.nullable_string(true)?;
             reader.take(size_of::<TopicId>())?;
             for _partition in 0..reader.count(true)? {
-                // Its number, its start offset and its leader's epoch.
+                // The partition's number, its start offset and its leader's epoch.
                 reader.take(4 + 8 + 4)?;
                 kept.extend(&body[from..reader.at()]);
-                lags.extend(reader.take(8)?.first_chunk().map(|it| i64::from_be_bytes(*it)));
+                lags.extend(reader.take(8)?.first_chunk().map(|bytes| i64::from_be_bytes(*bytes)));
                 from = reader.at();
                 skip_error(&mut reader)?;
             }

@@ -50,9 +50,11 @@ impl OpenBatch {
 
     /// The runs of offsets that have a record, from an offset on.
     pub fn runs_from(&self, offset: i64) -> impl Iterator<Item = Range<i64>> {
-        let runs = self.places[self.index_of(offset)..].chunk_by(|a, b| a.0 + 1 == b.0);
+        let runs = self.places[self.index_of(offset)..]
+            .chunk_by(|(delta, _), (next, _)| delta + 1 == *next);
         runs.map(|run| {
-            let first = self.header.base_offset + i64::from(run[0].0);
+            let (delta, _) = run[0];
+            let first = self.header.base_offset + i64::from(delta);
             first..first + run.len() as i64
         })
     }

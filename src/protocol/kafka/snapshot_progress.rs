@@ -12,7 +12,7 @@ const TAG: i32 = 10_000;
 pub struct SnapshotProgress {
     /// How many the replica has received.
     pub bytes: u64,
-    /// How many it needs in all, unless it already has some of the settled records.
+    /// How many bytes the follower needs in all, unless it already has some of the settled records.
     pub bytes_max: u64,
 }
 

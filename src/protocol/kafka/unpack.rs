@@ -22,7 +22,7 @@ pub enum UnpackError {
 /// A record as a consumer sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
-    /// Its place in its partition.
+    /// The record's offset in its partition.
     pub offset: i64,
     /// In milliseconds since 1970, or -1.
     pub timestamp: i64,

@@ -9,12 +9,13 @@ pub enum AckLevel {
     OneWay,
     /// The record is in the leader's journal cache. `acks=2`.
     Received,
-    /// It is on the leader's disk. `acks=3`, and also `acks=1` unless the topic says otherwise.
+    /// The record is on the leader's disk. `acks=3`, and also `acks=1` unless the topic says
+    /// otherwise.
     Flushed,
-    /// A majority of the replicas have it in memory. `acks=4`.
+    /// A majority of the replicas have the record in memory. `acks=4`.
     Replicated,
-    /// It is on the disks of a majority, so Raft has committed it. `acks=5`, and also `acks=-1`
-    /// (all) unless the topic says otherwise.
+    /// The record is on the disks of a majority, so Raft has committed it. `acks=5`, and also
+    /// `acks=-1` (all) unless the topic says otherwise.
     Durable,
 }
 

@@ -21,7 +21,7 @@ pub enum DecodeError {
     /// A tag without a meaning.
     #[error("tag {tag} stands for no {what}")]
     UnknownTag {
-        /// What the tag should describe.
+        /// The name of the thing that the tag should describe.
         what: &'static str,
         /// The tag's value.
         tag: u8,
@@ -29,7 +29,7 @@ pub enum DecodeError {
     /// A length or count above its limit.
     #[error("{found} {what}, where at most {max} are allowed")]
     TooMany {
-        /// What is counted.
+        /// The name of the things that are counted.
         what: &'static str,
         /// The count found.
         found: usize,
@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
     /// Reads an optional value: whether it is there, and then the value.
     ///
     /// # Errors
-    /// Those of `read`, or if it is neither there nor absent.
+    /// The errors of `read`, or a byte that says neither "present" nor "absent".
     pub fn option<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
@@ -155,7 +155,7 @@ pub fn put_list<T>(
 /// Reads what [`put_list`] has written, if that is at most `max` items.
 ///
 /// # Errors
-/// What is wrong with the count or with an item.
+/// The count is too large, or an item can't be read.
 pub fn read_list<'a, T, All: FromIterator<T>>(
     reader: &mut Reader<'a>,
     max: usize,

@@ -3,10 +3,10 @@
 /// Why a disk operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IoFailure {
-    /// The disk is full, or the quota is used up. It may succeed later.
+    /// The disk is full, or the quota is used up. The operation may succeed later.
     #[error("no space left on the device")]
     NoSpace,
-    /// A job's read has failed because of the place that was read.
+    /// A read has failed because the disk can't read that place. Other places may be fine.
     #[error("{0}")]
     BadSector(String),
     /// Any other error, in the system's words.

@@ -44,7 +44,7 @@ pub struct WriteId {
     pub number: u64,
 }
 
-/// What a journal is written for.
+/// The purpose of a write to a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WriteFor {
     /// New entries, at the end of the journal.
@@ -61,7 +61,7 @@ pub struct ReadId {
     pub number: u64,
 }
 
-/// What a journal is read for.
+/// The purpose of a read of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReadFor {
     /// Consumers.

@@ -1,5 +1,5 @@
-//! What nodes must know about each other's programs: their release, the protocol versions that they
-//! speak, and the level of their cluster.
+//! The facts that nodes must know about each other's programs: their release, the protocol versions
+//! that they speak, and the feature level of their cluster.
 //!
 //! Nodes are upgraded one after the other. So nodes of neighbouring releases work together, and a
 //! node can return to the previous release. That only works if no node writes or sends anything
@@ -17,8 +17,8 @@ pub const NAME: &str = env!("CARGO_PKG_VERSION");
 /// The newest version of the peer protocol that this program speaks.
 pub const PEER_PROTOCOL: u16 = 11;
 
-/// The oldest version that it still speaks. Nodes of this version know no other, and close
-/// connections that name one.
+/// The oldest version of the peer protocol that this program still speaks. Nodes of this version
+/// know no other, and close connections that name one.
 pub const PEER_PROTOCOL_OLDEST: u16 = 7;
 
 /// Decides what the nodes of a cluster may write and send.
@@ -72,11 +72,11 @@ display_as_number!(FeatureLevel);
 /// A program's description of itself for other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// Its name, for users. It is empty if the program didn't send one.
+    /// The release's name, for users. It is empty if the program didn't send one.
     pub name: String,
-    /// The newest version of the peer protocol that it speaks.
+    /// The newest version of the peer protocol that the program speaks.
     pub protocol: u16,
-    /// The newest level that it supports.
+    /// The newest feature level that the program supports.
     pub level: FeatureLevel,
 }
 

@@ -9,13 +9,13 @@ const SECOND: Unit = (Duration::from_secs(1), "seconds");
 const TIME_UNITS: [(&str, Unit); 3] =
     [("ms", MILLISECOND), ("seconds", SECOND), ("minutes", (Duration::from_secs(60), "minutes"))];
 
-/// What a plain number counts, and the word for it.
+/// The duration that a number without a unit stands for, and the word for that unit.
 type Unit = (Duration, &'static str);
 
 /// Reads a duration such as `500ms`, `1.5h` or `1h 30m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let wrong = |why| format!("{text:?} {why}: write it as 500ms, 30s, 15m, 2h or 7d");
-    if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+    if text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("{text:?} may mean minutes or months: write m, or months"));
     }
     match humantime::parse_duration(&text.trim().to_lowercase()) {
@@ -43,7 +43,8 @@ fn count_of(text: &str, (unit, name): Unit) -> Result<i64, String> {
 
 /// Reads a number of seconds, or a duration.
 pub fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
-    let count = u64::try_from(count_of(text, SECOND)?).ok().filter(|it| (MIN..=MAX).contains(it));
+    let count =
+        u64::try_from(count_of(text, SECOND)?).ok().filter(|seconds| (MIN..=MAX).contains(seconds));
     count.ok_or_else(|| format!("it must be from {MIN} to {MAX} seconds"))
 }
 
@@ -56,7 +57,9 @@ pub fn milliseconds<T: TryFrom<i64>>(text: &str) -> Result<T, String> {
 pub fn size(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let wrong = || format!("{text:?} is not a size; write it as 128MiB or 1GiB");
-    let at = text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len());
+    let at = text
+        .find(|character: char| !character.is_ascii_digit() && character != '.')
+        .unwrap_or(text.len());
     let shift = match text[at..].trim().to_ascii_lowercase().as_str() {
         "" | "b" => 0,
         "k" | "kb" | "ki" | "kib" => 10,
@@ -92,7 +95,8 @@ pub fn number_of_setting(name: &str, value: &str) -> Result<Option<i64>, String>
 
 /// A setting's value as a broker takes it.
 pub fn setting(name: &str, value: &str) -> Result<String, String> {
-    Ok(number_of_setting(name, value)?.map_or_else(|| value.to_owned(), |it| it.to_string()))
+    Ok(number_of_setting(name, value)?
+        .map_or_else(|| value.to_owned(), |number| number.to_string()))
 }
 
 /// A setting's number with a unit, if that is exact and easier to read.

@@ -1,5 +1,5 @@
-//! What a user is told about a mistake: the name that was probably meant, and plain words in place
-//! of those of Rust and its libraries.
+//! Helps to tell a user about a mistake: finds the name that was probably meant, and puts plain
+//! words in place of those of Rust and its libraries.
 
 /// Parts of the messages of parsers, each with its plain form.
 const PLAIN: [(&str, &str); 23] = [
@@ -33,7 +33,7 @@ pub fn nearest<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Opt
     let (lower, most) = (typed.to_lowercase(), (typed.len() / 3).min(3));
     // Most names are ruled out by their lengths, which is quick.
     let alike =
-        names.into_iter().filter(|it| *it != typed && it.len().abs_diff(typed.len()) <= most);
+        names.into_iter().filter(|name| *name != typed && name.len().abs_diff(typed.len()) <= most);
     let measured = alike.map(|name| (strsim::osa_distance(&lower, &name.to_lowercase()), name));
     measured.min().filter(|(distance, _)| *distance <= most).map(|(_, name)| name)
 }

@@ -40,7 +40,7 @@ macro_rules! coded {
 
             /// The value with this code.
             pub fn from_code(code: i8) -> Option<$type> {
-                $type::VALUES.iter().copied().find(|it| it.code() == code)
+                $type::VALUES.iter().copied().find(|value| value.code() == code)
             }
 
             /// Kafka's name.
@@ -60,7 +60,7 @@ macro_rules! coded {
 }
 
 coded! {
-    /// What a client does with a resource.
+    /// An operation that a client does with a resource.
     Operation {
         All = 2 "ALL",
         Read = 3 "READ",
@@ -108,7 +108,7 @@ coded! {
 }
 
 impl Operation {
-    /// Its bit in a set of operations, as Kafka's `authorizedOperations` has it.
+    /// The operation's bit in a set of operations, as Kafka's `authorizedOperations` has it.
     pub const fn bit(self) -> u16 {
         1 << self as u16
     }
@@ -225,7 +225,8 @@ pub fn is_principal(text: &str) -> bool {
 
 /// An address or a network in the form of IPv6, with the number of bits that count.
 fn network(text: &str) -> Option<(u128, u32)> {
-    let (address, bits) = text.split_once('/').map_or((text, None), |(a, bits)| (a, Some(bits)));
+    let (address, bits) =
+        text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let (address, skipped) = match address.parse().ok()? {
         IpAddr::V4(address) => (address.to_ipv6_mapped(), 96),
         IpAddr::V6(address) => (address, 0),
@@ -243,7 +244,7 @@ fn network(text: &str) -> Option<(u128, u32)> {
 pub struct AclFilter<'a> {
     pub principal: Option<&'a str>,
     pub kind: i8,
-    /// It may be [`MATCH`], too.
+    /// The type of the pattern, which may also be [`MATCH`].
     pub pattern: i8,
     pub name: Option<&'a str>,
     pub host: Option<&'a str>,
@@ -287,7 +288,7 @@ pub struct Question<'a> {
     pub name: &'a str,
 }
 
-/// What ACLs say to a [`Question`] of somebody who is no super user.
+/// The answer of the ACLs to a [`Question`] about somebody who is no super user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
     /// This ACL denies it, whatever others say.

@@ -1,6 +1,6 @@
 //! All ACLs of a cluster, indexed by principal and resource.
 //!
-//! A decision only looks at the ACLs that this principal or `User:*` has on this resource. So it
+//! A decision only checks the ACLs that this principal or `User:*` has on this resource. So it
 //! hardly depends on how many others there are.
 
 use std::collections::BTreeMap;
@@ -140,7 +140,7 @@ impl AclSet {
         kind: ResourceKind,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Acl> {
-        let both = [principal, EVERYONE].into_iter().filter_map(|it| self.by_principal.get(it));
+        let both = [principal, EVERYONE].into_iter().filter_map(|name| self.by_principal.get(name));
         both.flat_map(move |own| own.on(kind, name)).flatten().filter(|acl| acl.is_for_host(host))
     }
 }
@@ -169,7 +169,7 @@ impl<T: Default + PartialEq> ByResource<T> {
                 // No prefix is longer than what the name shares with the nearest key before it.
                 let before = (Bound::Unbounded, Bound::Included(rest));
                 let (key, value) = prefixes?.range::<[u8], _>(before).next_back()?;
-                let shared = key.iter().zip(rest).take_while(|(a, b)| a == b).count();
+                let shared = key.iter().zip(rest).take_while(|(own, other)| own == other).count();
                 if shared == key.len() {
                     rest = &rest[..shared.checked_sub(1)?];
                     return Some(value);

@@ -16,7 +16,7 @@ pub struct AuditEvent {
     pub listener: String,
     /// The mechanism of a login, the operation that was denied, or the change.
     pub action: String,
-    /// Why it didn't work. `None` if it did.
+    /// Why the audited action failed. `None` if it succeeded.
     pub failure: Option<String>,
     /// How many equal events this line stands for.
     pub count: u64,

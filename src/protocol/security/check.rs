@@ -4,7 +4,7 @@ use super::scram::Credential;
 use super::secret::Secret;
 use crate::model::time::Wallclock;
 
-/// What a client has sent to log in.
+/// The credentials that a client has sent to log in.
 #[derive(Clone, Debug)]
 pub enum LoginCheck {
     /// A password of the mechanism PLAIN: see [`check_password`].

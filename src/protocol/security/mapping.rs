@@ -162,7 +162,7 @@ fn translate(replacement: &str, pattern: &Regex) -> Result<String, String> {
 fn group_at<'a>(text: &'a str, pattern: &Regex) -> Option<(usize, &'a str)> {
     if let Some(named) = text.strip_prefix('{') {
         let (name, rest) = named.split_once('}')?;
-        return Some((pattern.capture_names().position(|it| it == Some(name))?, rest));
+        return Some((pattern.capture_names().position(|group| group == Some(name))?, rest));
     }
     // As many digits count as still give the number of a group.
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();

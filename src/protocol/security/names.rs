@@ -6,7 +6,7 @@ use super::scram::Hash;
 pub const ANONYMOUS: &str = "User:ANONYMOUS";
 /// In an ACL, this stands for every principal.
 pub const EVERYONE: &str = "User:*";
-/// What stands before a user's name in a principal.
+/// The prefix of a user's name in a principal.
 pub const USER_PREFIX: &str = "User:";
 
 /// The principal of a user.
@@ -48,7 +48,7 @@ impl Protocol {
 
     /// The protocol with this name, in any letter case.
     pub fn from_name(name: &str) -> Option<Protocol> {
-        Protocol::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
+        Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 
     /// Whether connections begin with a TLS handshake.
@@ -91,7 +91,7 @@ impl Mechanism {
 
     /// The mechanism with this name, in any letter case.
     pub fn from_name(name: &str) -> Option<Mechanism> {
-        Mechanism::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
+        Mechanism::ALL.into_iter().find(|mechanism| mechanism.name().eq_ignore_ascii_case(name))
     }
 }
 

@@ -90,7 +90,7 @@ impl Hash {
     }
 }
 
-/// What a server keeps of a password. It isn't enough to log in.
+/// The values that a server keeps of a password. They aren't enough to log in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
     pub hash: Hash,
@@ -308,5 +308,5 @@ fn nonce_of(random: &[u8]) -> String {
 }
 
 fn xor(bytes: &[u8], key: &Secret) -> Secret {
-    Secret::new(bytes.iter().zip(key.expose()).map(|(a, b)| a ^ b).collect::<Vec<_>>())
+    Secret::new(bytes.iter().zip(key.expose()).map(|(byte, mask)| byte ^ mask).collect::<Vec<_>>())
 }

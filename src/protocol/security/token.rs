@@ -1,7 +1,7 @@
 //! Checks the tokens of OAUTHBEARER: JSON Web Tokens that an identity provider has signed.
 //!
-//! The key decides the algorithm, and the token never does. No claim is looked at before the
-//! signature is checked. `jsonwebtoken` would read the system's clock, so claims are checked here.
+//! The key decides the algorithm, and the token never does. No claim is read before the signature
+//! is checked. `jsonwebtoken` would read the system's clock, so claims are checked here.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ mod tests;
 /// How many characters of a claim a refusal quotes.
 const QUOTED_CHARS_MAX: usize = 200;
 
-/// What a token must say.
+/// The claims that a token must have to be accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRules {
     pub issuer: String,
@@ -131,7 +131,9 @@ impl Key {
         };
         let algorithm = text("alg").map_or(Ok(usual), str::parse).ok()?;
         let verifies = text("use").is_none_or(|purpose| purpose == "sig")
-            && key["key_ops"].as_array().is_none_or(|all| all.iter().any(|it| it == "verify"))
+            && key["key_ops"]
+                .as_array()
+                .is_none_or(|all| all.iter().any(|operation| operation == "verify"))
             && algorithm.family() == public.family();
         verifies.then(|| Key { id: text("kid").map(String::from), algorithm, public })
     }

@@ -94,7 +94,7 @@ fn decode(batch: &[u8]) -> Vec<Record> {
     read.unwrap().records
 }
 
-/// What `retain` appends, when neither of its buffers is empty.
+/// The bytes that `retain` appends, when neither of its buffers is empty.
 fn retained(batch: &[u8], keeps: impl FnMut(Keyed<'_>) -> bool) -> Vec<u8> {
     let mut out = b"before".to_vec();
     retain(batch, &mut vec![7; 9], &mut out, keeps);
@@ -113,11 +113,14 @@ fn assert_ends_and_lookups(batch: &[u8], records: &[Record]) {
     assert_eq!(header.last_offset(), records.last().unwrap().offset);
     assert_eq!(Some(header.max_timestamp), records.iter().map(time).max());
     for from in BASE_OFFSET..=header.last_offset() {
-        let rest = records.iter().filter(|it| it.offset >= from).map(|it| (it.offset, time(it)));
+        let rest = records
+            .iter()
+            .filter(|record| record.offset >= from)
+            .map(|record| (record.offset, time(record)));
         let found = find_timestamp(batch, from, 500, &mut (1 << 30));
-        assert_eq!(found, rest.clone().find(|it| it.1 >= 500));
+        assert_eq!(found, rest.clone().find(|(_, timestamp)| *timestamp >= 500));
         let latest = max_timestamp_record(batch, from, &mut (1 << 30));
-        assert_eq!(latest, rest.min_by_key(|it| -it.1));
+        assert_eq!(latest, rest.min_by_key(|(_, timestamp)| -timestamp));
     }
 }
 

@@ -42,7 +42,7 @@ fn checked(batch: &[u8]) -> Result<u64, BatchError> {
     check_records(&header, batch, &mut left).map(|_| LEFT - left)
 }
 
-/// The same batch, with a header that says something else.
+/// A copy of a batch whose header claims another number of records.
 fn claiming(batch: &[u8], claimed: i32) -> Vec<u8> {
     let mut batch = batch.to_vec();
     batch[23..27].copy_from_slice(&(claimed - 1).to_be_bytes());
@@ -215,7 +215,7 @@ fn the_times_of_records_are_read_from_the_records() {
             ..NewRecord::default()
         };
         let records: Vec<_> = deltas.iter().map(record).collect();
-        // What the header says of them doesn't count.
+        // The check must ignore the largest timestamp in the header.
         let mut batch = build_timed_batch(&records, base, Producer::NONE);
         set_max_timestamp(&mut batch, 7);
         let header = check(&batch, usize::MAX, true).expect("its crc was renewed");

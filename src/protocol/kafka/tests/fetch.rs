@@ -34,7 +34,7 @@ fn splice(frame: &FetchFrame, records: &[&[u8]]) -> Vec<u8> {
     out.extend_from_slice(&frame.bytes[at..]);
     assert_eq!(
         out.len(),
-        frame.bytes.len() + frame.splices.iter().map(|it| it.bytes).sum::<usize>()
+        frame.bytes.len() + frame.splices.iter().map(|splice| splice.bytes).sum::<usize>()
     );
     out
 }
@@ -73,10 +73,10 @@ fn crate_partition(
     records: &'static [u8],
 ) -> PartitionData {
     let leader = header.current_leader.filter(|_| version >= 12);
-    let item = |it: &AbortedTransaction| {
+    let item = |aborted: &AbortedTransaction| {
         CrateAborted::default()
-            .with_producer_id(it.producer_id.into())
-            .with_first_offset(it.first_offset)
+            .with_producer_id(aborted.producer_id.into())
+            .with_first_offset(aborted.first_offset)
     };
     PartitionData::default()
         .with_partition_index(header.partition)

@@ -236,10 +236,11 @@ fn responses_for_many_partitions_equal_the_crates() {
     for version in 3..=13 {
         for count in 0..=topics.len() {
             let mut out = b"before".to_vec();
-            let labels: Vec<_> = topics.iter().map(|it| label(version, it.topic)).collect();
+            let labels: Vec<_> =
+                topics.iter().map(|outcomes| label(version, outcomes.topic)).collect();
             let labelled = topics.iter().zip(&labels).take(count);
             let labelled: Vec<_> =
-                labelled.map(|(it, topic)| TopicOutcomes { topic, ..*it }).collect();
+                labelled.map(|(outcomes, topic)| TopicOutcomes { topic, ..*outcomes }).collect();
             encode_response(&mut out, version, 77, &labelled, ENDPOINTS);
             let hinted = version >= 10 && count > 0;
             assert_eq!(out, by_crate(version, &topics[..count], hinted), "v{version}");

@@ -29,7 +29,7 @@ fn versions() -> impl Iterator<Item = (i16, i16)> {
     walked.flat_map(|api| (api.min..=api.max).map(|version| (api.key, version)))
 }
 
-/// Those of them that the crate decodes.
+/// The offered APIs and versions that the `kafka_protocol` crate decodes.
 fn crate_versions() -> impl Iterator<Item = (i16, i16)> {
     versions().filter(|(key, version)| !api::is_read_by_hand(*key, *version))
 }
@@ -41,7 +41,7 @@ fn the_table_is_within_what_the_crate_speaks() {
         assert!((min..=max).contains(&version), "API {key} version {version}");
         assert_eq!(api::is_flexible(key, version), header_version == 2, "{key} {version}");
     }
-    assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
+    assert!(APIS.is_sorted_by(|api, next| api.key < next.key));
     assert_eq!(Request::defaults().len() + 1, APIS.len());
     assert!(APIS.iter().all(|api| api::api(api.key) == Some(api)));
     for key in [-1, 4, 127, 128, i16::MIN, i16::MAX] {

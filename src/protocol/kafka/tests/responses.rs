@@ -52,7 +52,8 @@ fn api_versions_from_the_future_is_answered_in_version_0() {
         encode_response(&mut out, &header(18, version), &response).expect("encodable");
         let read = ApiVersionsResponse::decode(&mut &out[8..], 0).expect("decodable");
         assert_eq!(read.error_code, ErrorCode::UNSUPPORTED_VERSION.code());
-        let named: Vec<_> = read.api_keys.iter().map(|it| (it.api_key, it.max_version)).collect();
+        let named: Vec<_> =
+            read.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect();
         assert_eq!(named, [(18, 4)]);
     }
 }

@@ -25,7 +25,7 @@ fn refusal(key: &Value, token: &Secret) -> String {
 fn a_token_is_checked_by_the_key_that_it_names() {
     let kinds = [("a", Algorithm::ES256), ("b", Algorithm::ES384), ("c", Algorithm::EdDSA)];
     let signers = kinds.map(|(id, algorithm)| Signer::with(id, algorithm));
-    let keys = set(&signers.each_ref().map(|it| &it.public));
+    let keys = set(&signers.each_ref().map(|signer| &signer.public));
     for signer in &signers {
         assert_eq!(keys.check(&rules(), &signer.token(json!({})), NOW), Ok(alice()));
     }
