@@ -3,7 +3,6 @@
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchError;
-use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
 /// The outcome of a batch.
@@ -19,7 +18,7 @@ pub enum ProduceOutcome {
     OutOfOrder,
     Fenced,
     /// Another shard leads the partition.
-    Elsewhere(RaftGroupId),
+    Elsewhere,
     BadBatch(BatchError),
     Refused(ErrorCode, &'static str),
 }

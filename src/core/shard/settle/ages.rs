@@ -72,6 +72,6 @@ fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
     let Some(last) = before.iter().rfind(|block| block.bytes > 0) else { return i64::MIN };
     // If that block has a timestamp from the future, the time of its compaction is nearer.
     let round = manifest.cleaned(partition.key).and_then(|cleaned| cleaned.rounds.last());
-    let round = round.filter(|(until, _)| *until >= last.next);
-    round.map_or(last.max_timestamp, |(_, at)| last.max_timestamp.min(at.0))
+    let round = round.filter(|round| round.until >= last.next);
+    round.map_or(last.max_timestamp, |round| last.max_timestamp.min(round.ended_at.0))
 }

@@ -3,7 +3,7 @@
 use crate::packs::Record;
 use crate::shard::Shard;
 use crate::shard::boundary::bucket::BucketEvent;
-use crate::shard::clients::fetch::Trouble;
+use crate::shard::clients::fetch::PackReadFailure;
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::visit::Visit;
 use crate::shard::settle::Scheduler;
@@ -35,10 +35,10 @@ impl Shard {
                 };
                 self.settle(name.group, now, |scheduler, context| match trouble {
                     None => context.group.log.settled.packed.on_found(name.number),
-                    Some(Trouble::Failure(failure)) => {
+                    Some(PackReadFailure::Failure(failure)) => {
                         scheduler.tiering.on_failure(context, name.number, &failure)
                     }
-                    Some(Trouble::Damage) => {
+                    Some(PackReadFailure::Damage) => {
                         scheduler.tiering.on_lost(context, name.number, Loss::Damaged)
                     }
                 });

@@ -73,7 +73,6 @@ impl Shard {
 
     fn fail_waiting(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
-        let id = group.log.id;
         // Requests that were queued after that must not wait until this node leads again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));
@@ -83,7 +82,7 @@ impl Shard {
         let control = std::mem::take(&mut group.log.control);
         let mut produce = self.produce();
         for answer in failed {
-            produce.answer(answer, ProduceOutcome::Elsewhere(id));
+            produce.answer(answer, ProduceOutcome::Elsewhere);
         }
         for item in control {
             self.lose(item);

@@ -117,7 +117,7 @@ impl Shard {
 
     fn follow_groups(&mut self, now: Now) {
         self.let_go();
-        if self.shares.is_used && self.connections.looks_for_idle(now.time) {
+        if self.shares.is_used && self.connections.is_idle_check_due(now.time) {
             self.sharing(now).keep_workers_connected();
         }
         self.connections.begin_turn(now.time);

@@ -68,7 +68,7 @@ impl Shard {
             self.nudge_leaders(now.time);
             self.tend_readers(now.time);
             if self.admin_requests.has_elections() {
-                self.admin(now).look_at_elections();
+                self.admin(now).check_elections();
             }
             let is_open = |request| self.admin_requests.is_open(request);
             self.control.repeat_lost(is_open, &self.cluster, &mut self.groups, &mut self.outputs);

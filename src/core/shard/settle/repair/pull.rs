@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use crate::dense::cleaned::FinishedRound;
 use crate::dense::jobs::copy::{Parcel, Store};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Cleaned, Lane};
@@ -366,7 +367,8 @@ fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionK
         let known_until = cleaned.purged().max(offsets.end);
         cleaned.dropped = cleaned.dropped.max(known_until.min(*dropped));
         if offsets.start < cleaned.until() {
-            cleaned.rounds = vec![(cleaned.until().min(*purged), context.now.wallclock)];
+            let until = cleaned.until().min(*purged);
+            cleaned.rounds = vec![FinishedRound { until, ended_at: context.now.wallclock }];
             // The member may have kept tombstones that were gone here.
             cleaned.tombstone = Some(Offset(0));
         }
