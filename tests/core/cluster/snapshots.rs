@@ -442,10 +442,10 @@ fn what_has_rotted_is_repaired_before_it_is_sent() {
     }
 }
 
-#[test]
-fn what_has_rotted_and_nobody_needs_any_more_is_not_waited_for() {
+/// Node 0 is stalled in the middle of a snapshot. Its leader keeps entries for it that the others
+/// have trimmed. Returns the cluster and that leader.
+fn while_only_the_leader_keeps_entries() -> (Cluster, usize) {
     let (mut cluster, leader) = while_one_is_brought_up(5);
-    // The leader keeps entries for node 0 that the others have trimmed.
     for number in RECORDS..RECORDS + KEPT {
         assert_eq!(produce_numbered(&mut cluster, leader, number - 20), Outcome::At(number));
     }
@@ -454,6 +454,24 @@ fn what_has_rotted_and_nobody_needs_any_more_is_not_waited_for() {
         restart_cleanly(&mut cluster, node, 3000);
     }
     cluster.run_ms(12_000);
+    (cluster, leader)
+}
+
+#[test]
+fn a_rotten_entry_behind_a_snapshot_that_no_other_node_has_leads_to_a_second_snapshot() {
+    let (mut cluster, leader) = while_only_the_leader_keeps_entries();
+    let other = (1..5).find(|node| *node != leader).unwrap();
+    cluster.rot_in(leader, cluster.first_segment(other) - 1, 3);
+    cluster.stall_disk(0, false);
+    cluster.run_ms(25_000);
+    cluster.assert_said(leader, "no other node that can be reached has the damaged entry");
+    assert_eq!(cluster.said(0, "goes on from the snapshot"), 2, "{:#?}", cluster.log_of(0));
+    cluster.assert_tails_agree();
+}
+
+#[test]
+fn what_has_rotted_and_nobody_needs_any_more_is_not_waited_for() {
+    let (mut cluster, leader) = while_only_the_leader_keeps_entries();
     // The first segment that wasn't read for the snapshot yet.
     let rotten = cluster.first_segment(leader) + 4;
     for node in (1..5).filter(|node| *node != leader) {
