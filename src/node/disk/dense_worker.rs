@@ -1,10 +1,11 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! It runs one job of each lane at a time, and the lanes take turns by steps. Each step draws on
-//! the disk's `budget`, and jobs that aren't urgent only get its spare time.
+//! The thread runs one job of each [`Lane`] at a time, and the lanes take turns step by step. Each
+//! step draws on the disk's `budget`. Jobs that aren't urgent are slowed further while journals are
+//! written.
 //!
-//! Nobody waits for the thread. It ends with the process, and only then is the data directory
-//! unlocked. A file that it leaves incomplete is deleted by the next start.
+//! The node doesn't join this thread. The thread ends with the process, and only then is the data
+//! directory unlocked. The next start deletes any file that was left incomplete.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -15,7 +16,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use super::budget::spare_time::{Pace, SpareTime};
-use super::budget::{Claim, DiskUser};
+use super::budget::{DiskShare, DiskUser};
 use super::dense_files::DenseFiles;
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::clock::Clock;
@@ -26,26 +27,30 @@ use hutong_core::dense::{Job, Lane};
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
-/// A thread that has settled nothing for this long frees its memory.
+/// The thread frees its memory for sorting after this long without a job that settles records.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// How many steps urgent settling does for each step of another lane. Otherwise the lanes get equal
 /// turns, so that compaction keeps up with what is settled.
 const SETTLE_WEIGHT: u64 = 4;
 
-/// How often the thread looks whether an upload has made room for the next pack.
+/// How often the thread checks whether an upload to the bucket has made room for the next pack.
 const UPLOAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// A job, and the mailbox for its report.
-type Waiting = (Box<Job>, Mailbox);
+struct QueuedJob {
+    job: Box<Job>,
+    report_to: Mailbox,
+}
 
 enum Order {
-    Run(Box<Job>, Mailbox),
+    Run(QueuedJob),
     Remove(RaftGroupId, DenseId),
     SpareRemoved,
     Hurry(RaftGroupId, Lane),
 }
 
-/// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
+/// The handle of the thread for dense files. When its last clone is dropped, unfinished jobs are
+/// given up.
 #[derive(Clone)]
 pub struct DenseWorker {
     orders: channel::Sender<Order>,
@@ -54,7 +59,7 @@ pub struct DenseWorker {
 }
 
 impl DenseWorker {
-    /// Starts the thread. It may use the same CPUs as the calling one.
+    /// Starts the thread for dense files. It may use the same CPUs as the calling thread.
     ///
     /// # Errors
     /// If the system refuses a thread.
@@ -72,22 +77,23 @@ impl DenseWorker {
     /// Runs a job after the earlier ones of its lane.
     pub fn run(&self, job: Box<Job>, report_to: Mailbox) {
         let is_urgent = job.is_urgent;
-        // This can't fail, since the thread only ends when all senders are gone.
-        let _ = self.orders.unbounded_send(Order::Run(job, report_to));
+        // Sending can't fail, since the thread only ends when all senders are gone.
+        let _ = self.orders.unbounded_send(Order::Run(QueuedJob { job, report_to }));
         self.is_awaited.fetch_or(is_urgent, Ordering::Relaxed);
     }
 
-    /// Removes a file. That happens before any later job begins, which may use its number again.
+    /// Removes a dense file before any later job begins, since that job may reuse the file's
+    /// number.
     pub fn remove(&self, group: RaftGroupId, file: DenseId) {
         let _ = self.orders.unbounded_send(Order::Remove(group, file));
     }
 
-    /// Notes that a spare may have been removed, whose space is to be freed.
+    /// Tells the thread that a spare segment may have been removed, so that it frees the space.
     pub(crate) fn note_removed_spare(&self) {
         let _ = self.orders.unbounded_send(Order::SpareRemoved);
     }
 
-    /// Makes a job urgent, unless it is over.
+    /// Makes a Raft group's job in this lane urgent, unless the job has ended.
     pub(crate) fn hurry(&self, group: RaftGroupId, lane: Lane) {
         let _ = self.orders.unbounded_send(Order::Hurry(group, lane));
         self.is_awaited.store(true, Ordering::Relaxed);
@@ -100,27 +106,30 @@ fn work(
     spare: &Arc<SpareTime>,
     is_awaited: &Arc<AtomicBool>,
 ) {
-    let (clock, mut lanes) = (Clock::start(), Lanes::default());
-    let (mut rest_until, mut settled_at) = (Instant::now(), Instant::now());
+    let clock = Clock::start();
+    let mut lanes = Lanes::default();
+    let mut rest_until = Instant::now();
+    let mut settled_at = Instant::now();
     loop {
-        if !lanes.0[Lane::Settle as usize].jobs.is_empty() {
+        if !lanes.queues[Lane::Settle as usize].jobs.is_empty() {
             settled_at = Instant::now();
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
         }
-        let is_urgent = lanes.0.iter().any(Queue::is_urgent);
+        let is_urgent = lanes.queues.iter().any(Queue::is_urgent);
         is_awaited.store(is_urgent, Ordering::Relaxed);
-        let until = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
-            Instant::now() + IDLE_AFTER
-        } else if !lanes.0.iter().any(Queue::has_work) && !files.has_removed() {
-            Instant::now() + UPLOAD_PAUSE
-        } else if is_urgent {
-            Instant::now()
-        } else {
-            rest_until
-        };
+        let until =
+            if lanes.queues.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
+                Instant::now() + IDLE_AFTER
+            } else if !lanes.queues.iter().any(Queue::has_work) && !files.has_removed() {
+                Instant::now() + UPLOAD_PAUSE
+            } else if is_urgent {
+                Instant::now()
+            } else {
+                rest_until
+            };
         match orders.wait(Some(until)) {
-            Ok(Order::Run(job, to)) => lanes.add((job, to)),
+            Ok(Order::Run(queued)) => lanes.add(queued),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
             Ok(Order::SpareRemoved) => files.note_removed(),
             Ok(Order::Hurry(group, lane)) => lanes.hurry(group, lane),
@@ -130,10 +139,12 @@ fn work(
                 let is_urgent = queue.as_deref().is_some_and(Queue::is_urgent);
                 let pace = (!is_urgent).then(|| Pace::begin(spare, is_awaited.clone()));
                 let user = queue.as_deref().map_or(DiskUser::Copies, Queue::user);
-                let claim = Claim::new(&spare.budget, user);
-                let rest = files.at_pace(claim, pace.filter(Pace::is_needed), |files| {
+                let share = DiskShare::new(&spare.budget, user);
+                let rest = files.at_pace(share, pace.filter(Pace::is_needed), |files| {
                     files.free_removed();
-                    queue.into_iter().for_each(|queue| queue.step(files, clock));
+                    if let Some(queue) = queue {
+                        queue.step(files, clock);
+                    }
                 });
                 rest_until = rest_until.max(Instant::now() + rest);
             }
@@ -144,14 +155,16 @@ fn work(
 /// The jobs of one lane. The first one is under way.
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<Waiting>,
-    /// How many steps were done since its last one began.
+    jobs: VecDeque<QueuedJob>,
+    /// How many steps the thread has done since this lane last had a turn.
     waited: u64,
-    /// Each pack that is still in memory has a handle of this, and a large one has two.
+    /// Counts the packs that wait for their upload: each holds one clone of this `Arc`, and a large
+    /// pack holds two.
     packs: Arc<()>,
 }
 
-/// The bytes of a pack, which count until its upload is over.
+/// The bytes of a pack for the bucket. The pack counts as in flight until they are dropped after
+/// the upload.
 struct CountedPack {
     bytes: bytes::Bytes,
     _handles: Vec<Arc<()>>,
@@ -164,23 +177,27 @@ impl AsRef<[u8]> for CountedPack {
 }
 
 impl Queue {
-    /// Whether it can do a step. The thread never waits for the network, so a pack waits here.
+    /// Whether this lane can do a step. The thread never blocks on the network, so the lane pauses
+    /// while too many packs wait for their upload.
     fn has_work(&self) -> bool {
         !self.jobs.is_empty() && Arc::strong_count(&self.packs) <= PACKS_IN_FLIGHT_MAX
     }
 
-    /// An urgent job also hurries those that it has to wait for. In spare time alone, packs would
-    /// never keep up with producers.
+    /// Whether this lane runs without the rests of background work. An urgent job also hurries the
+    /// jobs ahead of it. Packs for the bucket always hurry, or they would fall behind producers.
     fn is_urgent(&self) -> bool {
         self.has_work()
-            && self.jobs.iter().any(|(job, _)| job.is_urgent || job.lane() == Lane::Pack)
+            && self
+                .jobs
+                .iter()
+                .any(|QueuedJob { job, .. }| job.is_urgent || job.lane() == Lane::Pack)
     }
 
-    /// The user that the next step counts as.
+    /// The user of the disk to which this lane's next step is charged.
     fn user(&self) -> DiskUser {
-        match self.jobs.front().map(|(job, _)| &job.task) {
+        match self.jobs.front().map(|queued| &queued.job.task) {
             Some(Task::Give(_) | Task::Store(_)) => DiskUser::Replicas,
-            _ if self.jobs.iter().any(|(job, _)| job.is_urgent) => DiskUser::Urgent,
+            _ if self.jobs.iter().any(|queued| queued.job.is_urgent) => DiskUser::Urgent,
             Some(Task::Pack(_)) => DiskUser::Bucket,
             Some(Task::Check(_)) => DiskUser::Scrub,
             _ => DiskUser::Copies,
@@ -188,10 +205,10 @@ impl Queue {
     }
 
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
-        let Some((job, report_to)) = self.jobs.front_mut() else { return };
+        let Some(QueuedJob { job, report_to }) = self.jobs.front_mut() else { return };
         let Some(mut report) = job.step(files, clock.now().wallclock) else { return };
         if let Ok(Done::Packed(_, bytes)) = &mut report.outcome {
-            let is_large = matches!(&job.task, Task::Pack(it) if it.is_large);
+            let is_large = matches!(&job.task, Task::Pack(pack) if pack.is_large);
             *bytes = bytes::Bytes::from_owner(CountedPack {
                 bytes: bytes.clone(),
                 _handles: vec![self.packs.clone(); 1 + usize::from(is_large)],
@@ -209,27 +226,32 @@ impl Queue {
 
 /// A queue for each [`Lane`].
 #[derive(Default)]
-struct Lanes([Queue; 4]);
+struct Lanes {
+    queues: [Queue; 4],
+}
 
 impl Lanes {
-    fn add(&mut self, waiting: Waiting) {
-        // In its own lane, it would hurry the copies of other groups.
-        let is_brief = matches!(&waiting.0.task, Task::Keep(task) if task.is_brief());
-        let lane = if is_brief { Lane::Answer } else { waiting.0.lane() };
-        self.0[lane as usize].jobs.push_back(waiting);
+    fn add(&mut self, queued: QueuedJob) {
+        // A brief job that keeps a segment goes to the lane of answers. In the lane of settling,
+        // its urgency would also hurry the long copies of other Raft groups.
+        let is_brief = matches!(&queued.job.task, Task::Keep(task) if task.is_brief());
+        let lane = if is_brief { Lane::Answer } else { queued.job.lane() };
+        self.queues[lane as usize].jobs.push_back(queued);
     }
 
     fn hurry(&mut self, group: RaftGroupId, lane: Lane) {
-        self.0[lane as usize].jobs.iter_mut().for_each(|(it, _)| it.is_urgent |= it.group == group);
+        for queued in &mut self.queues[lane as usize].jobs {
+            queued.job.is_urgent |= queued.job.group == group;
+        }
     }
 
     /// The lane that does the next step: the one that has waited longest, by its weight.
     fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
-        self.0.iter_mut().for_each(|queue| queue.waited += 1);
-        let is_urgent = self.0[Lane::Settle as usize].is_urgent();
+        self.queues.iter_mut().for_each(|queue| queue.waited += 1);
+        let is_urgent = self.queues[Lane::Settle as usize].is_urgent();
         let weight =
             |lane| if is_urgent && lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
-        let lanes = self.0.iter_mut().enumerate();
+        let lanes = self.queues.iter_mut().enumerate();
         let (_, queue) = lanes
             .filter(|(_, queue)| queue.has_work() && (!only_urgent || queue.is_urgent()))
             .min_by_key(|(lane, queue)| Reverse(queue.waited * weight(*lane)))?;
@@ -244,7 +266,7 @@ mod tests {
     use hutong_core::dense::jobs::settle::{Settle, Stretch};
     use hutong_protocol::model::position::Position;
 
-    fn job(group: RaftGroupId, is_urgent: bool) -> Box<Job> {
+    fn job(group: RaftGroupId, is_urgent: bool) -> QueuedJob {
         let at = Position(4096);
         let stretch = Stretch {
             from: at,
@@ -255,18 +277,19 @@ mod tests {
             memory_bytes: 0,
         };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
-        Box::new(Job::new(group, task, is_urgent, 0))
+        let job = Box::new(Job::new(group, task, is_urgent, 0));
+        QueuedJob { job, report_to: channel::unbounded().0 }
     }
 
     #[test]
     fn only_the_job_of_that_group_and_lane_is_hurried() {
         let mut lanes = Lanes::default();
-        lanes.add((job(RaftGroupId(1), false), channel::unbounded().0));
+        lanes.add(job(RaftGroupId(1), false));
         for (group, lane, is_urgent) in
             [(1, Lane::Rewrite, false), (2, Lane::Settle, false), (1, Lane::Settle, true)]
         {
             lanes.hurry(RaftGroupId(group), lane);
-            assert_eq!(lanes.0[0].is_urgent(), is_urgent);
+            assert_eq!(lanes.queues[0].is_urgent(), is_urgent);
         }
     }
 
@@ -274,15 +297,15 @@ mod tests {
     /// `rests` says in which turns only urgent jobs may run.
     fn turns(jobs: [&[bool]; 3], rests: fn(usize) -> bool) -> [usize; 3] {
         let mut lanes = Lanes::default();
-        for ((lane, queue), jobs) in (0..).zip(&mut lanes.0).zip(jobs) {
+        for ((lane, queue), jobs) in (0..).zip(&mut lanes.queues).zip(jobs) {
             for is_urgent in jobs {
-                queue.jobs.push_back((job(RaftGroupId(lane), *is_urgent), channel::unbounded().0));
+                queue.jobs.push_back(job(RaftGroupId(lane), *is_urgent));
             }
         }
         let mut turns = [0; 3];
         for turn in 0..100 {
             if let Some(queue) = lanes.take_turn(rests(turn)) {
-                turns[queue.jobs[0].0.group.0 as usize] += 1;
+                turns[queue.jobs[0].job.group.0 as usize] += 1;
             }
         }
         turns

@@ -1,11 +1,13 @@
 //! Decides whether the disk has room for another file, and makes room when there is none.
 //!
 //! A segment is only made if there is still room for a checkpoint besides it. Without new
-//! checkpoints, no journal could ever be trimmed. A group also has to wait while another group has
-//! no segment at all. Files that one group keeps for reuse count as room for all others.
+//! checkpoints, no journal could ever be trimmed. A Raft group also has to wait while another group
+//! has no segment at all. *Spares*, the files that one group keeps for reuse, are room for all
+//! others.
 //!
-//! The rest of a young journal's first segment is promised to it, and counts as taken. Otherwise a
-//! busy group could leave the others only the little that they began with.
+//! A *young* journal has only its first segment, which gets its disk space in parts. The rest of
+//! that segment is promised to the journal, and isn't free for others. Otherwise a busy Raft group
+//! could leave the others only the little space that they began with.
 //!
 //! Segments also leave a reserve for settling, which must write before it can free a segment. Other
 //! dense files leave that reserve and room for a segment.
@@ -33,8 +35,8 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 /// larger.
 const CHECKPOINT_GROWTH_BYTES: u64 = 8 << 20;
 
-/// How much even the smallest part of a segment leaves free. A group must write a marker before a
-/// snapshot can free its space.
+/// How many bytes stay free even when a segment grows by its smallest part. A Raft group must be
+/// able to write a marker over its checkpoint before a snapshot can free its space.
 const MARKER_ROOM_BYTES: u64 = 64 << 10;
 
 /// ext4 counts a fiftieth of its blocks as free, up to this many, and gives them not even to root.
@@ -42,31 +44,35 @@ const WITHHELD_BLOCKS_MAX: u64 = 4096;
 
 /// The unit in which the system counts a file's blocks.
 const BLOCK_UNIT: u64 = 512;
-/// How many of these bytes may be the file system's own metadata.
+/// How many of the bytes that a file occupies may be the file system's own metadata.
 const MAP_BYTES_MAX: u64 = 64 << 10;
 
 /// How many bytes this process can still use on a directory's disk, as far as the system tells.
 pub(crate) fn free_bytes(dir: &Path) -> u64 {
-    let Some(told) = statvfs(dir).ok().filter(|told| told.blocks() > 0) else { return u64::MAX };
+    let Some(stats) = statvfs(dir).ok().filter(|stats| stats.blocks() > 0) else { return u64::MAX };
     let blocks = match Uid::effective().is_root() {
         true => {
-            let withheld = WITHHELD_BLOCKS_MAX.min(told.blocks() / 50);
-            told.blocks_free().saturating_sub(withheld).max(told.blocks_available())
+            let withheld = WITHHELD_BLOCKS_MAX.min(stats.blocks() / 50);
+            stats.blocks_free().saturating_sub(withheld).max(stats.blocks_available())
         }
-        false => told.blocks_available(),
+        false => stats.blocks_available(),
     };
-    blocks * told.fragment_size()
+    blocks * stats.fragment_size()
 }
 
-/// A group with the names of its files.
-pub type Listed = (RaftGroupId, Vec<String>);
+/// A Raft group, and the names of the files in its directory.
+pub struct Listed {
+    pub group: RaftGroupId,
+    pub names: Vec<String>,
+}
 
-/// The groups that have a directory here.
+/// Lists the Raft groups that have a directory in `data_dir`, with their files.
 pub fn groups(data_dir: &Path) -> Vec<Listed> {
     let names = names_in(data_dir).unwrap_or_default();
     let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
     let groups = groups.map(RaftGroupId);
-    groups.filter_map(|group| Some((group, names_in(&group_dir(data_dir, group)).ok()?))).collect()
+    let list = |group| Some(Listed { group, names: names_in(&group_dir(data_dir, group)).ok()? });
+    groups.filter_map(list).collect()
 }
 
 /// How many of these files are segments, or spares, as the prefix says.
@@ -75,26 +81,29 @@ pub fn count(names: &[String], prefix: &str) -> u64 {
 }
 
 fn file_bytes(data_dir: &Path, group: RaftGroupId, name: &str) -> u64 {
-    fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |told| told.len())
+    fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |metadata| metadata.len())
 }
 
-/// The space on a disk, and the claims on it, in bytes.
+/// The free space of a disk, and the reservations on it, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Room {
-    /// What is free, and not promised to a young journal.
+    /// The free bytes, without those that are promised to the first segments of journals.
     free: u64,
     spares: u64,
     segment: u64,
     checkpoint: u64,
-    /// The reserve for settling. It is a segment, but no more than the node has beyond the first
-    /// segments of each group. So a disk that only holds those can use all of them.
+    /// The bytes reserved for settling: one segment, but no more than the node stores beyond the
+    /// first segments of each Raft group. So a disk that only holds those segments can use all of
+    /// them.
     reserve: u64,
 }
 
 impl Room {
     fn of(data_dir: &Path, groups: &[Listed], segment: u64) -> Room {
-        let (mut spares, mut checkpoint, mut beyond) = (0, 0, 0);
-        for (group, names) in groups {
+        let mut spares = 0;
+        let mut checkpoint = 0;
+        let mut beyond = 0;
+        for Listed { group, names } in groups {
             spares += count(names, "spare-") * segment;
             checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
             beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
@@ -104,7 +113,8 @@ impl Room {
                 }
             }
         }
-        let (checkpoint, reserve) = (checkpoint + CHECKPOINT_GROWTH_BYTES, beyond.min(segment));
+        let checkpoint = checkpoint + CHECKPOINT_GROWTH_BYTES;
+        let reserve = beyond.min(segment);
         let free = free_bytes(data_dir).saturating_sub(promised(data_dir, groups, segment));
         Room { free, spares, segment, checkpoint, reserve }
     }
@@ -113,7 +123,7 @@ impl Room {
         self.free.saturating_add(self.spares)
     }
 
-    /// How much a dense file must leave.
+    /// How many bytes a new dense file must leave free on the disk.
     fn left_by_dense(&self, frees_space: bool) -> u64 {
         match frees_space {
             // The file may be a little larger than the segment whose records it takes.
@@ -123,11 +133,11 @@ impl Room {
     }
 }
 
-/// How much the young journals lack of their first segments.
+/// How many bytes the journals' first segments still lack on the disk.
 fn promised(data_dir: &Path, groups: &[Listed], segment_bytes: u64) -> u64 {
-    let young = groups.iter().filter(|(_, names)| count(names, "segment-") == 1);
+    let young = groups.iter().filter(|listed| count(&listed.names, "segment-") == 1);
     young
-        .filter_map(|(group, _)| allocated(&segment_path(data_dir, *group, SegmentId(0))))
+        .filter_map(|listed| allocated(&segment_path(data_dir, listed.group, SegmentId(0))))
         .map(|bytes| segment_bytes.saturating_sub(bytes))
         .sum()
 }
@@ -155,7 +165,8 @@ pub(crate) fn make_for_dense(
     Ok(leaves)
 }
 
-/// Whether a spare may become a segment. If settling has used the reserve, it must replace that.
+/// Whether a spare may become a segment. If settling has used up its reserve of disk space, the
+/// spare must stay to replace that reserve.
 pub(crate) fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
     let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
     room.free / 2 >= segment_bytes
@@ -170,8 +181,9 @@ pub(crate) fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
 pub fn check(data_dir: &Path, group: RaftGroupId, segment_bytes: u64) -> io::Result<()> {
     let groups = groups(data_dir);
     let lacks_all = |names: &[String]| count(names, "segment-") == 0;
-    let is_first = groups.iter().any(|(of, names)| *of == group && lacks_all(names));
-    let others = groups.iter().filter(|(of, names)| {
+    let is_first =
+        groups.iter().any(|Listed { group: of, names }| *of == group && lacks_all(names));
+    let others = groups.iter().filter(|Listed { group: of, names }| {
         *of != group && lacks_all(names) && !names.iter().any(|name| name == GONE)
     });
     let room = Room::of(data_dir, &groups, segment_bytes);
@@ -190,11 +202,11 @@ pub(crate) fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
     require(free_bytes(data_dir), bytes + kept)
 }
 
-/// How much of a file has space on disk, if not all of it.
+/// How many bytes of a file have space on the disk. `None` if all have, or if the file is missing.
 pub(crate) fn allocated(path: &Path) -> Option<u64> {
-    let told = fs::metadata(path).ok()?;
-    let bytes = told.blocks() * BLOCK_UNIT;
-    (bytes < told.len()).then(|| bytes.saturating_sub(MAP_BYTES_MAX))
+    let metadata = fs::metadata(path).ok()?;
+    let bytes = metadata.blocks() * BLOCK_UNIT;
+    (bytes < metadata.len()).then(|| bytes.saturating_sub(MAP_BYTES_MAX))
 }
 
 /// Reserves disk space for the first `bytes` bytes of a file, and keeps its content. The caller
@@ -239,10 +251,10 @@ pub(crate) fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
     groups(data_dir).iter().filter(|group| remove_listed(data_dir, group, chosen)).count() > 0
 }
 
-/// Does the same for one group.
+/// Deletes the files of one Raft group whose names are `chosen`. Returns whether there were any.
 pub(crate) fn remove_listed(
     data_dir: &Path,
-    (group, names): &Listed,
+    Listed { group, names }: &Listed,
     chosen: fn(&str) -> bool,
 ) -> bool {
     let mut any = false;
@@ -250,7 +262,7 @@ pub(crate) fn remove_listed(
         let path = group_dir(data_dir, *group).join(name);
         match fs::remove_file(&path) {
             Ok(()) => any = true,
-            // Another thread was quicker.
+            // Another thread has deleted the file already.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => tracing::warn!("can't remove {}: {error}", path.display()),
         }
@@ -263,8 +275,9 @@ pub(crate) fn remove_listed(
 /// # Errors
 /// A message that says how much space there is, how much is needed, and what to do.
 pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
-    let is_new = |names: &[String]| names.iter().all(|it| it == "vote" || it.ends_with(".tmp"));
-    if !groups(data_dir).iter().all(|(_, names)| is_new(names)) {
+    let is_new =
+        |names: &[String]| names.iter().all(|name| name == "vote" || name.ends_with(".tmp"));
+    if !groups(data_dir).iter().all(|listed| is_new(&listed.names)) {
         return Ok(());
     }
     let (count, free) = (facts.first_groups().count() as u64, free_bytes(data_dir));
@@ -356,7 +369,7 @@ mod tests {
             fs::write(dir.join("vote"), []).unwrap();
         }
         assert!(remove_spares(&dir));
-        for (_, names) in groups(&dir) {
+        for Listed { names, .. } in groups(&dir) {
             assert_eq!(names, ["vote"]);
         }
     }

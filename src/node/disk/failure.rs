@@ -15,13 +15,13 @@ pub fn failure(did: &str, path: &Path, error: &io::Error) -> IoFailure {
     }
 }
 
-/// Whether that is for want of space.
+/// Whether an error means that the disk is full, or that a quota is used up.
 pub fn is_full(error: &io::Error) -> bool {
     let error = error.raw_os_error().map(Errno::from_raw);
     matches!(error, Some(Errno::ENOSPC | Errno::EDQUOT))
 }
 
-/// Whether an error is about the place that was read, and not about the file or the process.
+/// Whether a read error points to a bad sector, and not to a problem of the file or the process.
 pub fn is_bad_sector(error: &io::Error) -> bool {
     let error = error.raw_os_error().map(Errno::from_raw);
     matches!(error, Some(Errno::EIO | Errno::ENODATA | Errno::EILSEQ | Errno::EBADMSG))

@@ -1,5 +1,5 @@
-//! Keeps segments and votes writable on a full disk. That needs blocks which are overwritten in
-//! place.
+//! Keeps segments and votes writable on a full disk. For that, the file system must overwrite their
+//! blocks in place.
 //!
 //! A copied file may have holes. On XFS and btrfs it also shares its blocks with the original, so a
 //! write to either needs a new block. btrfs takes new blocks for any write, unless the file was
@@ -18,7 +18,7 @@ use nix::sys::statfs::{BTRFS_SUPER_MAGIC, fstatfs};
 use super::disk_room;
 use crate::os::aligned::sync_dir;
 
-/// From `linux/fs.h` and `linux/fiemap.h`.
+/// Constants of the kernel, from `linux/fs.h` and `linux/fiemap.h`.
 const FS_NOCOW_FL: libc::c_int = 0x0080_0000;
 const FS_IOC_FIEMAP: u32 = 0xc020_660b;
 const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
@@ -26,7 +26,7 @@ const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
 const EXTENTS_PER_CALL: usize = 32;
 const COPY_BYTES: usize = 64 << 10;
 
-/// `struct fiemap`.
+/// The kernel's `struct fiemap`: a request for the extents of a file, with room for the answer.
 #[repr(C)]
 #[derive(Default)]
 struct ExtentMap {
@@ -39,7 +39,7 @@ struct ExtentMap {
     extents: [Extent; EXTENTS_PER_CALL],
 }
 
-/// `struct fiemap_extent`.
+/// The kernel's `struct fiemap_extent`: one contiguous range of a file on the disk.
 #[repr(C)]
 #[derive(Default)]
 struct Extent {
@@ -63,7 +63,9 @@ pub(crate) fn prepare_folder(path: &Path) -> io::Result<()> {
 
 /// The attributes of a file on btrfs, if NOCOW isn't among them.
 fn flags_without_nocow(file: &File) -> Option<libc::c_int> {
-    fstatfs(file).ok().filter(|it| it.filesystem_type() == BTRFS_SUPER_MAGIC)?;
+    if fstatfs(file).ok()?.filesystem_type() != BTRFS_SUPER_MAGIC {
+        return None;
+    }
     let mut flags: libc::c_int = 0;
     // SAFETY: the kernel writes one int, which outlives the call.
     let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_GETFLAGS, &mut flags) };
@@ -78,7 +80,8 @@ pub(crate) fn copies_on_write(file: &File) -> bool {
 fn has_shared_blocks(file: &File) -> bool {
     let mut start = 0;
     loop {
-        let (length, capacity) = (u64::MAX - start, EXTENTS_PER_CALL as u32);
+        let length = u64::MAX - start;
+        let capacity = EXTENTS_PER_CALL as u32;
         let mut map = ExtentMap { start, length, capacity, ..ExtentMap::default() };
         // SAFETY: the kernel writes the head and at most `capacity` extents. If the file system
         // doesn't know the call, no extent is mapped.
@@ -94,11 +97,12 @@ fn has_shared_blocks(file: &File) -> bool {
     }
 }
 
-/// Gives a file that nobody has open blocks of its own. With `may_grow` it gets no more than it
-/// has, since a journal asks for the rest of its last segment itself.
+/// Gives a file blocks of its own, so that writes to it need no free space. The file must not be
+/// open elsewhere. With `may_grow` its holes stay, since a journal itself requests the space for
+/// the rest of its last segment.
 ///
 /// # Errors
-/// The system's error. The file has its content all the same.
+/// The system's error. The file's content is unchanged in any case.
 pub(crate) fn reserve(path: &Path, may_grow: bool) -> io::Result<()> {
     let file = File::open(path)?;
     // A segment with a second name is kept as a dense file, and takes no more entries.
@@ -111,16 +115,17 @@ pub(crate) fn reserve(path: &Path, may_grow: bool) -> io::Result<()> {
     if may_grow { Ok(()) } else { disk_room::fill_holes(path) }
 }
 
-/// `fs::copy` would share the blocks again.
+/// Copies a file by reads and writes. `fs::copy` would share the blocks with the original again.
 fn copy_bytes(path: &Path, from: &File, to: &Path) -> io::Result<()> {
-    let told = from.metadata()?;
-    let reserved = disk_room::allocated(path).unwrap_or(told.len());
+    let metadata = from.metadata()?;
+    let reserved = disk_room::allocated(path).unwrap_or(metadata.len());
     disk_room::check_part(path, reserved)?;
-    let (copy, mut buffer) = (File::create(to)?, vec![0; COPY_BYTES]);
-    copy.set_permissions(told.permissions())?;
-    copy.set_len(told.len())?;
-    for at in (0..told.len()).step_by(COPY_BYTES) {
-        let bytes = &mut buffer[..COPY_BYTES.min((told.len() - at) as usize)];
+    let copy = File::create(to)?;
+    let mut buffer = vec![0; COPY_BYTES];
+    copy.set_permissions(metadata.permissions())?;
+    copy.set_len(metadata.len())?;
+    for at in (0..metadata.len()).step_by(COPY_BYTES) {
+        let bytes = &mut buffer[..COPY_BYTES.min((metadata.len() - at) as usize)];
         from.read_exact_at(bytes, at)?;
         if at < reserved || bytes.iter().any(|byte| *byte != 0) {
             copy.write_all_at(bytes, at)?;

@@ -4,8 +4,8 @@
 //! ones are closed. Dense files have a smaller limit of their own, so that a consumer that goes
 //! through thousands of them doesn't close the segments that are being written.
 //!
-//! A file that is only read is closed once it is idle. A late read may open a file just before it
-//! is removed, and would hold its disk space for ever.
+//! A file that is only read is closed once it is idle. Otherwise a read that opens a file just
+//! before its removal would hold the file's disk space for ever.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -23,7 +23,7 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// How many files may be open before the unused ones are closed.
 const OPEN_FILES_MAX: usize = 256;
-/// How many of them may be dense files.
+/// How many of a shard's open files may be dense files.
 const OPEN_DENSE_MAX: usize = 64;
 
 /// One file of a group.
@@ -39,7 +39,7 @@ pub enum FileKey {
 pub enum Durability {
     /// The file has O_DSYNC, so each write is durable when it returns.
     Dsync,
-    /// By an fdatasync after the write.
+    /// An fdatasync after the write makes it durable.
     Fdatasync,
 }
 
@@ -52,7 +52,7 @@ enum Slot {
 /// Why a file stays open, from the weakest reason on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Use {
-    /// It was only read, and not since the last look for idle files.
+    /// The file was only read, and not since the last check for idle files.
     Idle,
     Read,
     Write,
@@ -63,17 +63,17 @@ pub struct JournalFiles {
     data_dir: PathBuf,
     durability: Durability,
     slots: RefCell<FxHashMap<FileKey, Slot>>,
-    /// How often the shard has let go of files, in order to rename or delete them.
+    /// How often the shard has closed files in order to rename or delete them.
     removals: Cell<u64>,
 }
 
 impl JournalFiles {
-    /// The directory that has the files.
+    /// The data directory in which the files lie.
     pub(crate) fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
-    /// Starts without open files. The path must be absolute.
+    /// Makes an empty table of open files. `data_dir` must be an absolute path.
     pub fn new(data_dir: &Path, durability: Durability) -> JournalFiles {
         JournalFiles {
             data_dir: data_dir.to_path_buf(),
@@ -110,9 +110,10 @@ impl JournalFiles {
         self.slots.borrow_mut().insert(key, Slot::Opening(opening.clone()));
         let opened = self.open(key).await;
         let mut slots = self.slots.borrow_mut();
-        // A file that was forgotten meanwhile isn't kept. It would hold on to its disk space, and
-        // be taken for a later one with its name.
-        if matches!(slots.get(&key), Some(Slot::Opening(it)) if it.same_channel(&opening)) {
+        // If `forget` was called while the file was being opened, the file isn't kept open. It
+        // would hold its disk space, and be mistaken for a later file with the same name.
+        if matches!(slots.get(&key), Some(Slot::Opening(current)) if current.same_channel(&opening))
+        {
             match &opened {
                 Ok(file) => slots.insert(key, Slot::Open(file.clone(), purpose)),
                 Err(_) => slots.remove(&key),
@@ -135,12 +136,12 @@ impl JournalFiles {
         });
     }
 
-    /// A number that changes whenever the shard itself may take a file's name away.
+    /// A number that changes whenever the shard itself is about to rename or delete a file.
     pub(crate) fn removals(&self) -> u64 {
         self.removals.get()
     }
 
-    /// Where a file lies.
+    /// The path of a segment, a vote or a dense file.
     pub(crate) fn path(&self, key: FileKey) -> PathBuf {
         match key {
             FileKey::Dense(group, file) => dense_path(&self.data_dir, group, file),
@@ -180,7 +181,7 @@ impl JournalFiles {
         };
         let mut opened = DirectFile::open(&path, flags).await;
         if opened.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EMFILE)) {
-            // The process has too many open files, and some of these aren't in use.
+            // The process has too many open files. Close this shard's unused ones, and try again.
             self.slots.borrow_mut().retain(|_, slot| !is_unused(slot));
             opened = DirectFile::open(&path, flags).await;
         }

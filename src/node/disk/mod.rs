@@ -7,7 +7,7 @@
 //!   to the disk
 //! - `spares`: keeps the files of removed segments, for new segments and for dense files
 //! - `removed`: frees the space of removed files bit by bit
-//! - `zeros`: fills new segments with zeros while that pays
+//! - `zeros`: fills new segments with zeros while that makes journal writes faster
 //! - `budget/`: divides what the journals leave of the disk among all other work
 //! - `disk_room`: decides whether the disk has room for another segment
 //! - `in_place`: keeps copied files, and those on btrfs, writable on a full disk

@@ -1,9 +1,9 @@
 //! Frees the space of removed dense files and spares bit by bit.
 //!
-//! A file system that discards freed blocks keeps the disk busy for as long as a file is large, and
-//! journal writes wait meanwhile (`kernel-notes/011-*`). So a removed file only gets another name
-//! at first. Any number of them can wait like that, also through a restart. A kept segment
-//! becomes a spare if its journal has use for one.
+//! A file system that discards freed blocks keeps the disk busy for a time that grows with the
+//! file, and journal writes wait meanwhile (`kernel-notes/011-*`). So a removed file is only
+//! renamed at first. Any number of such files can wait, also through a restart. A dense file that
+//! once was a segment becomes a spare segment, if its journal needs one.
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
@@ -14,15 +14,15 @@ use std::path::{Path, PathBuf};
 
 use nix::libc;
 
-use super::disk_room;
+use super::disk_room::{self, Listed};
 use super::spares::{SPARES_MIN, revive};
 use crate::data_dir::{group_dir, is_removed, remove_if_there, removed_path};
 use crate::os::aligned::sync_dir;
 
-/// Chooses the signal that breaks a lease. The crate `libc` lacks it.
+/// The `fcntl` command that chooses the signal for a broken lease. The crate `libc` lacks it.
 const F_SETSIG: libc::c_int = 10;
 
-/// Takes a file's name away, if it exists. [`Removed`] frees its space.
+/// Marks a file as removed by renaming it, if it exists. [`Removed`] frees its space later.
 pub(crate) fn remove_later(path: &Path) -> io::Result<()> {
     // On a full disk there may be no room for another name.
     fs::rename(path, removed_path(path)).or_else(|_| remove_if_there(path))
@@ -32,14 +32,15 @@ pub(crate) fn remove_later(path: &Path) -> io::Result<()> {
 pub(crate) struct Removed {
     data_dir: PathBuf,
     segment_bytes: u64,
-    /// The last one is being freed.
+    /// The removed files that still take space. The last in the list is freed first.
     listed: Vec<PathBuf>,
     /// Whether the directory may have files that aren't listed.
     has_more: bool,
 }
 
 impl Removed {
-    /// Begins with the files that an earlier process has left.
+    /// Makes an empty list. The first call of `free` finds the files that an earlier process has
+    /// left.
     pub fn new(data_dir: &Path, segment_bytes: u64) -> Removed {
         Removed {
             data_dir: data_dir.to_path_buf(),
@@ -59,7 +60,7 @@ impl Removed {
         self.listed.is_empty() && !self.has_more
     }
 
-    /// Frees this much of one file.
+    /// Frees up to `bytes` bytes of one removed file, or the whole file if it can't be truncated.
     pub fn free(&mut self, bytes: u64) {
         if std::mem::take(&mut self.has_more) {
             self.list();
@@ -80,7 +81,7 @@ impl Removed {
 
     fn list(&mut self) {
         self.listed.clear();
-        for (group, mut names) in disk_room::groups(&self.data_dir) {
+        for Listed { group, mut names } in disk_room::groups(&self.data_dir) {
             let dir = group_dir(&self.data_dir, group);
             let mut spares = disk_room::count(&names, "spare-");
             names.retain(|name| is_removed(name));
@@ -91,37 +92,42 @@ impl Removed {
                 continue;
             }
             for path in paths {
-                let file = (spares < SPARES_MIN).then(|| open_alone(&path)).flatten();
+                let file = if spares < SPARES_MIN { open_alone(&path) } else { None };
                 match file.is_some_and(|file| revive(&path, &file, self.segment_bytes)) {
                     true => spares += 1,
                     false => self.listed.push(path),
                 }
             }
         }
-        // A file that was cut goes first, since a whole one may still become a spare.
-        self.listed.sort_by_cached_key(|path| Reverse(fs::metadata(path).map_or(0, |it| it.len())));
+        // The shortest file is freed first: it may be truncated already, while a whole file may
+        // still become a spare segment.
+        self.listed.sort_by_cached_key(|path| {
+            Reverse(fs::metadata(path).map_or(0, |metadata| metadata.len()))
+        });
     }
 }
 
 /// Cuts this much off a file, unless it is shorter. A file that others can read is left whole.
 fn shrink(path: &Path, bytes: u64) -> bool {
     let Some(file) = open_alone(path) else { return false };
-    let left = file.metadata().ok().and_then(|it| it.len().checked_sub(bytes));
+    let left = file.metadata().ok().and_then(|metadata| metadata.len().checked_sub(bytes));
     left.is_some_and(|left| file.set_len(left).is_ok())
 }
 
 /// Opens a file that has no other name and no other reader.
 fn open_alone(path: &Path) -> Option<File> {
     let file = File::options().read(true).write(true).open(path).ok()?;
-    let has_one_name = file.metadata().is_ok_and(|it| it.nlink() == 1) && !path.is_symlink();
+    let has_one_name =
+        file.metadata().is_ok_and(|metadata| metadata.nlink() == 1) && !path.is_symlink();
     (has_one_name && is_open_only_here(&file)).then_some(file)
 }
 
-/// A backup may have the file open. The kernel only grants a lease for writing if nobody else has.
+/// Whether no other descriptor has this file open, such as a backup's. The kernel only grants a
+/// write lease in that case.
 fn is_open_only_here(file: &File) -> bool {
     // SAFETY: these commands take a number, and the descriptor is open.
     let set = |command, to: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, to) == 0 };
-    // The default signal would end the process. This one is ignored.
+    // The default signal for a broken lease would end the process. SIGURG is ignored.
     set(F_SETSIG, libc::SIGURG)
         && set(libc::F_SETLEASE, libc::F_WRLCK)
         && set(libc::F_SETLEASE, libc::F_UNLCK)
@@ -140,7 +146,8 @@ mod tests {
     fn with_files(files: u32) -> (TempDir, Vec<PathBuf>) {
         let dir = TempDir::default();
         prepare_group(&dir, GROUP).unwrap();
-        let paths: Vec<_> = (0..files).map(|it| dense_path(&dir, GROUP, DenseId(it))).collect();
+        let paths: Vec<_> =
+            (0..files).map(|number| dense_path(&dir, GROUP, DenseId(number))).collect();
         paths.iter().for_each(|path| fs::write(path, [1; 12288]).unwrap());
         (dir, paths)
     }
@@ -160,9 +167,9 @@ mod tests {
             }
             remove_later(path).unwrap();
             Removed::new(&dir, 1 << 20).free(4096);
-            let bytes = |path| fs::metadata(path).map(|it| it.len()).ok();
+            let bytes = |path| fs::metadata(path).map(|metadata| metadata.len()).ok();
             assert_eq!(bytes(removed_path(path)), (other == "nobody").then_some(8192), "{other}");
-            assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == 12288));
+            assert!(reader.is_none_or(|file| file.metadata().unwrap().len() == 12288));
             assert!(bytes(link).is_none_or(|bytes| bytes == 12288));
         }
     }

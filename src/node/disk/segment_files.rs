@@ -1,7 +1,8 @@
 //! Makes, recycles and replaces files in ordinary threads, so that shards don't have to wait.
 //!
 //! A segment gets its name once all its space is allocated and synced. `zeros` decides how much of
-//! it is written before. A young journal gets its segment 0 in parts.
+//! it is filled with zeros first. A *young* journal is one that is still in its segment 0, and it
+//! gets the space for that segment in parts.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -47,11 +48,12 @@ use hutong_protocol::model::release::FeatureLevel;
 pub enum FileJob {
     /// Make a segment's file.
     Create { group: RaftGroupId, segment: SegmentId, header: Bytes },
-    /// Give these bytes of a segment disk space. If they begin at 0, make its file.
+    /// Allocate disk space for these bytes of a segment. If they begin at 0, make its file.
     Grow { group: RaftGroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Keep a segment's file for reuse, or delete it. Has no answer.
     Remove { group: RaftGroupId, segment: SegmentId },
-    /// Say whether a group's removed files must go at once. Has no answer.
+    /// Set whether a Raft group's removed files are deleted at once instead of reused. Has no
+    /// answer.
     SetErasing { group: RaftGroupId, is_on: bool },
     /// Replace a group's checkpoint.
     Checkpoint { group: RaftGroupId, position: Position, bytes: Bytes },
@@ -62,23 +64,30 @@ pub enum FileJob {
     RemoveGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Save the nodes of the cluster. Has no answer.
     RememberNodes { nodes: Vec<NodeAddress> },
-    /// Save the copy of a vote that is on disk. Has no answer.
+    /// Save a second copy of a Raft vote that is already durable. Has no answer.
     CopyVote { group: RaftGroupId, vote: VoteFile },
-    /// Mark the data directory for a level.
+    /// Record in the data directory that it is used at this feature level.
     Mark { level: FeatureLevel },
     /// Report the size of the disk and its free space.
     MeasureDisk,
 }
 
+/// A job for a helper thread, and the mailbox of the shard that gets the answer.
+struct Request {
+    job: FileJob,
+    answer_to: Mailbox,
+}
+
 /// Sends jobs to the helper threads of a node. They end when the last copy of this is dropped.
 #[derive(Clone)]
 pub struct FileHelper {
-    segments: channel::Sender<(FileJob, Mailbox)>,
-    // This has its own thread, so that a checkpoint needn't wait until a segment is filled with
+    segments: channel::Sender<Request>,
+    // Checkpoints have their own thread, so that they needn't wait until a segment is filled with
     // zeros.
-    checkpoints: channel::Sender<(FileJob, Mailbox)>,
-    // So has the growth of young journals, which have little space ahead.
-    parts: channel::Sender<(FileJob, Mailbox)>,
+    checkpoints: channel::Sender<Request>,
+    // The growth of a journal's first segment has its own thread, since such a journal has little
+    // space ahead.
+    parts: channel::Sender<Request>,
     filling: mpsc::Sender<Filling>,
     segment_bytes: u64,
     pub budget: Arc<DiskBudget>,
@@ -86,8 +95,8 @@ pub struct FileHelper {
 }
 
 impl FileHelper {
-    /// Starts the threads. This must be called before the calling thread is pinned, so that they
-    /// can run on any CPU.
+    /// Starts the helper threads. Call this before the calling thread is pinned, so that the
+    /// helpers can run on any CPU.
     ///
     /// # Errors
     /// If the system refuses a thread.
@@ -97,7 +106,8 @@ impl FileHelper {
         journal_bytes: u64,
         limits: DiskLimits,
     ) -> io::Result<FileHelper> {
-        let ((filling, heard), budget) = (mpsc::channel(), DiskBudget::new(limits));
+        let (filling, heard) = mpsc::channel();
+        let budget = DiskBudget::new(limits);
         let spare = SpareTime::new(budget.clone());
         let ring = Ring { segment_bytes, journal_bytes };
         let files = DenseFiles::new(data_dir, ring);
@@ -123,12 +133,12 @@ impl FileHelper {
     pub(crate) fn note_write(&self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: usize) {
         self.budget.count(DiskUser::Journals, bytes);
         if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
-            // This can't fail, since the thread only ends when all senders are gone.
-            let _ = self.filling.send((group, segment));
+            // Sending can't fail, since the thread only ends when all senders are gone.
+            let _ = self.filling.send(Filling { group, segment });
         }
     }
 
-    /// Notes that a journal write has taken this long.
+    /// Records the latency of a journal write, by which the disk's other work is paced.
     pub(crate) fn note_written(&self, took: Duration) {
         self.budget.note_done(DiskUser::Journals, took);
     }
@@ -140,9 +150,10 @@ impl FileHelper {
             | FileJob::CopyVote { .. }
             | FileJob::Mark { .. }
             | FileJob::MeasureDisk => &self.checkpoints,
-            // The file exists, and isn't removed before the answer has come.
+            // The segment's file exists already, and the shard doesn't remove it before the answer.
             FileJob::Grow { bytes, .. } if bytes.start > 0 => &self.parts,
-            // These jobs must stay in order, since a group may be deleted and made again.
+            // These jobs share one thread and so stay in order, since a Raft group may be deleted
+            // and made again.
             FileJob::Create { .. }
             | FileJob::Grow { .. }
             | FileJob::Remove { .. }
@@ -151,8 +162,8 @@ impl FileHelper {
             | FileJob::RemoveGroup { .. }
             | FileJob::RememberNodes { .. } => &self.segments,
         };
-        // This can't fail, since the thread only ends when all senders are gone.
-        let _ = thread.unbounded_send((job, answer_to));
+        // Sending can't fail, since the thread only ends when all senders are gone.
+        let _ = thread.unbounded_send(Request { job, answer_to });
     }
 }
 
@@ -163,11 +174,11 @@ fn start_thread(
     mut zeros: Zeros,
     erasing: Erasing,
     dense: DenseWorker,
-) -> io::Result<channel::Sender<(FileJob, Mailbox)>> {
-    let (sender, mut jobs) = channel::blocking::<(FileJob, Mailbox)>()?;
+) -> io::Result<channel::Sender<Request>> {
+    let (sender, mut jobs) = channel::blocking::<Request>()?;
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
-        while let Ok((job, answer_to)) = jobs.wait(None) {
+        while let Ok(Request { job, answer_to }) = jobs.wait(None) {
             let may_remove_spare = matches!(job, FileJob::Remove { .. });
             if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
                 // A shard that has stopped needs no answers.
@@ -262,7 +273,7 @@ fn make_segment(
     Some(ShardMail::SegmentCreated { group, segment, result })
 }
 
-/// The end of a job for which no shard waits.
+/// Ends a job that has no answer for its shard, with a warning if the job has failed.
 fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option<ShardMail> {
     if let Err(error) = result {
         tracing::warn!("can't {job}: {error:#}");
@@ -270,7 +281,7 @@ fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option
     None
 }
 
-/// Calls `make`. If the disk is full, the spares give way, and it is called once more.
+/// Calls `make`. If the disk is full, deletes the spare segments and calls `make` once more.
 fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     match patiently(&mut make) {
         Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => patiently(make),
@@ -438,19 +449,19 @@ mod tests {
     #[test]
     fn segments_are_made_recycled_and_bounded() {
         let dir = new_dir();
-        let path = |n| segment_path(&dir, GROUP, SegmentId(n));
+        let path = |number| segment_path(&dir, GROUP, SegmentId(number));
         for n in 0..6 {
             create(&dir, n, b"header", &mut calm());
         }
         let content = fs::read(path(2)).unwrap();
         assert_eq!(content.len() as u64, BYTES);
-        assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
+        assert!(content.starts_with(b"header") && content[6..].iter().all(|byte| *byte == 0));
         for n in 0..3 {
             remove(&dir, n);
         }
         // Spare files with the same or a higher number may hold entries with the same positions.
         create(&dir, 0, b"first", &mut calm());
-        assert!(fs::read(path(0)).unwrap()[5..].iter().all(|b| *b == 0));
+        assert!(fs::read(path(0)).unwrap()[5..].iter().all(|byte| *byte == 0));
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len() as u64, SPARES_MIN);
         create(&dir, 9, b"again", &mut calm());
         assert!(fs::read(path(9)).unwrap().starts_with(b"again"));
@@ -481,7 +492,7 @@ mod tests {
         for n in 0..5 {
             remove(&dir, n);
         }
-        // There are 27 segments left.
+        // The journal has 27 segments left, and keeps one spare for every eight.
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
     }
 
@@ -519,11 +530,11 @@ mod tests {
         let mut zeros = Zeros::new(&dir, SpareTime::new(Default::default()), heard);
         create(&dir, 4, b"header", &mut zeros);
         assert!(passes_mark(SegmentId(4), BYTES, 0..BYTES / 2));
-        writer.send((GROUP, SegmentId(4))).unwrap();
+        writer.send(Filling { group: GROUP, segment: SegmentId(4) }).unwrap();
         create(&dir, 5, b"header", &mut zeros);
         let content = fs::read(segment_path(&dir, GROUP, SegmentId(5))).unwrap();
         assert_eq!(content.len() as u64, BYTES);
-        assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
+        assert!(content.starts_with(b"header") && content[6..].iter().all(|byte| *byte == 0));
     }
 
     #[test]

@@ -22,11 +22,12 @@ use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
-/// How much one thread reads.
+/// How many bytes one thread reads at a time.
 const PIECE_BYTES: usize = 1 << 20;
 /// How many pieces are read at the same time. This is as much as recovery requests at once.
 const PIECES_MAX: usize = 8;
-/// The pause before the first block is taken for a bad sector. A volume may only be reconnecting.
+/// The pause before a failed read is retried, the first time that a block can't be read. The volume
+/// may only be reconnecting, and have no bad sector.
 const SECOND_CHANCE: Duration = Duration::from_secs(1);
 
 /// Reads the files of one data directory.
@@ -35,7 +36,8 @@ pub struct DirSource {
     open: Option<OpenFile>,
     /// The buffers for the pieces, since direct reads need aligned memory.
     buffers: Vec<AlignedMemory>,
-    /// Whether the last read was of a young journal.
+    /// Whether the last read was of a journal's first segment, whose space is only partly
+    /// allocated.
     is_young: bool,
     has_bad_sectors: bool,
 }
@@ -44,7 +46,7 @@ pub struct DirSource {
 struct OpenFile {
     path: PathBuf,
     file: File,
-    /// The same file for direct reads, if the file system supports them.
+    /// A second handle of the file with O_DIRECT, if the file system supports that.
     direct: Option<File>,
 }
 
@@ -137,7 +139,8 @@ impl SegmentSource for DirSource {
         }
     }
 
-    /// A young journal has little to read. Large buffers would be most of its shard's memory.
+    /// How many bytes recovery reads at a time. A journal that is still in its first segment has
+    /// little to read, and large buffers would be most of its shard's memory.
     fn window_bytes(&self) -> u64 {
         (if self.is_young { PIECE_BYTES } else { PIECES_MAX * PIECE_BYTES }) as u64
     }

@@ -1,5 +1,6 @@
-//! The ring of a node's segments. The files of removed segments become *spares* and are used again,
-//! so that a steady load needs no zeros and frees no blocks.
+//! Recycles segment files. The file of a removed segment becomes a *spare* and is used again, so
+//! that a steady load needs no zeros and frees no blocks. The *ring* is all segments and spares of
+//! a node together.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,11 +20,11 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// At least this many files of removed segments are kept for reuse in each group.
 pub(crate) const SPARES_MIN: u64 = 2;
-/// One file is kept for this many segments of the group's journal, if that is more. Retention frees
-/// many segments at once, which are then needed again one by one.
+/// A Raft group keeps one spare file for this many segments of its journal, if that is more than
+/// `SPARES_MIN`. Retention frees many segments at once, which are then needed again one by one.
 const SEGMENTS_PER_SPARE: u64 = 8;
 
-/// The size of a node's ring of segments.
+/// The sizes that bound how many segments and spare files a node keeps.
 #[derive(Clone, Copy)]
 pub struct Ring {
     pub segment_bytes: u64,
@@ -32,15 +33,18 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Whether these groups have more segments and spares than belong to the ring.
+    /// Whether these Raft groups have more segments and spare files than `--journal-bytes` allows.
     fn is_exceeded(self, groups: &[Listed]) -> bool {
-        let files = groups.iter().map(|(_, it)| count(it, "segment-") + count(it, "spare-"));
+        let files = groups
+            .iter()
+            .map(|Listed { names, .. }| count(names, "segment-") + count(names, "spare-"));
         let shared = files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + SPARES_MIN));
         shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
     }
 }
 
-/// The groups whose old bytes must leave the disk. Only helper threads use this.
+/// The Raft groups whose removed files are deleted at once, because deleted records must leave the
+/// disk. Only helper threads use this set.
 #[derive(Clone, Default)]
 pub struct Erasing(Arc<Mutex<BTreeSet<RaftGroupId>>>);
 
@@ -49,16 +53,20 @@ impl Erasing {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a group, or takes it out.
+    /// Turns the immediate deletion of removed files on or off for a Raft group.
     pub fn set(&self, group: RaftGroupId, is_on: bool) {
-        let _ = if is_on { self.groups().insert(group) } else { self.groups().remove(&group) };
+        if is_on {
+            self.groups().insert(group);
+        } else {
+            self.groups().remove(&group);
+        }
     }
 
-    /// Deletes the spares and the removed files of a group, if it is one of them.
+    /// Deletes the spares and the removed files of a Raft group, if erasing is on for that group.
     pub(crate) fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
-            disk_room::remove_listed(data_dir, &(group, names), disk_room::is_unused);
+            disk_room::remove_listed(data_dir, &Listed { group, names }, disk_room::is_unused);
         }
     }
 }
@@ -86,7 +94,7 @@ pub(crate) fn take_spare(
             continue;
         }
         match fs::rename(&spare, half_made) {
-            // A dense file has needed its room.
+            // The spare was taken or deleted meanwhile, to make room for a dense file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             renamed => renamed?,
         }
@@ -102,8 +110,8 @@ pub(crate) fn take_spare(
     Ok(None)
 }
 
-/// Renames a spare to `to`, if the group has more files than it will need again. That is so after a
-/// burst. To write over it is faster than to free its blocks and take new ones.
+/// Renames a spare segment to `to`, if the Raft group has more files than it will need again, as
+/// after a burst. Overwriting a spare is faster than freeing its blocks and allocating new ones.
 pub(crate) fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: &Path) -> bool {
     let spares = spares(&group_dir(data_dir, group)).unwrap_or_default();
     // A journal that still grows has fewer spares, and needs them itself.
@@ -112,8 +120,9 @@ pub(crate) fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: 
         && spares.iter().max().is_some_and(|spare| fs::rename(spare, to).is_ok())
 }
 
-/// Makes a segment a spare. While the ring is too large then, the group with the most spares beyond
-/// its own share loses one. So the ring moves from groups that were busy to those that are.
+/// Turns a segment into a spare. If the node then has too many files, the Raft groups with the most
+/// surplus spares lose some. So disk space moves from groups that were busy to groups that are busy
+/// now.
 pub fn remove_segment(
     data_dir: &Path,
     ring: Ring,
@@ -121,14 +130,18 @@ pub fn remove_segment(
     segment: SegmentId,
 ) -> io::Result<()> {
     let dir = group_dir(data_dir, group);
-    let (path, spare) = (segment_path(data_dir, group, segment), spare_path(&dir, segment));
-    if let Some(kept) = fs::metadata(&path).ok().filter(|it| it.len() > ring.segment_bytes) {
-        // It is a dense file under another name, or it was one and may still be read.
+    let path = segment_path(data_dir, group, segment);
+    let spare = spare_path(&dir, segment);
+    if let Some(kept) =
+        fs::metadata(&path).ok().filter(|metadata| metadata.len() > ring.segment_bytes)
+    {
+        // The segment is also a dense file under another name, or it was one and may still be read.
         let removed = if kept.nlink() > 1 { fs::remove_file(&path) } else { remove_later(&path) };
         return removed.and_then(|()| sync_dir(&dir));
     }
     if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
-        // A spare counts as the room for a whole segment, which a young journal doesn't have.
+        // A spare must have the space of a whole segment, and this first segment is only partly
+        // allocated.
         return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
     }
     // On a full disk there may be no room for another name.
@@ -140,9 +153,12 @@ pub fn remove_segment(
     sync_dir(&dir)?;
     let mut groups = disk_room::groups(data_dir);
     while ring.is_exceeded(&groups) {
-        let richest = groups.iter_mut().max_by_key(|(_, names)| surplus(names));
-        let Some((group, names)) = richest.filter(|(_, names)| surplus(names) > 0) else { break };
-        // The highest number is the last that can be used again.
+        let richest = groups.iter_mut().max_by_key(|listed| surplus(&listed.names));
+        let Some(Listed { group, names }) = richest.filter(|listed| surplus(&listed.names) > 0)
+        else {
+            break;
+        };
+        // Delete the spare with the highest number, since it is the last that can be used again.
         let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
         let name = names.swap_remove(last.expect("it has a spare"));
         remove_later(&group_dir(data_dir, *group).join(name))?;
@@ -150,10 +166,12 @@ pub fn remove_segment(
     Ok(())
 }
 
-/// Makes a spare of a removed file, if it was a kept segment. Nobody else may have it.
+/// Turns a removed dense file back into a spare segment, if it once was a segment. The file must
+/// have no other name and no reader.
 pub(crate) fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
-    let (dir, mut block) = (path.parent().unwrap_or(path), [0; SEGMENT_HEADER_BYTES as usize]);
-    let is_whole = file.metadata().is_ok_and(|it| it.len() > segment_bytes)
+    let dir = path.parent().unwrap_or(path);
+    let mut block = [0; SEGMENT_HEADER_BYTES as usize];
+    let is_whole = file.metadata().is_ok_and(|metadata| metadata.len() > segment_bytes)
         && file.read_exact_at(&mut block, 0).is_ok();
     SegmentHeader::decode(&block).is_ok_and(|header| {
         let spare = spare_path(dir, header.segment);

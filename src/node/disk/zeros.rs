@@ -1,9 +1,9 @@
-//! Fills new segments with zeros, as long as that pays.
+//! Fills new segments with zeros, as long as that makes journal writes faster.
 //!
-//! Zeros make small writes faster (`kernel-notes/001-*`). Beside busy journals they would take half
-//! of the disk, so those get blocks that are only allocated. Zeros also end as soon as a journal is
-//! about to need a segment. The rest of the new one is then slower to write, once
-//! (`kernel-notes/007-*`).
+//! Small writes are faster on blocks that were written before (`kernel-notes/001-*`). For busy
+//! journals, zeros would take half of the disk's throughput, so their segments are only allocated.
+//! The filling also stops as soon as a journal is about to need a segment. The rest of that segment
+//! is then slower to write, once (`kernel-notes/007-*`).
 
 use std::fs::File;
 use std::io;
@@ -16,20 +16,22 @@ use std::time::{Duration, Instant};
 use rustc_hash::FxHashMap;
 
 use super::budget::spare_time::{Pace, SpareTime};
-use super::budget::{Claim, DiskUser, Traffic};
+use super::budget::{DiskShare, DiskUser, Traffic};
 use crate::data_dir::segment_path;
 use crate::os::aligned::AlignedMemory;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// The size of the largest write of zeros.
 const BLOCK_BYTES: usize = 256 << 10;
-/// Journals are busy if they write this many bytes a second, in writes of that size on average.
-/// Smaller writes into blocks that are only allocated cost more bytes than zeros do.
+/// Journals that write fewer bytes a second than this always get segments filled with zeros.
 const BUSY_BYTES_PER_SECOND: u64 = 8 << 20;
+/// Journals whose mean write is smaller than this always get segments filled with zeros. Such small
+/// writes into blocks that are only allocated cost the disk more bytes than the zeros do.
 const BUSY_WRITE_BYTES: u64 = 16 << 10;
-/// How long the journals are watched at least to find that out.
+/// The shortest time over which journal writes are measured, to decide whether they are busy.
 const WATCH: Duration = Duration::from_millis(100);
-/// Zeros end after this time, because removals and new groups wait behind them.
+/// Filling a segment with zeros stops after this time, because the same thread also has to remove
+/// segments and create Raft groups.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// One block of zeros for all threads.
@@ -40,46 +42,58 @@ static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
     zeros
 });
 
-/// A journal that is well into this segment, and will need the next one.
-pub type Filling = (RaftGroupId, SegmentId);
+/// The notice that a journal has filled a good part of a segment, and will soon need the next one.
+pub struct Filling {
+    pub group: RaftGroupId,
+    pub segment: SegmentId,
+}
 
-/// Whether a write of these bytes takes its journal well into a segment.
+/// Whether a write passes the point in its segment from which the journal will soon need the next.
 pub(crate) fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) -> bool {
     // A young journal only asks for its second segment near the middle of the first.
     let eighths = if segment == SegmentId(0) { 5 } else { 2 };
     written.contains(&(segment_bytes / 8 * eighths))
 }
 
-/// The zeros of one thread.
+/// The state of one thread that fills segments with zeros.
 pub(crate) struct Zeros {
     data_dir: PathBuf,
     spare: Arc<SpareTime>,
     heard: mpsc::Receiver<Filling>,
     filling: FxHashMap<RaftGroupId, SegmentId>,
-    /// The last look at the journals' writes, and whether they were busy before it.
-    watched: (Instant, Traffic),
+    /// When the journals' traffic was last sampled.
+    sampled_at: Instant,
+    sampled: Traffic,
+    /// Whether the journals were busy between the last two samples of their traffic.
     is_busy: bool,
 }
 
 impl Zeros {
-    /// The journals' writers send to `heard`.
+    /// The shards send to `heard` when a journal will soon need its next segment.
     pub fn new(data_dir: &Path, spare: Arc<SpareTime>, heard: mpsc::Receiver<Filling>) -> Zeros {
-        let (data_dir, filling) = (data_dir.to_path_buf(), FxHashMap::default());
-        let watched = (Instant::now(), spare.traffic());
-        Zeros { data_dir, spare, heard, filling, watched, is_busy: false }
+        Zeros {
+            data_dir: data_dir.to_path_buf(),
+            sampled_at: Instant::now(),
+            sampled: spare.traffic(),
+            spare,
+            heard,
+            filling: FxHashMap::default(),
+            is_busy: false,
+        }
     }
 
-    /// Takes in the writers' messages, so that they don't pile up.
+    /// Receives the shards' notices about filling segments, so that they don't pile up.
     pub fn listen(&mut self) {
-        self.filling.extend(self.heard.try_iter());
+        self.filling.extend(self.heard.try_iter().map(|notice| (notice.group, notice.segment)));
     }
 
-    /// Writes zeros in the disk's spare time, or at once if a journal `waits` for these bytes. The
-    /// unwritten part reads as zeros as well. Returns where it has stopped.
+    /// Writes zeros at the pace of background work, or at once if a journal `waits` for these
+    /// bytes. Returns the position where it has stopped. The unwritten part reads as zeros as well.
     pub fn write(&mut self, file: &File, bytes: Range<u64>, waits: bool) -> io::Result<u64> {
-        let (mut at, began) = (bytes.start, Instant::now());
+        let began = Instant::now();
+        let mut at = bytes.start;
         let mut pace = (!waits).then(|| Pace::begin(&self.spare, Arc::default()));
-        let mut claim = Claim::new(&self.spare.budget, DiskUser::Copies);
+        let mut share = DiskShare::new(&self.spare.budget, DiskUser::Copies);
         while at < bytes.end
             && !self.is_busy(Instant::now())
             && (waits || (began.elapsed() < TIME_MAX && !self.is_any_needed()))
@@ -89,25 +103,30 @@ impl Zeros {
             let piece_began = Instant::now();
             file.write_all_at(&ZEROS.bytes()[..piece], at)?;
             at += piece as u64;
-            let rest = claim.pay(piece, piece_began.elapsed());
-            pace.iter_mut().for_each(|pace| pace.after_piece(rest));
+            let rest = share.pay(piece, piece_began.elapsed());
+            if let Some(pace) = &mut pace {
+                pace.after_piece(rest);
+            }
         }
         Ok(at)
     }
 
     fn is_busy(&mut self, now: Instant) -> bool {
-        let (since, before) = self.watched;
-        if now - since >= WATCH {
+        let elapsed = now - self.sampled_at;
+        if elapsed >= WATCH {
             let traffic = self.spare.traffic();
-            let (bytes, writes) = (traffic.bytes - before.bytes, traffic.done - before.done);
+            let bytes = traffic.bytes - self.sampled.bytes;
+            let writes = traffic.done - self.sampled.done;
             self.is_busy = bytes >= writes * BUSY_WRITE_BYTES
-                && bytes as f64 >= BUSY_BYTES_PER_SECOND as f64 * (now - since).as_secs_f64();
-            self.watched = (now, traffic);
+                && bytes as f64 >= BUSY_BYTES_PER_SECOND as f64 * elapsed.as_secs_f64();
+            self.sampled_at = now;
+            self.sampled = traffic;
         }
         self.is_busy
     }
 
-    /// Whether a journal is well into its last segment. Its request may wait behind this one.
+    /// Whether any journal will soon need a new segment. Its request may be queued behind the
+    /// segment that is being filled with zeros.
     fn is_any_needed(&mut self) -> bool {
         self.listen();
         self.filling.retain(|group, segment| {
@@ -138,11 +157,11 @@ mod tests {
         let file = File::create(path(6)).unwrap();
         let mut written = |waits| zeros.write(&file, 0..8192, waits).unwrap();
         assert_eq!(written(false), 8192);
-        writers.send((GROUP, SegmentId(6))).unwrap();
+        writers.send(Filling { group: GROUP, segment: SegmentId(6) }).unwrap();
         assert_eq!((written(false), written(true)), (0, 8192));
         fs::write(path(7), []).unwrap();
         assert_eq!(written(false), 8192);
-        writers.send((GROUP, SegmentId(7))).unwrap();
+        writers.send(Filling { group: GROUP, segment: SegmentId(7) }).unwrap();
         assert_eq!(written(false), 0);
         fs::remove_dir_all(&*dir).unwrap();
         assert_eq!(written(false), 8192, "a journal that is gone needs nothing");
@@ -157,7 +176,7 @@ mod tests {
                 spare.budget.count(DiskUser::Journals, kib << 10);
                 spare.budget.note_done(DiskUser::Journals, Duration::ZERO);
             }
-            assert_eq!(zeros.is_busy(zeros.watched.0 + Duration::from_secs(1)), is_busy, "{kib}");
+            assert_eq!(zeros.is_busy(zeros.sampled_at + Duration::from_secs(1)), is_busy, "{kib}");
         }
     }
 }

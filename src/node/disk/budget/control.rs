@@ -1,53 +1,64 @@
-//! Fits the window to the time that journal writes take.
+//! Sizes the disk's window by the latency of journal writes.
 //!
 //! Burst credits end and volumes are resized, so a disk's limits are never known for long. The
-//! window shrinks when journal writes take longer than they do alone. It grows while they don't:
-//! slowly at first, since the limit is near. Networks know this as congestion control by delay
-//! (Swift, Kumar et al., 2020).
+//! controller therefore works like congestion control by delay (Swift, Kumar et al., 2020):
+//!
+//! - A *sample* is the disk's traffic in a tenth of a second.
+//! - The *baseline* is the latency of a journal write with little or no other work on the disk.
+//! - The *target* is the highest latency that is accepted: baseline + min(25 %, 1 ms) + 1 ms.
+//! - A *backoff* shrinks the window, when journal writes take longer than the target.
+//! - The *floor* is the smallest window, which keeps other work from starving.
+//!
+//! Between backoffs the window grows, slowly at first, since the disk's limit is near.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::claim::PIECE_BYTES;
-use super::{DiskBudget, DiskUser, OPERATION_BYTES, Traffic, WINDOW_MAX};
+use super::share::PIECE_BYTES;
+use super::{DiskBudget, DiskUser, Limit, OPERATION_BYTES, Traffic, WINDOW_MAX};
 
-/// A journal write may take longer than alone by this part, up to this many seconds, and by as many
-/// seconds again.
+/// The target latency exceeds the baseline latency by this fraction of it, up to `SLACK_SECONDS`.
 const TOLERANCE: f64 = 0.25;
-const SLACK: f64 = 0.001;
-/// A disk is at its limit if it is always busy, with operations that take this many seconds.
-const SATURATED: f64 = 0.01;
-/// The part of a given limit that may be used.
+/// The target latency of journal writes always exceeds their baseline by this many seconds more.
+const SLACK_SECONDS: f64 = 0.001;
+/// A disk is saturated if it is always busy, and an operation takes at least this many seconds.
+const SATURATED_SECONDS: f64 = 0.01;
+/// The fraction of a configured disk limit that may be used.
 const MARGIN: f64 = 0.9;
 
-/// The window for work that begins beside busy journals, and the smallest one.
+/// The window, in bytes, with which other work begins while journals are written.
 const WINDOW_FIRST: f64 = PIECE_BYTES as f64;
+/// The smallest window, in bytes.
 const WINDOW_MIN: f64 = WINDOW_FIRST / 8.0;
-/// Nobody starves: the window is enough for this many bytes a second, and for this part of the
-/// journals' traffic. Urgent jobs get a larger part.
+/// The smallest window, in bytes, while no journal is written.
+const WINDOW_QUIET: f64 = (1 << 20) as f64;
+/// The window always lets other work transfer this many bytes a second, so that it doesn't starve.
 const FLOOR_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
+/// The window always lets other work transfer this fraction of the bytes that the journals write.
 const FLOOR_PART: f64 = 1.0 / 8.0;
+/// Urgent jobs may always transfer this fraction of the bytes that the journals write.
 const URGENT_PART: f64 = 1.0 / 2.0;
-/// On a disk that seeks, each read delays a write by milliseconds. So the window is also enough for
-/// this many bytes a second at the disk's shortest time.
+/// On a spinning disk, even a small read delays a write by milliseconds. So the window always
+/// allows this many bytes a second at the lowest latency that the disk has shown.
 const SEEKING_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 
-/// After slow writes, the window keeps between these parts of its size.
-const CUT: (f64, f64) = (0.25, 0.7);
-/// At the first of such cuts, a long time of a write alone shrinks to this part.
-const FORGETTING: f64 = 0.9;
-/// The window grows by this part for each look since then, up to that many looks.
+/// The strongest backoff multiplies the window by this factor.
+const BACKOFF_STRONGEST: f64 = 0.25;
+/// The mildest backoff after slow journal writes multiplies the window by this factor.
+const BACKOFF_MILDEST: f64 = 0.7;
+/// The first backoff of a series multiplies a high baseline latency by this factor.
+const BASELINE_DECAY: f64 = 0.9;
+/// With each sample, the window grows by this fraction times the samples since the last backoff.
 const GROWTH: f64 = 0.01;
-const LOOKS_MAX: u32 = 50;
-/// For this many looks after a cut, work that waits counts as held up by the disk's limit.
-const LOOKS_LIMITED: u32 = 20;
-/// Journals are quiet after this many looks without a write. The window then has at least that
-/// size.
-const LOOKS_QUIET: u32 = 3;
-const WINDOW_QUIET: f64 = (1 << 20) as f64;
+/// The window's growth stops accelerating this many samples after a backoff.
+const SAMPLES_OF_GROWTH: u32 = 50;
+/// For this many samples after a backoff, waiting work shows that the disk is at its limit.
+const SAMPLES_LIMITED: u32 = 20;
+/// The journals are quiet after this many samples without a write.
+const SAMPLES_QUIET: u32 = 3;
 
-/// Traffic between two looks, for each second.
+/// The disk traffic of one sample, as rates per second.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rates {
     bytes: f64,
@@ -71,109 +82,147 @@ impl Rates {
     }
 
     fn is_saturated(&self) -> bool {
-        self.latency() >= SATURATED && self.in_flight >= MARGIN
+        self.latency() >= SATURATED_SECONDS && self.in_flight >= MARGIN
     }
 }
 
-/// The state of the one thread that sets the window.
+/// The use of the disk in a tenth of a second.
+struct Sample {
+    journals: Rates,
+    /// The traffic of all disk users except the journals.
+    others: Rates,
+    /// Whether other work has wanted more than its share of the window.
+    was_short: bool,
+    /// Whether `--disk-throughput` or `--disk-iops` is nearly used up.
+    is_near_limit: bool,
+    nearest_limit: Limit,
+}
+
+/// The controller of the disk's window. Only one thread of a node runs it.
 #[derive(Debug)]
 pub(crate) struct Control {
     budget: Arc<DiskBudget>,
+    /// The traffic of each disk user at the end of the previous sample.
     before: [Traffic; DiskUser::ALL.len()],
     window: f64,
-    /// The seconds of a journal write with little or no work beside it.
-    alone: f64,
-    /// The shortest mean time of journal writes that any look has seen.
-    shortest: f64,
-    /// Their mean time at the last look.
-    last: f64,
+    /// The seconds that a journal write takes with little or no other work on the disk.
+    baseline: f64,
+    /// The lowest mean latency of journal writes in any sample, in seconds.
+    min_latency: f64,
+    /// The mean latency of journal writes in the previous sample, in seconds.
+    previous_latency: f64,
     is_at_floor: bool,
-    looks_since_cut: u32,
-    looks_since_write: u32,
-    /// The time since the disk last counted as at its limit.
+    samples_since_backoff: u32,
+    samples_since_write: u32,
+    /// The time since the metrics last counted the disk as being at its limit.
     uncounted: Duration,
 }
 
 impl Control {
-    /// Begins with quiet journals.
+    /// Makes a controller that assumes quiet journals, and so begins with the largest window.
     pub fn new(budget: Arc<DiskBudget>) -> Control {
         Control {
             budget,
             before: Default::default(),
             window: WINDOW_MAX as f64,
-            alone: 0.0,
-            last: 0.0,
-            shortest: SATURATED,
+            baseline: 0.0,
+            min_latency: SATURATED_SECONDS,
+            previous_latency: 0.0,
             is_at_floor: false,
-            looks_since_cut: LOOKS_MAX,
-            looks_since_write: LOOKS_QUIET,
+            samples_since_backoff: SAMPLES_OF_GROWTH,
+            samples_since_write: SAMPLES_QUIET,
             uncounted: Duration::ZERO,
         }
     }
 
-    /// Learns from the time since the last look, which should be a tenth of a second.
-    pub fn look(&mut self, elapsed: Duration) {
-        let (mut journals, mut others) = (Rates::default(), Rates::default());
-        for ((user, _), before) in DiskUser::ALL.into_iter().zip(&mut self.before) {
-            let now = self.budget.traffic(user);
-            let rates = if user == DiskUser::Journals { &mut journals } else { &mut others };
-            rates.add(std::mem::replace(before, now), now, elapsed.as_secs_f64());
-        }
-        let was_short = self.budget.was_short.swap(false, Relaxed);
-        let (is_over, nearest_limit) = self.compare_with_limits(journals, others);
-        self.looks_since_cut = LOOKS_MAX.min(self.looks_since_cut + 1);
-        self.looks_since_write = match journals.bytes + journals.done > 0.0 {
+    /// Samples the disk's traffic since the previous call, and resizes the window. Calls should be
+    /// a tenth of a second apart.
+    pub fn sample(&mut self, elapsed: Duration) {
+        let sample = self.take_sample(elapsed);
+        self.samples_since_backoff = SAMPLES_OF_GROWTH.min(self.samples_since_backoff + 1);
+        self.samples_since_write = match sample.journals.bytes + sample.journals.done > 0.0 {
             true => 0,
-            false => LOOKS_QUIET.min(self.looks_since_write + 1),
+            false => SAMPLES_QUIET.min(self.samples_since_write + 1),
         };
-        if self.looks_since_write == LOOKS_QUIET {
-            // The disk is kept busy, but a rare write finds no long queue.
-            let factor = if others.latency() > 2.0 * SATURATED { CUT.1 } else { 1.0 / CUT.1 };
-            self.window = WINDOW_QUIET.max(factor * self.window);
-            self.is_at_floor = false;
-        } else if journals.done > 0.0 {
-            self.follow(journals, others.bytes > 0.0 || was_short, was_short, is_over);
+        if self.samples_since_write == SAMPLES_QUIET {
+            self.resize_while_quiet(sample.others);
+        } else if sample.journals.done > 0.0 {
+            self.resize_by_latency(&sample);
         }
         self.window = self.window.min(WINDOW_MAX as f64);
         self.budget.window.store(self.window as usize, Relaxed);
-        let is_held_up = was_short && self.looks_since_cut < LOOKS_LIMITED;
-        self.uncounted += elapsed;
-        if is_over || is_held_up || journals.is_saturated() || others.is_saturated() {
-            // A write of seconds only shows when it ends, but the disk was busy all the time.
-            let took = Duration::from_secs_f64(journals.latency()).max(elapsed);
-            let micros = std::mem::take(&mut self.uncounted).min(took).as_micros() as u64;
-            self.budget.limited_micros[nearest_limit].fetch_add(micros, Relaxed);
+        self.count_limited_time(&sample, elapsed);
+    }
+
+    fn take_sample(&mut self, elapsed: Duration) -> Sample {
+        let mut journals = Rates::default();
+        let mut others = Rates::default();
+        for ((user, _), before) in DiskUser::ALL.into_iter().zip(&mut self.before) {
+            let now = self.budget.traffic(user);
+            let rates = if user == DiskUser::Journals { &mut journals } else { &mut others };
+            rates.add(*before, now, elapsed.as_secs_f64());
+            *before = now;
+        }
+        let was_short = self.budget.was_short.swap(false, Relaxed);
+        let (is_near_limit, nearest_limit) = self.compare_with_limits(journals, others);
+        Sample { journals, others, was_short, is_near_limit, nearest_limit }
+    }
+
+    /// While no journal is written, the window keeps the disk busy. It still keeps the disk's queue
+    /// short, so that the next journal write doesn't wait long.
+    fn resize_while_quiet(&mut self, others: Rates) {
+        let is_queue_long = others.latency() > 2.0 * SATURATED_SECONDS;
+        let factor = if is_queue_long { BACKOFF_MILDEST } else { 1.0 / BACKOFF_MILDEST };
+        self.window = WINDOW_QUIET.max(factor * self.window);
+        self.is_at_floor = false;
+    }
+
+    /// Shrinks the window if journal writes miss their target latency, and otherwise lets it grow.
+    fn resize_by_latency(&mut self, sample: &Sample) {
+        let mean = sample.journals.latency();
+        self.min_latency = self.min_latency.min(mean);
+        // A queue at the disk slows several samples in a row, but a wait for a CPU mostly slows
+        // only one. So the lower of two samples is used.
+        let latency = mean.min(self.previous_latency).max(mean / 4.0);
+        self.previous_latency = mean;
+
+        let has_other_work = sample.others.bytes > 0.0 || sample.was_short;
+        if !has_other_work || self.is_at_floor || mean < self.baseline / 2.0 {
+            self.baseline += (mean - self.baseline) / 4.0;
+        }
+        let target = self.baseline + SLACK_SECONDS.min(TOLERANCE * self.baseline) + SLACK_SECONDS;
+
+        if has_other_work && latency > target {
+            self.back_off((target / latency).clamp(BACKOFF_STRONGEST, BACKOFF_MILDEST));
+        } else if has_other_work && sample.is_near_limit {
+            self.back_off(MARGIN);
+        } else if sample.was_short {
+            self.window *= 1.0 + GROWTH * f64::from(self.samples_since_backoff);
+        } else {
+            // A window that no work fills is untested, so it drifts back to its first size.
+            self.window += (WINDOW_FIRST - self.window) / 8.0;
+        }
+        // The window's floor grows with the latency. A single stall of the disk must not raise it.
+        self.apply_floor(sample.journals, latency.min(target));
+    }
+
+    fn back_off(&mut self, factor: f64) {
+        self.window *= factor;
+        let is_first_of_series = self.samples_since_backoff > 1;
+        self.samples_since_backoff = 0;
+        if is_first_of_series && self.baseline > 2.0 * SLACK_SECONDS {
+            // Other work may hide that journal writes have become faster, so the baseline is
+            // lowered. If that is wrong, the window reaches its floor, where the baseline is
+            // measured again.
+            self.baseline *= BASELINE_DECAY;
         }
     }
 
-    /// Sets the window beside journals that write.
-    fn follow(&mut self, journals: Rates, is_used: bool, was_short: bool, is_over: bool) {
-        let mean = journals.latency();
-        self.shortest = self.shortest.min(mean);
-        // A queue lasts, but a wait for a CPU mostly spoils a single look.
-        let latency = mean.min(std::mem::replace(&mut self.last, mean)).max(mean / 4.0);
-        if !is_used || self.is_at_floor || mean < self.alone / 2.0 {
-            self.alone += (mean - self.alone) / 4.0;
-        }
-        let allowed = self.alone + SLACK.min(TOLERANCE * self.alone) + SLACK;
-        if is_used && (latency > allowed || is_over) {
-            let cut = (allowed / latency).clamp(CUT.0, CUT.1);
-            self.window *= if latency > allowed { cut } else { MARGIN };
-            if std::mem::take(&mut self.looks_since_cut) > 1 && self.alone > 2.0 * SLACK {
-                // The work may hide that the journals have become faster. If they haven't, the
-                // window reaches its floor, where their time is learned anew.
-                self.alone *= FORGETTING;
-            }
-        } else if was_short {
-            self.window *= 1.0 + GROWTH * f64::from(self.looks_since_cut);
-        } else {
-            // A window that nobody fills says nothing about the disk.
-            self.window += (WINDOW_FIRST - self.window) / 8.0;
-        }
+    /// Keeps the window large enough that other work doesn't starve. Also sets the least share of
+    /// urgent jobs.
+    fn apply_floor(&mut self, journals: Rates, latency: f64) {
         let load = journals.bytes.max(journals.operations * OPERATION_BYTES as f64);
-        // A single stall must not open the window.
-        let latency = latency.min(allowed);
-        let least = WINDOW_MIN.max(SEEKING_BYTES_PER_SECOND * self.shortest);
+        let least = WINDOW_MIN.max(SEEKING_BYTES_PER_SECOND * self.min_latency);
         let floor = least.max(FLOOR_BYTES_PER_SECOND.max(FLOOR_PART * load) * latency);
         self.is_at_floor = self.window <= floor;
         self.window = self.window.max(floor);
@@ -181,19 +230,33 @@ impl Control {
         self.budget.urgent_window.store(urgent as usize, Relaxed);
     }
 
-    /// Whether a given limit is nearly used up, and the place of the nearer limit in
-    /// [`DiskBudget::limited`]. Unless both are given, the size of the operations decides that.
-    fn compare_with_limits(&self, journals: Rates, others: Rates) -> (bool, usize) {
-        let (bytes, operations) =
-            (journals.bytes + others.bytes, journals.operations + others.operations);
+    /// Adds a sample's time to `hutong_disk_limited_seconds_total`, if the disk was at a limit.
+    fn count_limited_time(&mut self, sample: &Sample, elapsed: Duration) {
+        let is_held_up = sample.was_short && self.samples_since_backoff < SAMPLES_LIMITED;
+        let is_saturated = sample.journals.is_saturated() || sample.others.is_saturated();
+        self.uncounted += elapsed;
+        if sample.is_near_limit || is_held_up || is_saturated {
+            // A write that takes seconds only shows when it ends, but the disk was busy throughout.
+            let took = Duration::from_secs_f64(sample.journals.latency()).max(elapsed);
+            let micros = std::mem::take(&mut self.uncounted).min(took).as_micros() as u64;
+            self.budget.limited_micros[sample.nearest_limit as usize].fetch_add(micros, Relaxed);
+        }
+    }
+
+    /// Returns whether a configured limit of the disk is nearly used up, and which limit is nearer.
+    /// If the configured limits can't tell which, the mean size of the operations decides.
+    fn compare_with_limits(&self, journals: Rates, others: Rates) -> (bool, Limit) {
+        let bytes = journals.bytes + others.bytes;
+        let operations = journals.operations + others.operations;
         let limits = self.budget.limits;
         let of_bytes = limits.bytes.map(|limit| bytes / limit as f64);
         let of_operations = limits.operations.map(|limit| operations / f64::from(limit));
-        let is_over = of_bytes > Some(MARGIN) || of_operations > Some(MARGIN);
-        let by_operations = match is_over || of_bytes.and(of_operations).is_some() {
+        let is_near_limit = of_bytes > Some(MARGIN) || of_operations > Some(MARGIN);
+        let has_both_limits = of_bytes.is_some() && of_operations.is_some();
+        let by_operations = match is_near_limit || has_both_limits {
             true => of_operations > of_bytes,
             false => operations * OPERATION_BYTES as f64 > bytes,
         };
-        (is_over, usize::from(by_operations))
+        (is_near_limit, if by_operations { Limit::Operations } else { Limit::Bytes })
     }
 }

@@ -1,52 +1,61 @@
-//! One budget for a node's disk.
+//! Shares a node's disk between journal writes and all other work.
 //!
-//! A disk is one queue, and whatever waits in it delays each acknowledgement. So all other work
-//! waits in the broker. It may have a *window* of bytes in flight, which `control` fits to the time
-//! that journal writes take. A disk that gets slower slows that work at once, since a piece only
-//! begins when an earlier one has ended.
+//! A disk is one queue, and any read or write in it delays the acknowledgements of producers. So
+//! work other than journal writes waits in the broker. The *window* is the number of bytes that
+//! such work may have in flight. The work is done in *pieces*, which are single reads or writes,
+//! and a *rest* is a pause between two pieces. A disk that gets slower slows the work at once,
+//! since a piece only begins when an earlier one has ended.
 //!
-//! - `control`: sets the window, ten times a second
-//! - `claim`: one thread's share of the window, as pieces and rests
-//! - `read_queue`: the reads that wait in a shard
-//! - `spare_time`: further rests for jobs that nobody waits for
+//! - `control`: sizes the window by the latency of journal writes, ten times a second
+//! - `share`: divides the window among the threads that use the disk
+//! - `read_queue`: holds a shard's reads back until they fit into the window
+//! - `spare_time`: slows background jobs further, since no client waits for them
 //!
-//! Threads only share atomics here, so shards take no lock.
+//! Shards only touch the budget's atomics, so they take no lock for it.
 
-mod claim;
 mod control;
 mod read_queue;
+mod share;
 pub mod spare_time;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-pub use claim::Claim;
 pub(crate) use control::Control;
 pub use hutong_core::shard::boundary::disk_user::DiskUser;
 pub(crate) use read_queue::ReadQueue;
+pub use share::DiskShare;
+pub use share::DiskShare as Claim;
 
 use crate::config::DiskLimits;
 
-/// An operation takes at least this much of the window. A plain rented disk reaches both of its
-/// limits at this size, as with 125 MB/s and 3,000 operations a second.
+/// A read or a write takes at least this many bytes of the window. At this size, a plain cloud
+/// volume with 125 MB and 3,000 operations a second reaches both of its limits.
 const OPERATION_BYTES: usize = 40 << 10;
-/// Such a disk counts a larger read or write as several operations.
+/// A cloud volume counts a read or a write of more bytes than this as several operations.
 const OPERATION_BYTES_MAX: usize = 256 << 10;
-/// The largest window. No disk gets faster with more.
+/// The largest window, in bytes. No disk gets faster with more bytes in flight.
 const WINDOW_MAX: usize = 32 << 20;
 
-/// The use of a disk, and the room that its journals leave.
+/// The two limits of a cloud volume: bytes a second, and operations a second.
+#[derive(Clone, Copy, Debug)]
+enum Limit {
+    Bytes,
+    Operations,
+}
+
+/// The traffic counters of a node's disk, and the window for work other than journal writes.
 #[derive(Debug, Default)]
 pub struct DiskBudget {
     limits: DiskLimits,
     accounts: [Account; DiskUser::ALL.len()],
     window: AtomicUsize,
-    /// The least share of urgent jobs.
+    /// The bytes that urgent jobs may have in flight, however small the window is.
     urgent_window: AtomicUsize,
-    /// Whether work has wanted more than its share since the window was set.
+    /// Whether any work has wanted more than its share since the window was last resized.
     was_short: AtomicBool,
-    /// How long the disk was at its limit of bytes, and at that of operations.
+    /// How many microseconds the disk has spent at each [`Limit`].
     limited_micros: [AtomicU64; 2],
 }
 
@@ -57,23 +66,24 @@ struct Account {
     operations: AtomicU64,
     done: AtomicU64,
     micros: AtomicU64,
-    /// How many threads have work of this user.
-    claims: AtomicUsize,
+    /// How many threads are reading or writing for this user of the disk.
+    shares: AtomicUsize,
 }
 
-/// The reads and writes of a user so far.
+/// The reads and writes of one user of the disk since the node started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     pub bytes: u64,
-    /// As a rented disk counts them.
+    /// The number of operations, as a cloud volume counts them: one for each 256 KiB begun.
     pub operations: u64,
-    /// How many reads and writes have ended, and the sum of their times.
+    /// How many reads and writes have ended.
     pub(crate) done: u64,
+    /// The sum of the latencies of the reads and writes that have ended, in microseconds.
     micros: u64,
 }
 
 impl DiskBudget {
-    /// For a disk on which nothing was written yet.
+    /// Makes the budget of a disk without traffic so far. It begins with the largest window.
     pub fn new(limits: DiskLimits) -> Arc<DiskBudget> {
         Arc::new(DiskBudget { limits, window: WINDOW_MAX.into(), ..DiskBudget::default() })
     }
@@ -85,25 +95,29 @@ impl DiskBudget {
         account.operations.fetch_add(bytes.div_ceil(OPERATION_BYTES_MAX) as u64, Relaxed);
     }
 
-    /// A read or a write has taken this long.
+    /// Records the latency of a read or a write that has ended.
     pub(crate) fn note_done(&self, user: DiskUser, took: Duration) {
         let account = &self.accounts[user as usize];
         account.micros.fetch_add(took.as_micros() as u64, Relaxed);
         account.done.fetch_add(1, Relaxed);
     }
 
-    /// The traffic of a user since the start.
+    /// The traffic of one user of the disk since the node started.
     pub fn traffic(&self, user: DiskUser) -> Traffic {
-        let it = &self.accounts[user as usize];
-        let [bytes, operations, done, micros] =
-            [&it.bytes, &it.operations, &it.done, &it.micros].map(|it| it.load(Relaxed));
-        Traffic { bytes, operations, done, micros }
+        let account = &self.accounts[user as usize];
+        Traffic {
+            bytes: account.bytes.load(Relaxed),
+            operations: account.operations.load(Relaxed),
+            done: account.done.load(Relaxed),
+            micros: account.micros.load(Relaxed),
+        }
     }
 
     /// The names of the disk's two limits, and how long it was at each.
     pub fn limited(&self) -> [(&'static str, Duration); 2] {
-        let time = |nth: usize| Duration::from_micros(self.limited_micros[nth].load(Relaxed));
-        [("bytes", time(0)), ("operations", time(1))]
+        let time =
+            |limit: Limit| Duration::from_micros(self.limited_micros[limit as usize].load(Relaxed));
+        [("bytes", time(Limit::Bytes)), ("operations", time(Limit::Operations))]
     }
 }
 

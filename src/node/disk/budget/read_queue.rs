@@ -1,4 +1,4 @@
-//! The reads of one user that wait in a shard. The oldest read gets its pieces first.
+//! Holds a shard's reads back until they fit into the disk's window. The oldest read goes first.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-use super::claim::cost;
-use super::{Claim, DiskBudget, DiskUser};
+use super::share::cost;
+use super::{DiskBudget, DiskShare, DiskUser};
 use crate::os::direct_file::DirectFile;
 use crate::os::disk_memory::DiskBuffer;
 use crate::os::executor::{sleep, spawn_local};
 
-/// The core bounds how many reads wait. A read only takes memory once it begins.
+/// The waiting reads of one user of the disk, in one shard. The core bounds their number, and a
+/// read only takes memory once it begins.
 pub(crate) struct ReadQueue {
     budget: Arc<DiskBudget>,
     user: DiskUser,
@@ -24,8 +25,8 @@ pub(crate) struct ReadQueue {
 
 #[derive(Default)]
 struct State {
-    claim: Option<Claim>,
-    /// The cost of the pieces that are under way, or whose rests are.
+    share: Option<DiskShare>,
+    /// The bytes of the window that reads hold: those under way, and those whose rest isn't over.
     in_flight: usize,
     waiting: BTreeMap<u64, Waker>,
     reads: u64,
@@ -33,17 +34,20 @@ struct State {
 
 impl State {
     fn wake_first(&self) {
-        self.waiting.values().take(1).for_each(Waker::wake_by_ref);
+        if let Some(first) = self.waiting.values().next() {
+            first.wake_by_ref();
+        }
     }
 }
 
 impl ReadQueue {
-    /// An empty queue.
+    /// Makes an empty queue for the reads of this user of the disk.
     pub fn new(budget: &Arc<DiskBudget>, user: DiskUser) -> Rc<ReadQueue> {
         Rc::new(ReadQueue { budget: budget.clone(), user, state: RefCell::default() })
     }
 
-    /// Reads this many bytes, or fewer at the end of the file. Its task must not be dropped.
+    /// Reads `bytes` bytes, or fewer at the end of the file. The future must not be dropped before
+    /// it is done, or its part of the window is never released.
     pub async fn read(
         self: &Rc<Self>,
         file: &Rc<DirectFile>,
@@ -53,9 +57,11 @@ impl ReadQueue {
         self.state.borrow_mut().reads += 1;
         let number = self.state.borrow().reads;
         let mut piece = self.admit(number, bytes).await;
-        let (mut buffer, mut done) = (DiskBuffer::take(bytes), 0);
+        let mut buffer = DiskBuffer::take(bytes);
+        let mut done = 0;
         loop {
-            let (began, end) = (Instant::now(), done + piece);
+            let began = Instant::now();
+            let end = done + piece;
             let read = file.read_into(buffer, done..end, at + done as u64).await;
             self.pay(piece, began);
             (buffer, done) = read?;
@@ -67,14 +73,14 @@ impl ReadQueue {
         }
     }
 
-    /// Waits until a read with this many bytes left may do its next piece. Returns that one's size.
+    /// Waits until a read with `left` bytes to go may do its next piece. Returns that piece's size.
     async fn admit(&self, number: u64, left: usize) -> usize {
         poll_fn(|context| {
             let state = &mut *self.state.borrow_mut();
-            let claim = state.claim.get_or_insert_with(|| Claim::new(&self.budget, self.user));
-            let piece = claim.piece_bytes(left);
+            let share = state.share.get_or_insert_with(|| DiskShare::new(&self.budget, self.user));
+            let piece = share.piece_bytes(left);
             let is_first = state.waiting.keys().next().is_none_or(|first| number <= *first);
-            if is_first && (state.in_flight == 0 || claim.allows(state.in_flight + cost(piece))) {
+            if is_first && (state.in_flight == 0 || share.allows(state.in_flight + cost(piece))) {
                 state.in_flight += cost(piece);
                 state.waiting.remove(&number);
                 state.wake_first();
@@ -86,9 +92,11 @@ impl ReadQueue {
         .await
     }
 
-    /// A piece keeps its part of the share during its rest. Its bytes are delivered meanwhile.
+    /// Counts a piece that was read, and releases its part of the window after the rest that is
+    /// due. The reader gets the bytes at once.
     fn pay(self: &Rc<Self>, piece: usize, began: Instant) {
-        let rest = self.state.borrow_mut().claim.as_mut().map(|it| it.pay(piece, began.elapsed()));
+        let rest =
+            self.state.borrow_mut().share.as_mut().map(|share| share.pay(piece, began.elapsed()));
         let Some(rest) = rest.filter(|rest| !rest.is_zero()) else { return self.release(piece) };
         let queue = self.clone();
         spawn_local(async move {
@@ -103,7 +111,7 @@ impl ReadQueue {
         state.in_flight -= cost(piece);
         state.wake_first();
         if state.in_flight == 0 && state.waiting.is_empty() {
-            state.claim = None;
+            state.share = None;
         }
     }
 }

@@ -1,51 +1,58 @@
-//! Further rests for the work that nobody waits for: zeros, copies, the scrub and deletes.
+//! Slows the background work that no client waits for: zeros for new segments, copies, the scrub
+//! and deletes.
 //!
-//! The window lets a journal write take a millisecond longer, which is much on a fast disk. And a
-//! job holds a CPU, too. So now and then all such work pauses, which shows how long journal writes
-//! take without it. The work gets slower while they take a little longer than that, and faster
-//! while they don't. Each stretch of it stays short (`kernel-notes/011-*`).
+//! The disk's window lets a journal write take a millisecond longer, which is much on a fast disk.
+//! A background job also holds a CPU. So such work has a second controller:
+//!
+//! - A *probe* is a period in which all background work pauses.
+//! - The *baseline* is the latency of journal writes during probes. Consumers' reads go on then.
+//! - The *speed* sets the length of the work's rests and the size of its pieces. It falls while
+//!   journal writes take a fifth longer than the baseline, and otherwise rises.
+//!
+//! The work between two rests stays short (`kernel-notes/011-*`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::claim::REST_MAX;
+use super::share::REST_MAX;
 use super::{DiskBudget, DiskUser, Traffic};
 
-/// How long the journals are watched for one verdict.
+/// How long journal writes are measured before the speed of background work is adjusted.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Background work pauses for one period of this many.
-const PERIODS_PER_PAUSE: u32 = 8;
-/// When no journal was written for this long, there is nobody to give way to.
+/// Background work pauses for one period out of this many, to measure the baseline latency.
+const PERIODS_PER_PROBE: u32 = 8;
+/// When no journal was written for this long, background work runs at full speed.
 const QUIET_AFTER: Duration = Duration::from_millis(250);
-/// Writes may take this many times as long as they do without background work.
+/// The target latency of journal writes is this many times their latency without background work.
 const TOLERANCE: f64 = 1.2;
-/// A disk has no spare time if it is mostly busy with writes that take this long by themselves.
+/// A disk has no spare time if it is mostly busy, and a journal write takes this long even without
+/// background work.
 const SATURATED_WRITE: Duration = Duration::from_millis(10);
 
-/// Each speed is twice the one below it. Up to this one, the rests get shorter, until they are as
-/// long as the work. Above it, the pieces of work grow.
+/// Each speed of background work is twice the one below it. Up to this speed the rests get shorter,
+/// until they are as long as the work. Above it, the reads and writes get larger.
 const SPEED_EVEN: u32 = 5;
 const SPEED_MAX: u32 = SPEED_EVEN + (PIECE_BYTES_MAX / PIECE_BYTES_MIN).ilog2();
 const PIECE_BYTES_MIN: usize = 32 << 10;
 /// The most that background work reads or writes at a time.
 pub(crate) const PIECE_BYTES_MAX: usize = 1 << 20;
-/// Work with the smallest pieces rests once it has gone on this long.
+/// At the lower speeds, background work rests once it has run for this long.
 const STRETCH_MIN: Duration = Duration::from_micros(50);
 /// A thread that wakes up this much too late has waited for a CPU, and not for its timer.
 const LATE_MIN: Duration = Duration::from_millis(2);
 
-/// The spare time of one disk. Only helper threads use it.
+/// The controller of the background work on one disk. Only helper threads use it, never a shard.
 #[derive(Debug)]
 pub struct SpareTime {
     pub budget: Arc<DiskBudget>,
-    rule: Mutex<Rule>,
+    control: Mutex<SpeedControl>,
 }
 
 impl SpareTime {
-    /// For a disk on which nothing was written yet.
+    /// Makes the controller for a disk without traffic so far.
     pub fn new(budget: Arc<DiskBudget>) -> Arc<SpareTime> {
-        Arc::new(SpareTime { budget, rule: Mutex::new(Rule::new(Instant::now())) })
+        Arc::new(SpareTime { budget, control: Mutex::new(SpeedControl::new(Instant::now())) })
     }
 
     /// The journals' writes so far.
@@ -54,8 +61,8 @@ impl SpareTime {
     }
 
     fn allowance(&self) -> Option<Allowance> {
-        let mut rule = self.rule.lock().unwrap_or_else(PoisonError::into_inner);
-        rule.allowance(Instant::now(), self.traffic())
+        let mut control = self.control.lock().unwrap_or_else(PoisonError::into_inner);
+        control.allowance(Instant::now(), self.traffic())
     }
 }
 
@@ -63,96 +70,117 @@ impl SpareTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowance {
     speed: u32,
-    /// It must rest at least this long now.
+    /// How long the current probe still lasts, during which background work must pause.
     pause: Duration,
 }
 
 #[derive(Debug)]
-struct Rule {
+struct SpeedControl {
     speed: u32,
-    /// The microseconds of a write without background work, once that is known.
-    calm: Option<f64>,
-    /// When the current period began, the traffic then, and its number since the last pause.
+    /// The latency of a journal write without background work, in microseconds, once measured.
+    baseline: Option<f64>,
+    /// When the current period of measurement began.
     began: Instant,
+    /// The journals' traffic when the current period began.
     before: Traffic,
+    /// The number of the current period since the last probe. The probe itself has the number 0.
     period: u32,
-    /// The bytes at the last look, and when they last differed from those before.
+    /// The bytes that the journals had written at the previous check.
     last_bytes: u64,
+    /// When a check last found that the journals had written more.
     written_at: Option<Instant>,
 }
 
-impl Rule {
-    fn new(now: Instant) -> Rule {
-        let (speed, before) = (SPEED_EVEN - 1, Traffic::default());
-        Rule { speed, calm: None, began: now, before, period: 0, last_bytes: 0, written_at: None }
+impl SpeedControl {
+    fn new(now: Instant) -> SpeedControl {
+        SpeedControl {
+            speed: SPEED_EVEN - 1,
+            baseline: None,
+            began: now,
+            before: Traffic::default(),
+            period: 0,
+            last_bytes: 0,
+            written_at: None,
+        }
     }
 
-    /// `None` if the journals are quiet, so that work needn't give way.
+    /// The current limits of background work. `None` if no journal is being written.
     fn allowance(&mut self, now: Instant, traffic: Traffic) -> Option<Allowance> {
         if std::mem::replace(&mut self.last_bytes, traffic.bytes) != traffic.bytes {
             self.written_at = Some(now);
         }
         let elapsed = now - self.began;
         if elapsed >= PERIOD {
-            self.period = match elapsed < PERIODS_PER_PAUSE * PERIOD {
-                true => self.judge(elapsed, traffic),
-                // Nobody has worked for a while, and the load may be another one now.
+            self.period = match elapsed < PERIODS_PER_PROBE * PERIOD {
+                true => self.end_period(elapsed, traffic),
+                // No background work has run for a while, so the baseline may be stale. Probe
+                // first.
                 false => 0,
             };
-            (self.began, self.before) = (now, traffic);
+            self.began = now;
+            self.before = traffic;
         }
-        self.written_at.filter(|at| now - *at < QUIET_AFTER)?;
+        if self.written_at.is_none_or(|written_at| now - written_at >= QUIET_AFTER) {
+            return None;
+        }
         let pause = if self.period == 0 { self.began + PERIOD - now } else { Duration::ZERO };
         Some(Allowance { speed: self.speed, pause })
     }
 
-    /// Learns from the period that has ended. Returns the number of the next one.
-    fn judge(&mut self, elapsed: Duration, traffic: Traffic) -> u32 {
+    /// Updates the baseline latency after a probe, and the speed after any other period. Returns
+    /// the number of the next period.
+    fn end_period(&mut self, elapsed: Duration, traffic: Traffic) -> u32 {
         let writes = traffic.done - self.before.done;
         let micros = (traffic.micros - self.before.micros) as f64;
         if writes > 0 {
             let mean = micros / writes as f64;
-            let calm = self.calm.get_or_insert(mean);
-            let is_saturated = *calm >= SATURATED_WRITE.as_micros() as f64
+            let baseline = self.baseline.get_or_insert(mean);
+            let is_saturated = *baseline >= SATURATED_WRITE.as_micros() as f64
                 && 2.0 * micros >= elapsed.as_micros() as f64;
             if self.period == 0 {
-                *calm = calm.midpoint(mean);
-            } else if is_saturated || mean > TOLERANCE * *calm {
+                *baseline = baseline.midpoint(mean);
+            } else if is_saturated || mean > TOLERANCE * *baseline {
                 self.speed = self.speed.saturating_sub(2);
             } else {
                 self.speed = SPEED_MAX.min(self.speed + 1);
             }
         }
-        (self.period + 1) % PERIODS_PER_PAUSE
+        (self.period + 1) % PERIODS_PER_PROBE
     }
 }
 
-/// The pieces and the rests of one thread's background work.
+/// Paces one thread's background work: how much it reads or writes at a time, and when it sleeps.
 pub struct Pace {
     spare: Arc<SpareTime>,
-    /// `None` while the journals are quiet.
+    /// The speed of background work. `None` while no journal is being written.
     speed: Option<u32>,
     works_since: Instant,
-    /// How much longer than asked the last rest was. Later rests are paid from it. On busy CPUs
-    /// each sleep takes many milliseconds, so the work would otherwise all but stand still.
+    /// How much longer than requested the last sleep took. Later rests are subtracted from this
+    /// time. On busy CPUs each sleep takes many milliseconds, so the work would otherwise almost
+    /// stop.
     overslept: Duration,
-    /// Whether urgent work is waiting for this thread. Then the rests are put off.
+    /// Whether an urgent job is waiting for this thread. The thread then doesn't sleep.
     is_awaited: Arc<AtomicBool>,
 }
 
 impl Pace {
-    /// For work that begins now.
+    /// Begins to pace background work that starts now.
     pub fn begin(spare: &Arc<SpareTime>, is_awaited: Arc<AtomicBool>) -> Pace {
-        let (spare, speed) = (spare.clone(), spare.allowance().map(|it| it.speed));
-        Pace { spare, speed, works_since: Instant::now(), overslept: Duration::ZERO, is_awaited }
+        Pace {
+            spare: spare.clone(),
+            speed: spare.allowance().map(|allowance| allowance.speed),
+            works_since: Instant::now(),
+            overslept: Duration::ZERO,
+            is_awaited,
+        }
     }
 
-    /// Whether there are journal writes to give way to.
+    /// Whether journals are being written, so that background work must be paced.
     pub(crate) fn is_needed(&self) -> bool {
         self.speed.is_some()
     }
 
-    /// The most bytes of one write.
+    /// The most bytes that background work may write at a time.
     pub(crate) fn piece_bytes(&self) -> usize {
         PIECE_BYTES_MIN << self.doublings()
     }
@@ -161,7 +189,7 @@ impl Pace {
         self.speed.unwrap_or(SPEED_MAX).saturating_sub(SPEED_EVEN)
     }
 
-    /// Rests, if enough work was done since the last time.
+    /// Sleeps, if the thread has worked long enough since its last rest.
     pub(crate) fn give_way(&mut self) {
         let stretch = STRETCH_MIN * (1 << self.doublings());
         if self.works_since.elapsed() >= stretch && !self.is_awaited.load(Ordering::Relaxed) {
@@ -175,7 +203,8 @@ impl Pace {
         }
     }
 
-    /// Takes the rest that the budget asks for after a piece, and any further one that is due.
+    /// Sleeps after a read or a write: first for `rest`, which the disk's window demands, and then
+    /// for as long as the speed of background work demands.
     pub(crate) fn after_piece(&mut self, rest: Duration) {
         if !rest.is_zero() && !self.is_awaited.load(Ordering::Relaxed) {
             let began = Instant::now();
@@ -186,18 +215,21 @@ impl Pace {
         self.give_way();
     }
 
-    /// `sleep` returns how long it has taken.
+    /// Rests for `owed`, unless earlier sleeps were that much too long. `sleep` returns how long it
+    /// has really taken.
     fn rest(&mut self, owed: Duration, sleep: impl FnOnce(Duration) -> Duration) {
-        self.overslept = self.overslept.checked_sub(owed).unwrap_or_else(|| {
-            let late = sleep(owed).saturating_sub(owed);
-            if late >= LATE_MIN { late } else { Duration::ZERO }
-        });
+        if self.overslept >= owed {
+            self.overslept -= owed;
+            return;
+        }
+        let late = sleep(owed).saturating_sub(owed);
+        self.overslept = if late >= LATE_MIN { late } else { Duration::ZERO };
     }
 
-    /// The rest that is due for the work since the last one.
+    /// How long the thread must sleep for the work that it has done since its last rest.
     pub(crate) fn owed(&mut self) -> Duration {
         let allowance = self.spare.allowance();
-        self.speed = allowance.map(|it| it.speed);
+        self.speed = allowance.map(|allowance| allowance.speed);
         let Some(Allowance { speed, pause }) = allowance else { return Duration::ZERO };
         let times = (2 << SPEED_EVEN.saturating_sub(speed)) - 1;
         (times * self.works_since.elapsed()).min(REST_MAX).max(pause)
@@ -208,19 +240,20 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The speeds in the last half of 80 periods. `micros` is the time of a write beside work of a
-    /// speed, or during a pause.
+    /// The lowest and the highest speed in the last 40 of 80 periods. `micros` gives the latency of
+    /// a journal write at a speed of background work, or with `None` during a probe.
     fn speeds(micros: impl Fn(Option<u32>) -> u64) -> (u32, u32) {
         let (mut now, mut traffic) = (Instant::now(), Traffic { bytes: 1, ..Traffic::default() });
-        let (mut rule, mut speeds) = (Rule::new(now), Vec::new());
+        let (mut control, mut speeds) = (SpeedControl::new(now), Vec::new());
         for _ in 0..80 {
-            let Allowance { speed, pause } = rule.allowance(now, traffic).unwrap();
+            let Allowance { speed, pause } = control.allowance(now, traffic).unwrap();
             speeds.push(speed);
             let each = micros(pause.is_zero().then_some(speed));
             let writes = PERIOD.as_micros() as u64 / each;
-            (traffic.done, traffic.micros) =
-                (traffic.done + writes, traffic.micros + writes * each);
-            (traffic.bytes, now) = (traffic.bytes + 4096, now + PERIOD);
+            traffic.done += writes;
+            traffic.micros += writes * each;
+            traffic.bytes += 4096;
+            now += PERIOD;
         }
         (*speeds[40..].iter().min().unwrap(), *speeds[40..].iter().max().unwrap())
     }
@@ -240,11 +273,14 @@ mod tests {
     #[test]
     fn work_is_free_while_the_journals_are_quiet_and_pauses_when_they_begin() {
         let (now, written) = (Instant::now(), Traffic { bytes: 4096, ..Traffic::default() });
-        let mut rule = Rule::new(now);
-        assert_eq!(rule.allowance(now, Traffic::default()), None);
+        let mut control = SpeedControl::new(now);
+        assert_eq!(control.allowance(now, Traffic::default()), None);
         let later = now + Duration::from_secs(60);
-        assert_eq!(rule.allowance(later, written).map(|it| it.pause), Some(PERIOD));
-        assert_eq!(rule.allowance(later + QUIET_AFTER, written), None);
+        assert_eq!(
+            control.allowance(later, written).map(|allowance| allowance.pause),
+            Some(PERIOD)
+        );
+        assert_eq!(control.allowance(later + QUIET_AFTER, written), None);
     }
 
     #[test]

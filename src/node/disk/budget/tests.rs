@@ -1,4 +1,5 @@
-//! Runs the budget against a rented disk in simulated time, and its reads against a real file.
+//! Runs the disk's budget against a model of a cloud volume in simulated time, and its reads
+//! against a real file.
 
 use futures_lite::future::zip;
 
@@ -7,19 +8,20 @@ use super::*;
 use crate::os::direct_file::DirectFile;
 use crate::os::executor::start_executor;
 
-/// One queue with a limit of bytes, and one of 3,000 operations a second. It saves what is unused
-/// for 50 ms, and answers after 0.7 ms. Times are seconds.
+/// A model of a cloud volume: one queue with a limit of bytes, and a limit of 3,000 operations a
+/// second. Unused capacity is saved for 50 ms, and an operation takes 0.7 ms. Times are in seconds.
 struct Disk {
     budget: Arc<DiskBudget>,
     control: Control,
     mb: f64,
-    /// How much longer a journal write takes at a time, for reasons other than the disk.
+    /// The seconds by which a journal write is delayed at a given time, for reasons other than the
+    /// disk.
     noise: fn(f64) -> f64,
     now: f64,
     paid: [f64; 2],
 }
 
-/// The second half of a run.
+/// The results of the second half of a simulated minute.
 #[derive(Debug)]
 struct Outcome {
     /// The MB/s of the journal, and then of each other user.
@@ -41,26 +43,28 @@ impl Disk {
         (self.paid[0].max(self.paid[1]) - self.now).max(0.0) + 0.0007
     }
 
-    /// Runs for a minute. One journal writes what producers offer, up to a MiB at a time. The other
-    /// users want reads of this size without end.
+    /// Simulates a minute. One journal writes what producers offer, up to a MiB at a time. The
+    /// disk's other users read `read_bytes` at a time without end.
     fn run(&mut self, offered_mb: f64, users: &[DiskUser], read_bytes: usize) -> Outcome {
-        let mut claims = Vec::from_iter(users.iter().map(|it| Claim::new(&self.budget, *it)));
+        let mut shares =
+            Vec::from_iter(users.iter().map(|user| DiskShare::new(&self.budget, *user)));
         let (half, end, mut writes) = (self.now + 30.0, self.now + 60.0, Vec::new());
         let (mut due, mut mb) = (vec![self.now; 1 + users.len()], vec![0.0; 1 + users.len()]);
-        let (mut written_at, mut looked_at) = (self.now - 0.001, self.now);
+        let (mut written_at, mut sampled_at) = (self.now - 0.001, self.now);
         if offered_mb == 0.0 {
             due[0] = f64::MAX;
         }
         while self.now < end {
-            let next = (0..due.len()).min_by(|a, b| due[*a].total_cmp(&due[*b])).unwrap();
+            let next =
+                (0..due.len()).min_by(|left, right| due[*left].total_cmp(&due[*right])).unwrap();
             self.now = due[next];
-            while looked_at + 0.1 <= self.now {
-                self.control.look(Duration::from_millis(100));
-                looked_at += 0.1;
+            while sampled_at + 0.1 <= self.now {
+                self.control.sample(Duration::from_millis(100));
+                sampled_at += 0.1;
             }
             let bytes = match next {
                 0 => (((self.now - written_at) * offered_mb * 1e6) as usize).min(1 << 20),
-                _ => claims[next - 1].piece_bytes(read_bytes),
+                _ => shares[next - 1].piece_bytes(read_bytes),
             };
             let noise = if next == 0 { (self.noise)(self.now) } else { 0.0 };
             let took = Duration::from_secs_f64(self.serve(bytes) + noise);
@@ -71,7 +75,7 @@ impl Disk {
                 writes.extend((self.now > half).then_some(took));
                 written_at = self.now;
             } else {
-                due[next] += claims[next - 1].pay(bytes, took).as_secs_f64();
+                due[next] += shares[next - 1].pay(bytes, took).as_secs_f64();
             }
             mb[next] += if self.now > half { bytes as f64 / 30e6 } else { 0.0 };
         }
@@ -86,15 +90,15 @@ impl Disk {
 
     #[track_caller]
     fn assert_reader_gets(&mut self, reader_mb: f64) -> Outcome {
-        let it = self.replay(70.0);
-        assert!(it.mb[0] > 69.9 && it.mb[1] > reader_mb, "{it:?}");
-        it
+        let outcome = self.replay(70.0);
+        assert!(outcome.mb[0] > 69.9 && outcome.mb[1] > reader_mb, "{outcome:?}");
+        outcome
     }
 
     #[track_caller]
     fn assert_replay_is_harmless(&mut self, reader_mb: f64) {
-        let it = self.assert_reader_gets(reader_mb);
-        assert!(it.write_p99_ms < 4.0, "{it:?}");
+        let outcome = self.assert_reader_gets(reader_mb);
+        assert!(outcome.write_p99_ms < 4.0, "{outcome:?}");
     }
 }
 
@@ -156,9 +160,12 @@ fn a_busy_cpu_is_not_taken_for_a_full_disk() {
 #[test]
 fn small_reads_reach_the_limit_of_operations() {
     let mut disk = Disk::new(DiskLimits::default());
-    let it = disk.run(5.0, &[Readers; 32], 8 << 10);
+    let outcome = disk.run(5.0, &[Readers; 32], 8 << 10);
     let [(_, bytes), (_, operations)] = disk.budget.limited();
-    assert!(it.write_p99_ms < 6.0 && it.mb[1..].iter().sum::<f64>() > 12.0, "{it:?}");
+    assert!(
+        outcome.write_p99_ms < 6.0 && outcome.mb[1..].iter().sum::<f64>() > 12.0,
+        "{outcome:?}"
+    );
     assert!(bytes.is_zero() && operations.as_secs() > 40, "{bytes:?} {operations:?}");
 }
 
@@ -172,7 +179,7 @@ fn right_limits_keep_the_disk_from_queueing_and_wrong_ones_harm_no_producer() {
 }
 
 #[test]
-fn reads_in_pieces_give_the_bytes_of_the_file_and_leave_no_claim() {
+fn reads_in_pieces_give_the_bytes_of_the_file_and_leave_no_share() {
     let test = || async {
         let dir = hutong_testkit::TempDir::default();
         let bytes = Vec::from_iter((0..300_u32 << 10).flat_map(u32::to_le_bytes));
@@ -189,7 +196,7 @@ fn reads_in_pieces_give_the_bytes_of_the_file_and_leave_no_claim() {
             assert!(end.unwrap().bytes() == &bytes[1 << 20..]);
             assert_eq!(budget.traffic(Readers).done - before, pieces);
         }
-        assert_eq!(budget.accounts[Readers as usize].claims.load(Relaxed), 0);
+        assert_eq!(budget.accounts[Readers as usize].shares.load(Relaxed), 0);
     };
     start_executor("pieces", None, test).unwrap().join().unwrap();
 }

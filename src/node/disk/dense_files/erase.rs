@@ -1,4 +1,4 @@
-//! Erases bytes of a kept segment in place.
+//! Erases ranges of a journal segment that has become a dense file, without copying the file.
 
 use std::fs::File;
 use std::io;
@@ -11,11 +11,13 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use super::{DenseFiles, rest};
 use crate::os::aligned::{open_direct, sync_dir};
 
-/// An extent of this size becomes a hole. Smaller holes would scatter the disk's free space.
+/// An erased range of at least this size is punched out of its file. A smaller range is overwritten
+/// with zeros, since small holes would fragment the disk's free space.
 const HOLE_BYTES_MIN: u64 = 1 << 20;
 
 impl DenseFiles {
-    /// Erases extents of the file at `path`, unless its name as a `segment` still exists.
+    /// Erases extents of the dense file at `path`. Returns false and erases nothing while the file
+    /// is still a part of the journal, under the name `segment`.
     pub(super) fn erase_file(
         &mut self,
         segment: &Path,
@@ -25,10 +27,12 @@ impl DenseFiles {
         if segment.try_exists()? {
             return Ok(false);
         }
-        // After a loss of power, the journal must not get a segment back whose entries are broken.
+        // The removal of the segment's name must be durable first. Otherwise a loss of power could
+        // give the journal back a segment with erased entries.
         sync_dir(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
         let file = open_direct(path, false, 0)?;
-        // A copy of the directory that was made of links may have it in its journal.
+        // A copy of the data directory that was made with links may still use this file in its
+        // journal.
         if file.metadata()?.nlink() > 1 || path.is_symlink() {
             return Err(io::Error::other("it has a second name"));
         }
@@ -41,8 +45,9 @@ impl DenseFiles {
     }
 
     fn write_zeros(&mut self, file: &File, extent: &Range<u64>) -> io::Result<()> {
-        let (bytes, piece_bytes) = ((extent.end - extent.start) as usize, self.piece_bytes());
-        self.claim.in_pieces(bytes, piece_bytes, rest(&mut self.pace), |part| {
+        let bytes = (extent.end - extent.start) as usize;
+        let piece_bytes = self.piece_bytes();
+        self.share.in_pieces(bytes, piece_bytes, rest(&mut self.pace), |part| {
             let zeros = &mut self.piece.bytes_mut()[..part.len()];
             zeros.fill(0);
             file.write_all_at(zeros, extent.start + part.start as u64)

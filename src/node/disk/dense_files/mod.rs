@@ -1,7 +1,7 @@
 //! The real files behind [`Storage`], for the thread that runs jobs.
 //!
 //! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No segment stays
-//! open from one job to the next. So a segment that was recycled is never taken for the old one.
+//! open from one job to the next, so a job never reads a recycled file in place of the old segment.
 
 mod erase;
 mod read_ahead;
@@ -18,7 +18,7 @@ use nix::libc;
 use rustc_hash::FxHashMap;
 
 use super::budget::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
-use super::budget::{Claim, DiskBudget, DiskUser};
+use super::budget::{DiskBudget, DiskShare, DiskUser};
 use super::disk_room;
 use super::failure::{failure, is_bad_sector};
 use super::removed::{Removed, remove_later};
@@ -32,29 +32,33 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use read_ahead::ReadAhead;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
-/// In the time of one write, a disk reads this many times its bytes, and frees that many.
+/// A disk reads about this many times as fast as it writes, so paced reads may be that much larger.
 const READ_TIMES: usize = 4;
+/// A disk frees the blocks of a removed file about this many times as fast as it writes.
 const FREE_TIMES: usize = 8;
-/// A step frees this many pieces, which is more than a step of a job writes.
+/// Each step of a job first frees this many pieces of removed files. That is more space than the
+/// step fills.
 const FREED_PIECES: usize = 4;
-/// A disk has ample room if this many segments fit besides another ring.
+/// Removed files are freed at once, unless the disk has room for this many segments on top of
+/// `--journal-bytes`.
 const AMPLE_SEGMENTS: u64 = 8;
 
 /// The segments and dense files of a data directory.
 pub struct DenseFiles {
     data_dir: PathBuf,
     ring: Ring,
-    /// The files that are being written, at most one for each lane.
+    /// The dense files that are being written, at most one for each lane of jobs.
     begun: FxHashMap<(RaftGroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
-    /// The share of the current step. Between steps it is one of a budget that nobody shares.
-    claim: Claim,
-    /// Set during a step that gives way to journals.
+    /// The current step's share of the disk's budget. Between steps, a placeholder from a private
+    /// budget stands here.
+    share: DiskShare,
+    /// The pace of the current step, if it is background work that must yield to journal writes.
     pace: Option<Pace>,
     removed: Removed,
     pub erasing: Erasing,
-    /// For segments and for dense files, which jobs of different lanes read in turn.
+    /// One read-ahead for dense files and one for segments, since jobs read both kinds in turn.
     ahead: [ReadAhead; 2],
     sort_memory: Vec<u8>,
 }
@@ -63,7 +67,7 @@ struct Begun {
     file: File,
     bytes: u64,
     frees_space: bool,
-    /// How much of the disk it must leave to others.
+    /// How many bytes of the disk must stay free while this file is written.
     leaves: u64,
     behind: Option<WriteBehind>,
 }
@@ -75,14 +79,14 @@ impl Begun {
 }
 
 impl DenseFiles {
-    /// Uses the directories of the groups in `data_dir`, which must exist.
+    /// Opens the storage in `data_dir`. The directories of the Raft groups must exist there.
     pub fn new(data_dir: &Path, ring: Ring) -> DenseFiles {
         DenseFiles {
             data_dir: data_dir.to_path_buf(),
             ring,
             begun: FxHashMap::default(),
             piece: AlignedMemory::huge(PIECE_BYTES),
-            claim: Claim::new(&DiskBudget::new(Default::default()), DiskUser::Copies),
+            share: DiskShare::new(&DiskBudget::new(Default::default()), DiskUser::Copies),
             pace: None,
             removed: Removed::new(data_dir, ring.segment_bytes),
             erasing: Erasing::default(),
@@ -101,23 +105,23 @@ impl DenseFiles {
         self.sort_memory = Vec::new();
     }
 
-    /// Does a step of work, which gives way to journals if it has a pace. Returns the rest that is
-    /// due after it.
+    /// Does one step of a job within `share`, and at `pace` if there is one. Returns how long
+    /// background work must pause afterwards.
     pub(crate) fn at_pace(
         &mut self,
-        claim: Claim,
+        share: DiskShare,
         pace: Option<Pace>,
         step: impl FnOnce(&mut Self),
     ) -> Duration {
         self.pace = pace;
-        let idle = std::mem::replace(&mut self.claim, claim);
+        let idle = std::mem::replace(&mut self.share, share);
         step(self);
-        self.claim = idle;
+        self.share = idle;
         self.pace.take().map_or(Duration::ZERO, |mut pace| pace.owed())
     }
 
-    /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
-    /// back with `DenseFiles::free_removed`.
+    /// Removes the name of a finished dense file. A backup that has the file open can read on.
+    /// `DenseFiles::free_removed` frees its space later.
     pub fn remove(&mut self, group: RaftGroupId, file: DenseId) {
         remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
         self.erasing.erase(&self.data_dir, group);
@@ -146,7 +150,8 @@ impl DenseFiles {
         }
     }
 
-    /// No file must be refused for want of space that removed ones still hold.
+    /// Frees all removed files at once if the disk is short of room for `bytes` more. A new file
+    /// must never be refused because removed files still hold space.
     fn free_if_short_of(&mut self, bytes: u64) {
         let ample = AMPLE_SEGMENTS * self.ring.segment_bytes;
         let wanted = self.ring.journal_bytes.saturating_add(bytes + ample);
@@ -159,9 +164,9 @@ impl DenseFiles {
         self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
     }
 
-    /// Whether the disk has room for the threads that read ahead and write behind.
+    /// Whether the disk's budget is large enough for the threads that read ahead and write behind.
     fn may_stream(&self) -> bool {
-        self.pace.is_none() && self.claim.allows(BEHIND_BYTES as usize / 2)
+        self.pace.is_none() && self.share.allows(BEHIND_BYTES as usize / 2)
     }
 
     fn half_made(&self, group: RaftGroupId, file: DenseId) -> PathBuf {
@@ -169,15 +174,15 @@ impl DenseFiles {
     }
 
     fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
-        let is_segment = path.extension().is_some_and(|it| it == "journal");
+        let is_segment = path.extension().is_some_and(|extension| extension == "journal");
         if self.may_stream() && self.ahead[usize::from(is_segment)].read(path, at, into) {
-            self.claim.count(into.len());
+            self.share.count(into.len());
             return Ok(());
         }
         let piece_bytes = (READ_TIMES * self.piece_bytes()).min(PIECE_BYTES);
         let fail = |error| failure("read", path, &error);
         let file = open_direct(path, false, 0).map_err(fail)?;
-        let read = self.claim.in_pieces(into.len(), piece_bytes, rest(&mut self.pace), |part| {
+        let read = self.share.in_pieces(into.len(), piece_bytes, rest(&mut self.pace), |part| {
             let piece = &mut self.piece.bytes_mut()[..part.len()];
             read_all(&file, at + part.start as u64, piece)?;
             into[part].copy_from_slice(piece);
@@ -190,26 +195,28 @@ impl DenseFiles {
     }
 
     fn write(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
-        let (piece_bytes, may_stream) = (self.piece_bytes(), self.may_stream());
+        let piece_bytes = self.piece_bytes();
+        let may_stream = self.may_stream();
         let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
-        let (dir, more) = (&self.data_dir, bytes.len() as u64);
+        let dir = &self.data_dir;
+        let more = bytes.len() as u64;
         let has_room = |bytes| disk_room::free_bytes(dir) >= begun.leaves + bytes;
-        // A small file isn't worth a thread.
+        // A small file isn't worth a thread that writes behind.
         if may_stream && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES) {
             let start = || WriteBehind::start(&begun.file, begun.bytes).ok();
             if let Some(behind) = begun.behind.take().or_else(start) {
                 begun.behind = Some(behind.append(bytes)?);
                 begun.bytes += more;
-                self.claim.count(bytes.len());
+                self.share.count(bytes.len());
                 return Ok(());
             }
         }
         begun.await_writes()?;
-        // Journals may have taken the room since the file was begun.
+        // Journals may have used up the disk's free space since this dense file was begun.
         if disk_room::free_bytes(dir) < begun.leaves + more {
             disk_room::make_for_dense(dir, self.ring.segment_bytes, more, begun.frees_space)?;
         }
-        self.claim.in_pieces(bytes.len(), piece_bytes, rest(&mut self.pace), |part| {
+        self.share.in_pieces(bytes.len(), piece_bytes, rest(&mut self.pace), |part| {
             let piece = &mut self.piece.bytes_mut()[..part.len()];
             piece.copy_from_slice(&bytes[part]);
             begun.file.write_all_at(piece, begun.bytes)?;
@@ -221,7 +228,7 @@ impl DenseFiles {
     fn name(&mut self, group: RaftGroupId, file: DenseId) -> io::Result<()> {
         let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         begun.await_writes()?;
-        // A spare is longer than what was written over it.
+        // If the dense file was written over a spare segment, the rest of that segment is cut off.
         begun.file.set_len(begun.bytes)?;
         begun.file.sync_data()?;
         fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
@@ -229,7 +236,8 @@ impl DenseFiles {
         sync_dir(&group_dir(&self.data_dir, group)).inspect_err(|_| self.remove(group, file))
     }
 
-    /// A segment's length tells that it was kept, so that it never becomes a spare by itself.
+    /// Turns a segment into a dense file: appends `end`, and gives the file a second name. The
+    /// greater length marks the segment as kept, so it isn't recycled when the journal drops it.
     fn link(
         &mut self,
         path: &Path,
@@ -237,14 +245,15 @@ impl DenseFiles {
         file: DenseId,
         end: &[u8],
     ) -> io::Result<()> {
-        let (segment, length) = (open_direct(path, false, 0)?, self.ring.segment_bytes);
+        let segment = open_direct(path, false, 0)?;
+        let length = self.ring.segment_bytes;
         let found = segment.metadata()?;
-        // After a crash it may be another dense file already, whose end must stay as it is.
+        // After a crash the segment may be another dense file already, whose end must not change.
         if found.len() != length || found.nlink() != 1 {
             return Err(io::Error::other("it was kept before, or has a second name"));
         }
         disk_room::make_for_dense(&self.data_dir, length, end.len() as u64, true)?;
-        let written = self.claim.in_pieces(end.len(), PIECE_BYTES, rest(&mut self.pace), |part| {
+        let written = self.share.in_pieces(end.len(), PIECE_BYTES, rest(&mut self.pace), |part| {
             let piece = &mut self.piece.bytes_mut()[..part.len()];
             piece.copy_from_slice(&end[part.clone()]);
             segment.write_all_at(piece, length + part.start as u64)
@@ -254,7 +263,7 @@ impl DenseFiles {
         if let Err(error) = linked.and_then(|()| fs::hard_link(path, name)) {
             return segment.set_len(length).and(Err(error));
         }
-        // The count of its names is a part of the file, and the name a part of the directory.
+        // The link count is stored with the file, and the new name with the directory. Sync both.
         let synced = segment.sync_all().and_then(|()| sync_dir(&group_dir(&self.data_dir, group)));
         synced.inspect_err(|_| self.remove(group, file))
     }
@@ -294,7 +303,8 @@ impl Storage for DenseFiles {
         let room =
             disk_room::make_for_dense(&self.data_dir, self.ring.segment_bytes, bytes, frees_space);
         let leaves = room.map_err(fail)?;
-        // On a disk that is nearly full, spares must stay room that others can claim.
+        // On a nearly full disk, spare segments are left alone, so that their space stays available
+        // to journals.
         let is_spare = bytes >= self.ring.segment_bytes / 2
             && disk_room::free_bytes(&self.data_dir) > 2 * self.ring.segment_bytes
             && take_surplus(&self.data_dir, self.ring, group, &path);
@@ -344,7 +354,9 @@ impl Storage for DenseFiles {
     }
 
     fn give_way(&mut self) {
-        self.pace.iter_mut().for_each(Pace::give_way);
+        if let Some(pace) = &mut self.pace {
+            pace.give_way();
+        }
     }
 
     fn swap_memory(&mut self, memory: &mut Vec<u8>) {
@@ -352,7 +364,7 @@ impl Storage for DenseFiles {
     }
 }
 
-/// Takes the rest that is due after a piece.
+/// Returns the function that sleeps after each read or write of a job.
 fn rest(pace: &mut Option<Pace>) -> impl FnMut(Duration) {
     move |time| match pace {
         Some(pace) => pace.after_piece(time),
@@ -407,7 +419,9 @@ mod tests {
             assert!(files.keep(GROUP, segment, DenseId(8), &[3; 4096]).is_err());
             remove_segment(&dir, ring, GROUP, segment).unwrap();
             let mut names_left = |remove: bool| {
-                remove.then(|| files.remove(GROUP, FILE));
+                if remove {
+                    files.remove(GROUP, FILE);
+                }
                 files.note_removed();
                 while files.has_removed() {
                     files.free_removed();
@@ -422,8 +436,12 @@ mod tests {
             let reader = is_read.then(|| File::open(&path).unwrap());
             let spare = (!is_read).then(|| format!("spare-{:020}.journal", 5));
             assert_eq!(names_left(true), Vec::from_iter(spare.clone()));
-            assert!(spare.is_none_or(|it| fs::read(path.with_file_name(it)).unwrap() == content));
-            assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == segment_bytes + 8192));
+            assert!(
+                spare.is_none_or(|name| fs::read(path.with_file_name(name)).unwrap() == content)
+            );
+            assert!(
+                reader.is_none_or(|file| file.metadata().unwrap().len() == segment_bytes + 8192)
+            );
         }
     }
 
@@ -442,7 +460,9 @@ mod tests {
         assert!(fs::read(&path).unwrap() == content);
         fs::remove_file(elsewhere).unwrap();
         assert_eq!(files.erase(GROUP, segment, FILE, &extents), Ok(true));
-        extents.iter().for_each(|it| content[it.start as usize..it.end as usize].fill(0));
+        for extent in &extents {
+            content[extent.start as usize..extent.end as usize].fill(0);
+        }
         assert!(fs::read(&path).unwrap() == content);
     }
 
@@ -468,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_counts_from_when_it_is_finished_until_it_is_removed() {
+    fn a_file_is_live_from_when_it_is_finished_until_it_is_removed() {
         let (dir, mut files) = new_files();
         let listed = || group_files(&dir, GROUP).unwrap().dense;
         let bytes: Vec<u8> = (0..24 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();

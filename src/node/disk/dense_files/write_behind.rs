@@ -13,12 +13,19 @@ const PIECE_BYTES: usize = 4 << 20;
 /// The most bytes that wait: one piece is written while the other one is filled.
 pub(crate) const BEHIND_BYTES: u64 = 2 * PIECE_BYTES as u64;
 
+/// A buffer for one write to the file.
+struct Piece {
+    memory: AlignedMemory,
+    /// How many bytes of `memory` are filled.
+    length: usize,
+}
+
 /// A thread that appends to a file. It ends at the first failure, or when this is dropped.
 pub(crate) struct WriteBehind {
-    filled: flume::Sender<(AlignedMemory, usize)>,
+    filled: flume::Sender<Piece>,
     empty: flume::Receiver<AlignedMemory>,
-    /// The piece that is being filled, and how much it has.
-    open: Option<(AlignedMemory, usize)>,
+    /// The buffer that is being filled for the next write.
+    open: Option<Piece>,
     thread: JoinHandle<io::Result<()>>,
 }
 
@@ -26,32 +33,35 @@ impl WriteBehind {
     /// Writes from byte `at` on.
     pub fn start(file: &File, mut at: u64) -> io::Result<WriteBehind> {
         let file = file.try_clone()?;
-        let (filled, pieces) = flume::bounded::<(AlignedMemory, usize)>(2);
+        let (filled, pieces) = flume::bounded::<Piece>(2);
         let (written, empty) = flume::bounded(2);
         let thread =
             std::thread::Builder::new().name("dense-write".to_string()).spawn(move || {
                 // Nobody takes the pieces back if the file was given up.
                 let _ = written.send(AlignedMemory::huge(PIECE_BYTES));
-                for (piece, bytes) in pieces {
-                    file.write_all_at(&piece.bytes()[..bytes], at)?;
-                    at += bytes as u64;
-                    let _ = written.send(piece);
+                for Piece { memory, length } in pieces {
+                    file.write_all_at(&memory.bytes()[..length], at)?;
+                    at += length as u64;
+                    let _ = written.send(memory);
                 }
                 Ok(())
             })?;
-        let open = Some((AlignedMemory::huge(PIECE_BYTES), 0));
+        let open = Some(Piece { memory: AlignedMemory::huge(PIECE_BYTES), length: 0 });
         Ok(WriteBehind { filled, empty, open, thread })
     }
 
     /// Adds bytes. The error may be that of earlier bytes.
     pub fn append(mut self, mut bytes: &[u8]) -> io::Result<WriteBehind> {
         while !bytes.is_empty() {
-            let open = self.open.take().or_else(|| Some((self.empty.recv().ok()?, 0)));
-            let Some((mut piece, mut length)) = open else {
+            let open = self
+                .open
+                .take()
+                .or_else(|| Some(Piece { memory: self.empty.recv().ok()?, length: 0 }));
+            let Some(Piece { mut memory, mut length }) = open else {
                 return self.finish().and(Err(io::ErrorKind::BrokenPipe.into()));
             };
-            length += bytes.read(&mut piece.bytes_mut()[length..])?;
-            self.open = Some((piece, length));
+            length += bytes.read(&mut memory.bytes_mut()[length..])?;
+            self.open = Some(Piece { memory, length });
             if length == PIECE_BYTES {
                 self.hand_over();
             }
