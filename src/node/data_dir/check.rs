@@ -1,4 +1,4 @@
-//! Compares the options of a start with what the data directory has fixed.
+//! Compares a node's options with the settings that were fixed when its data directory was created.
 
 use std::path::Path;
 
@@ -57,9 +57,9 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Checks the nodes in --peers. Their addresses may change, but not the set of nodes. If that has
-/// changed since the cluster was formed, the nodes that this one last knew count, because --peers
-/// may contain removed ones.
+/// Checks the nodes in `--peers`. Their addresses may change, but not the set of nodes. If nodes
+/// have joined or left since the cluster was formed, this node goes by the set that it last knew,
+/// because `--peers` may name removed nodes.
 fn check_nodes(
     facts: &DirFacts,
     known: Option<&[NodeAddress]>,
@@ -80,12 +80,12 @@ fn check_nodes(
     }
     let named = named(config);
     let is_known = |id: &u32| {
-        let here = known.iter().flat_map(|known| known.iter()).any(|it| it.node.0 == *id);
+        let here = known.iter().flat_map(|known| known.iter()).any(|address| address.node.0 == *id);
         here || facts.nodes.contains(id) || *id == facts.node_id
     };
     let new: Vec<u32> = named.iter().copied().filter(|id| !is_known(id)).collect();
-    // A template that grows gives its first node the new --peers, too. The other nodes may not be
-    // alone, or each would stay a cluster of its own.
+    // When a deployment of one node is scaled up, its first node gets the longer `--peers` too, and
+    // may start. Any other single node is refused, or each would stay a cluster of its own.
     let grows = facts.is_alone(None) && named.first() == Some(&facts.node_id);
     let ids = known.map(|known| Vec::from_iter(known.iter().map(|address| address.node.0)));
     match ids.or(grows.then(|| facts.nodes.clone())) {

@@ -19,7 +19,8 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// The directory format of releases without levels. They open no other format.
 const FORMAT_WITHOUT_LEVELS: u32 = 2;
-/// The same format with a mark for a level. Releases with levels check whether they support it.
+/// The directory format that also records a feature level. A release checks whether it supports
+/// that level.
 const FORMAT_WITH_LEVELS: u32 = 3;
 
 /// The settings that were fixed when the directory was created.

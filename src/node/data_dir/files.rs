@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow};
 use crate::os::aligned::sync_dir;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
-/// The file that marks a backup on which no node was started yet. Release 0.1.0 starts on a backup
-/// as well, but leaves this file there.
+/// The file that marks a backup on which no node was started yet. A node of release 0.1.0 doesn't
+/// remove it, so it may also lie in a directory that was used.
 pub(crate) const NEW_COPY: &str = "copy";
 
 /// This file marks the directory of a group that other nodes hold now.

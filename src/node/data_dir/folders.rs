@@ -1,4 +1,5 @@
-//! Prepares the folders of all groups for a start, so that a lost one doesn't pass for a new one.
+//! Prepares the folders of all Raft groups for a start, so that a lost folder isn't mistaken for
+//! that of a new group.
 
 use std::fs;
 
@@ -11,7 +12,7 @@ use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// The choices for a group whose folder doesn't exist.
+/// Whether to create the folder of a Raft group if it doesn't exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     Make,
@@ -19,13 +20,14 @@ pub enum Missing {
 }
 
 impl DataDir {
-    /// Checks that a node without others has the folders of all groups that it had. It changes
-    /// nothing, so that a missing folder can be put back.
+    /// Checks that the node of a single-node cluster still has the folders of all its Raft groups.
+    /// The check changes nothing, so that a missing folder can be put back.
     pub(super) fn check_folders(&self) -> Result<()> {
         if !self.facts.is_alone(self.known.as_deref()) {
             return Ok(());
         }
-        let (groups, copies) = (self.groups_here()?, VoteCopies::read(&self.path)?);
+        let groups = self.groups_here()?;
+        let copies = VoteCopies::read(&self.path)?;
         let unnoted = self.unnoted_losses(&groups, &copies);
         for group in copies.groups().chain(unnoted) {
             let dir = group_dir(&self.path, group);
@@ -39,12 +41,14 @@ impl DataDir {
         Ok(())
     }
 
-    /// Prepares the folder of each group. The copies of the votes go on telling which were lost.
+    /// Prepares the folder of each Raft group. Afterwards, the file `votes` still shows which
+    /// groups have lost their files.
     ///
     /// # Errors
     /// If a system call fails.
     pub(crate) fn prepare_groups(&self, missing: Missing) -> Result<()> {
-        let (groups, copies) = (self.groups_here()?, VoteCopies::read(&self.path)?);
+        let groups = self.groups_here()?;
+        let copies = VoteCopies::read(&self.path)?;
         let failed = || format!("can't write {}", self.path.join(vote_copies::NAME).display());
         if let Err(error) = copies.heal(&self.path) {
             tracing::warn!("{}: {error}", failed());
@@ -54,23 +58,26 @@ impl DataDir {
         if !lost.is_empty() {
             vote_copies::write(&self.path, &lost).with_context(failed)?;
         }
-        let is_wanted =
-            |it: &&RaftGroupId| missing == Missing::Make || group_dir(&self.path, **it).exists();
-        groups.iter().filter(is_wanted).try_for_each(|group| prepare_group(&self.path, *group))?;
+        for group in &groups {
+            if missing == Missing::Make || group_dir(&self.path, *group).exists() {
+                prepare_group(&self.path, *group)?;
+            }
+        }
         let is_ahead = |group: &RaftGroupId| {
-            let (own, copy) = (own_vote(&self.path, *group), copies.of(*group));
-            own.is_some_and(|own| copy.unwrap_or_default().is_older_than(&own))
+            let copy = copies.of(*group).unwrap_or_default();
+            own_vote(&self.path, *group).is_some_and(|own| copy.is_older_than(&own))
         };
-        // A node must start on a full disk, too.
+        // A failure to copy the votes is only a warning, because a node must start on a full disk
+        // too.
         if let Err(error) = vote_copies::renew(&self.path, groups.into_iter().filter(is_ahead)) {
             tracing::warn!("{}: {error}", failed());
         }
         Ok(())
     }
 
-    /// The groups that have lost their vote files and have no copies, as in a directory that an
-    /// earlier release has used. A vote file comes before all other files of its group, and the
-    /// first start makes all of them before any group votes.
+    /// The Raft groups that have lost their vote file and have no copy in the file `votes`, which
+    /// some data directories lack. Such a loss shows because a vote file is made before all other
+    /// files of its group, and the first start makes all vote files before any group votes.
     fn unnoted_losses(&self, groups: &[RaftGroupId], copies: &VoteCopies) -> Vec<RaftGroupId> {
         let has_voted = groups.iter().any(|group| own_vote(&self.path, *group).is_some());
         // A backup has no folders for groups that were given up.

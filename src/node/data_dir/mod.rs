@@ -61,23 +61,24 @@ pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
 pub use files::*;
 pub use folders::Missing;
 
-/// The number of last segments that may have unfinished writes after a process has ended. It
-/// includes the segments that were created ahead.
+/// How many segments at a journal's end may have unfinished writes after a process has ended. The
+/// number includes the segments that were created ahead.
 const LAST_SEGMENTS: usize = (JOURNAL_WRITES_IN_FLIGHT_MAX * ENTRY_BYTES_MAX)
     .div_ceil(SEGMENT_BYTES_MIN as usize)
     + SEGMENTS_AHEAD as usize
     + 1;
-/// io_uring releases the files of a killed process a moment after the process has ended.
+/// How often a start tries to lock the data directory. It must retry, since io_uring releases the
+/// files of a killed process only a moment after the process has ended.
 const LOCK_TRIES: u32 = 12;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 /// The mode of a directory that only its owner may enter.
 const MODE_PRIVATE: u32 = 0o700;
-/// The mode that leaves the decision to the umask.
+/// The mode of a directory whose permissions the umask alone decides.
 const MODE_USUAL: u32 = 0o777;
 
 /// An open data directory. It is locked against other processes until it is dropped.
 pub struct DataDir {
-    /// The absolute path, because the runtime accesses files by path.
+    /// The data directory's absolute path, because the runtime accesses files by path.
     path: PathBuf,
     facts: DirFacts,
     /// The nodes of the cluster, as this node last knew them.
@@ -112,8 +113,8 @@ impl DataDir {
             }
             None if config.join => {
                 let (formation, nodes) = join(config)?;
-                // This file comes first, because `join` isn't called again once the settings are
-                // stored.
+                // `nodes.json` is written first, because `join` isn't called again once
+                // `hutong.json` exists.
                 known_nodes::write(&path, &nodes)
                     .with_context(|| format!("can't write {shown}/nodes.json"))?;
                 make_facts(&path, config, Some(formation))?
@@ -125,8 +126,10 @@ impl DataDir {
         let dir = DataDir { path, facts, known, _lock: lock };
         dir.check_folders()?;
         dir.prepare_groups(Missing::Make)?;
-        let reserved = dir.groups_here()?.into_iter().map(|it| reserve_group(&dir.path, it));
-        if let Some(error) = Vec::from_iter(reserved.filter_map(Result::err)).first() {
+        // Each Raft group reserves its disk space, even after another one has failed to.
+        let reserved = dir.groups_here()?.into_iter().map(|group| reserve_group(&dir.path, group));
+        let errors = Vec::from_iter(reserved.filter_map(Result::err));
+        if let Some(error) = errors.first() {
             tracing::warn!(
                 "{error:#}. So a full disk can end this node: free some space, remove copies and \
                  snapshots of the data directory from its disk, and restart the node"
@@ -153,7 +156,7 @@ impl DataDir {
         Ok(DataDir { path, facts, known, _lock: lock })
     }
 
-    /// The groups that this node has a replica of, or had one of that is lost, in ascending order.
+    /// The Raft groups of which this node has a replica or has lost one, in ascending order.
     ///
     /// # Errors
     /// If the directory can't be listed.
@@ -178,18 +181,18 @@ impl DataDir {
         &self.facts
     }
 
-    /// Its absolute path.
+    /// The data directory's absolute path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The files of one group.
+    /// Lists a Raft group's segments and dense files, and reads its vote and its checkpoint.
     pub fn group_files(&self, group: RaftGroupId) -> Result<GroupFiles> {
         group_files(&self.path, group)
     }
 }
 
-/// The files of one group.
+/// Lists a Raft group's segments and dense files, and reads its vote and its checkpoint.
 ///
 /// # Errors
 /// If a system call fails.
@@ -200,14 +203,15 @@ pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     if copies.of(group).is_some() && !dir.exists() {
         return Ok(new);
     }
-    let (mut segments, mut dense) = (Vec::new(), Vec::new());
+    let mut segments = Vec::new();
+    let mut dense = Vec::new();
     for name in names_in(&dir)? {
         if let Some(segment) = segment_of_name(&name, "segment-") {
             segments.push(segment);
         } else if let Some(file) = dense_of_name(&name) {
             match fs::metadata(dir.join(&name)) {
-                Ok(told) => dense.push((file, told.len())),
-                // A backup lists the files of a node that runs.
+                Ok(metadata) => dense.push((file, metadata.len())),
+                // A backup lists the files of a running node, which may delete one meanwhile.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => bail!("can't read {}: {error}", dir.join(name).display()),
             }
@@ -238,7 +242,8 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     let dir = group_dir(data_dir, group);
     let shown = dir.display();
     if !dir.exists() {
-        // The catalog has the users' keys, and the operator may have made the directory above.
+        // The catalog's directory is private: it holds the users' credentials, and the operator may
+        // have made the data directory readable for others.
         let mode = if group == CATALOG_GROUP { MODE_PRIVATE } else { MODE_USUAL };
         let made = fs::DirBuilder::new().mode(mode).create(&dir);
         made.with_context(|| format!("can't make {shown}"))?;
@@ -264,7 +269,7 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
         let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
     }
-    // A vote must not have to wait for disk space.
+    // The vote file gets its full size now, so that a vote never has to wait for disk space.
     let vote = unless_gone(salvage::read(&dir.join("vote")));
     let mut vote = vote.with_context(|| format!("can't read {shown}/vote"))?.unwrap_or_default();
     if vote.len() < VOTE_FILE_BYTES {
@@ -282,22 +287,27 @@ fn reserve_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
             .with_context(|| format!("can't reserve disk space for {}", path.display()))
     };
     reserve(dir.join("vote"), false)?;
-    let segments = names_in(&dir)?.into_iter().filter_map(|it| segment_of_name(&it, "segment-"));
+    let names = names_in(&dir)?;
+    let segments = names.iter().filter_map(|name| segment_of_name(name, "segment-"));
     let segments = BTreeSet::from_iter(segments);
     // A crash, or a leader with other entries, can take the journal's end back by a segment.
     let writable = segments.iter().rev().take(SEGMENTS_AHEAD as usize + 2);
-    (0..)
-        .zip(writable)
-        .try_for_each(|(nth, it)| reserve(segment_path(data_dir, group, *it), nth == 0))
+    for (from_end, segment) in writable.enumerate() {
+        let is_last = from_end == 0;
+        reserve(segment_path(data_dir, group, *segment), is_last)?;
+    }
+    Ok(())
 }
 
-/// Refuses a file system on which no journal can work, and warns of one that breaks a promise.
+/// Refuses a file system on which no journal can work. Warns of one that weakens a guarantee of the
+/// broker, such as durability.
 fn check_file_system(path: &Path, empty: &File, is_ephemeral: bool) -> Result<()> {
     let shown = path.display();
     if !file_system::can_reserve(empty) {
         bail!("can't use the data directory {shown}: {}", file_system::NO_FALLOCATE);
     }
-    if let Some(mount) = file_system::mount_of(path).filter(|_| !is_ephemeral)
+    if !is_ephemeral
+        && let Some(mount) = file_system::mount_of(path)
         && let Some(weakness) = file_system::weakness(&mount.kind)
     {
         tracing::warn!("the data directory {shown} is on {}: {weakness}", mount.kind);
@@ -309,7 +319,7 @@ fn check_file_system(path: &Path, empty: &File, is_ephemeral: bool) -> Result<()
 /// before the data is durable.
 fn unsynced(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| name == "vote" || segment_of_name(name, "segment-").is_some());
-    // `vote` comes after all segments in this order.
+    // The name `vote` sorts after the names of all segments.
     names.sort_unstable();
     names.split_off(names.len().saturating_sub(LAST_SEGMENTS + 1))
 }
@@ -336,7 +346,7 @@ fn make_dirs(path: &Path, mode: u32) -> std::io::Result<()> {
         made => made?,
     }
     match sync_dir(above) {
-        // We may have the right to write to it, but not to read it.
+        // The process may have the right to write to the parent directory, but not to read it.
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
     }
@@ -346,8 +356,8 @@ fn make_dirs(path: &Path, mode: u32) -> std::io::Result<()> {
 /// process has ended (`kernel-notes/009-*`), and would then overwrite newer data.
 fn wait_for_writes(path: &Path) {
     let keep = FallocateFlags::FALLOC_FL_KEEP_SIZE;
-    // This range is already allocated, so nothing changes. But the call first waits for all direct
-    // I/O.
+    // The file's first block is already allocated, so `fallocate` changes nothing. But the call
+    // first waits for all direct I/O on the file.
     let waited = open_direct(path, false, 0)
         .and_then(|file| Ok(fallocate(&file, keep, 0, ENTRY_ALIGN_BYTES as i64)?));
     if let Err(error) = waited {

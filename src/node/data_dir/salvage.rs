@@ -8,10 +8,12 @@ use std::path::Path;
 use crate::disk::failure::is_bad_sector;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
-/// Stands for the bytes of an unreadable block. Zeros would pass for a file that was never written.
+/// The byte that fills an unreadable block. Zeros would be mistaken for a file that was never
+/// written.
 const FILLER: u8 = 0xff;
 
-/// The content of a file whose checksums will tell the blocks that couldn't be read.
+/// Reads a file, and fills unreadable blocks with `FILLER`. The checksums in the file then show the
+/// caller which parts are damaged.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     match fs::read(path) {
         Err(error) if is_bad_sector(&error) => {

@@ -1,5 +1,6 @@
-//! Data directories without any data: one that has never had an entry, and an empty one whose node
-//! has heard of a cluster.
+//! Recognizes two kinds of data directories without data. An *unused* one was made for a new
+//! cluster that never formed. The other kind is empty, but its node has heard of an existing
+//! cluster and must join it.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,32 +20,38 @@ use hutong_core::replica::vote::VOTE_FILE_BYTES;
 use hutong_core::shard::NodeAddress;
 use hutong_protocol::model::ids::SegmentId;
 
-/// The locked directory of a node that has waited for others in vain. It has neither a vote nor an
-/// entry, so it counts as empty.
-pub(crate) struct Unused(DataDir);
+/// The locked data directory of a node whose new cluster never formed. It has neither a Raft vote
+/// nor a journal entry, so it may be treated as empty.
+pub(crate) struct Unused {
+    dir: DataDir,
+}
 
 impl Unused {
-    /// `None` if the directory was used, or if there is any doubt about that.
+    /// Locks an unused data directory. Returns `None` if the directory was used, or if there is any
+    /// doubt about that.
     pub fn lock(path: &Path) -> Option<Unused> {
-        // This comes first, so that the lock of a node that serves isn't waited for twice.
-        let has_no_votes = VoteCopies::read(path).ok()?.groups().next().is_none();
-        let dir = has_no_votes.then(|| DataDir::open_stopped(path))?.ok()?;
+        // The votes are checked before the lock is tried. Otherwise a start on the directory of a
+        // running node would wait for its lock twice.
+        if VoteCopies::read(path).ok()?.groups().next().is_some() {
+            return None;
+        }
+        let dir = DataDir::open_stopped(path).ok()?;
         let is_founder = dir.facts.nodes.len() > 1 && dir.known.is_none();
         let groups = dir.groups_here().ok()?;
         let is_unused = is_founder
             && groups.len() == group_folders(path).ok()?.len()
             && groups.iter().all(|group| is_blank(&group_dir(path, *group)));
-        is_unused.then_some(Unused(dir))
+        is_unused.then_some(Unused { dir })
     }
 
-    /// Its random number.
+    /// The random number by which the cluster recognizes this data directory.
     pub fn directory(&self) -> u128 {
-        self.0.facts.directory
+        self.dir.facts.directory
     }
 
-    /// Whether these options ask for the cluster that it was made for.
+    /// Whether the node's options describe the same cluster that this data directory was made for.
     pub fn fits(&self, config: &Config) -> bool {
-        let facts = &self.0.facts;
+        let facts = &self.dir.facts;
         !config.join
             && facts.node_id == config.node_id.0
             && facts.nodes == named(config)
@@ -54,9 +61,10 @@ impl Unused {
             && config.cluster_level.is_none_or(|level| level == facts.formed_level())
     }
 
-    /// Empties it. `hutong.json` goes last, because a start refuses groups without that file.
+    /// Empties the data directory. `hutong.json` is deleted last, because a start refuses a
+    /// directory that has Raft groups but not that file.
     pub fn clear(self) -> Result<()> {
-        let path = self.0.path();
+        let path = self.dir.path();
         let failed = || format!("can't empty {}", path.display());
         for name in group_folders(path)? {
             fs::remove_dir_all(path.join(name)).with_context(failed)?;
@@ -73,7 +81,8 @@ fn group_folders(path: &Path) -> Result<Vec<String>> {
 fn is_blank(folder: &Path) -> bool {
     let has_zeros_at = |name: &str, at| {
         let mut bytes = [0; VOTE_FILE_BYTES];
-        let read = File::open(folder.join(name)).and_then(|it| it.read_exact_at(&mut bytes, at));
+        let read =
+            File::open(folder.join(name)).and_then(|file| file.read_exact_at(&mut bytes, at));
         read.is_ok() && bytes.iter().all(|byte| *byte == 0)
     };
     names_in(folder).is_ok_and(|names| {
@@ -90,7 +99,8 @@ pub(crate) fn must_join(path: &Path) -> bool {
         && group_folders(path).is_ok_and(|folders| folders.is_empty())
 }
 
-/// Keeps later starts from founding a cluster, even if no other node answers then.
+/// Records that this node must join an existing cluster. Later starts then never found a new
+/// cluster, even if no other node answers.
 pub(crate) fn set_must_join(path: &Path, peers: &[Peer]) -> io::Result<()> {
     create_private_dir(path)?;
     // A directory that has only lost its `hutong.json` must stay as it is.

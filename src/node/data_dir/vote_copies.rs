@@ -1,6 +1,6 @@
-//! Reads and writes the file `votes`: a copy of each group's last vote, outside the group's folder.
-//! By it a node knows which groups it had, and notices a folder that is missing or older than the
-//! rest (`shard/start/loss`).
+//! Reads and writes the file `votes`, which has a copy of each Raft group's last vote outside the
+//! group's folder. From this file a node knows which groups it had, and notices a folder that is
+//! missing or older than the rest (`shard/start/loss`).
 //!
 //! A copy is written after its vote is on disk, and may lag behind. So only a group's first copy is
 //! synced at once, and no vote waits for its copy.
@@ -23,17 +23,21 @@ use hutong_protocol::model::ids::RaftGroupId;
 /// The file's name in the data directory.
 pub const NAME: &str = "votes";
 
-/// The copies of a data directory, each at the place of its group's number.
-pub(crate) struct VoteCopies(Vec<u8>);
+/// The content of the file `votes`: a copy of each Raft group's vote, in the order of the groups'
+/// numbers.
+pub(crate) struct VoteCopies {
+    content: Vec<u8>,
+}
 
 impl VoteCopies {
-    /// Reads the copies. Without the file there are none.
+    /// Reads the copies of the votes. If the file doesn't exist, there are no copies.
     ///
     /// # Errors
     /// If the file can't be read.
     pub fn read(data_dir: &Path) -> Result<VoteCopies> {
-        let (path, mut bytes) = (data_dir.join(NAME), Vec::new());
-        let most = place(RaftGroupId(GROUPS_MAX));
+        let path = data_dir.join(NAME);
+        let mut bytes = Vec::new();
+        let most = offset_of(RaftGroupId(GROUPS_MAX));
         let mut read =
             File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes)).map(drop);
         if read.as_ref().is_err_and(is_bad_sector) {
@@ -43,22 +47,23 @@ impl VoteCopies {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(error).with_context(|| format!("can't read {}", path.display()))
             }
-            _ => Ok(VoteCopies(bytes)),
+            _ => Ok(VoteCopies { content: bytes }),
         }
     }
 
-    /// Makes the file anew if the disk can't read all of it. A copy is smaller than a sector, so
-    /// writing it doesn't heal one.
+    /// Replaces the file `votes` if the disk can't read all of it. The copy of one vote is smaller
+    /// than a sector, so writing it wouldn't heal a bad sector.
     pub fn heal(&self, data_dir: &Path) -> io::Result<()> {
         match std::fs::read(data_dir.join(NAME)) {
-            Err(error) if is_bad_sector(&error) => replace_file(data_dir, NAME, &self.0),
+            Err(error) if is_bad_sector(&error) => replace_file(data_dir, NAME, &self.content),
             _ => Ok(()),
         }
     }
 
-    /// The bytes of a group's copy. They are empty if it has none.
+    /// The bytes of the copy of a Raft group's vote. They are empty if the file ends before that
+    /// group.
     pub fn bytes(&self, group: RaftGroupId) -> &[u8] {
-        self.0.chunks_exact(VOTE_COPY_BYTES).nth(group.0 as usize).unwrap_or_default()
+        self.content.chunks_exact(VOTE_COPY_BYTES).nth(group.0 as usize).unwrap_or_default()
     }
 
     /// The copy of a group's vote, if it has a whole one.
@@ -66,13 +71,13 @@ impl VoteCopies {
         VoteFile::of_copy(self.bytes(group))
     }
 
-    /// The groups that have a copy.
+    /// The Raft groups whose vote has an intact copy.
     pub fn groups(&self) -> impl Iterator<Item = RaftGroupId> {
         (0..GROUPS_MAX).map(RaftGroupId).filter(|group| self.of(*group).is_some())
     }
 }
 
-fn place(group: RaftGroupId) -> u64 {
+fn offset_of(group: RaftGroupId) -> u64 {
     u64::from(group.0) * VOTE_COPY_BYTES as u64
 }
 
@@ -92,9 +97,9 @@ pub fn write(data_dir: &Path, votes: &[(RaftGroupId, VoteFile)]) -> io::Result<(
     let mut has_first = false;
     for (group, vote) in votes {
         let mut before = [0; VOTE_COPY_BYTES];
-        let was_there = file.read_exact_at(&mut before, place(*group)).is_ok();
+        let was_there = file.read_exact_at(&mut before, offset_of(*group)).is_ok();
         has_first |= !was_there || VoteFile::of_copy(&before).is_none();
-        file.write_all_at(&vote.copy(), place(*group))?;
+        file.write_all_at(&vote.copy(), offset_of(*group))?;
     }
     if has_first {
         file.sync_data()?;
@@ -103,7 +108,7 @@ pub fn write(data_dir: &Path, votes: &[(RaftGroupId, VoteFile)]) -> io::Result<(
     Ok(())
 }
 
-/// Copies the votes of these groups, whatever their copies say now.
+/// Copies the votes of these Raft groups from their folders, and overwrites any earlier copies.
 ///
 /// # Errors
 /// The system's error.
