@@ -3,10 +3,10 @@
 //! Other nodes that wait for a repair as well may need entries from this one. Without answers,
 //! nodes that have all lost something would wait for each other for ever.
 //!
-//! It only tells who it is, and what its files have at a place that another node names. The other
-//! node checks itself whether that is what it has lost. All other connections are closed, since
-//! nothing is served here. Their clients will try again. Users are in the catalog, which isn't
-//! open yet. So where nodes need a certificate, no login can stand in for one.
+//! The shard only says which node it belongs to, and what its files hold at a journal position that
+//! another node names. The other node checks whether that is the entry it has lost. All other
+//! connections are closed, and their clients will try again. Users are stored in the catalog, which
+//! isn't open yet. So where nodes need a certificate, no login can replace it.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -38,18 +38,18 @@ use hutong_protocol::model::position::Position;
 use hutong_tls::NodeTls;
 
 /// How long a connection may be silent.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often to check whether the shard is open.
-const LOOK_PAUSE_MS: u16 = 100;
+/// How often, in milliseconds, a thread that accepts connections checks whether the repair is over.
+const CHECK_INTERVAL_MS: u16 = 100;
 
-/// Answers other nodes until it is dropped.
+/// The threads that answer other nodes during a repair at the start. They end when this is dropped.
 pub(crate) struct Answers {
-    tellers: Vec<JoinHandle<()>>,
+    acceptors: Vec<JoinHandle<()>>,
     shared: Arc<Shared>,
 }
 
-/// The data that all threads share.
+/// The state that the threads which answer other nodes share.
 struct Shared {
     hello: Hello,
     tls: NodeTls,
@@ -76,31 +76,33 @@ impl Answers {
             connections: AtomicUsize::new(0),
         });
         let begin = |(id, socket): (ListenerId, &OwnedFd)| {
-            let (listener, shared) = (TcpListener::from(socket.try_clone()?), shared.clone());
+            let listener = TcpListener::from(socket.try_clone()?);
+            let shared = shared.clone();
             let name = format!("mend-{}", config.shard);
             std::thread::Builder::new().name(name).spawn(move || accept(&listener, id, &shared))
         };
-        let mut tellers = Vec::new();
+        let mut acceptors = Vec::new();
         let listeners = (0..).map(ListenerId).zip(sockets);
-        let sockets = listeners.flat_map(|(id, sockets)| sockets.iter().map(move |it| (id, it)));
-        for teller in sockets.map(begin) {
-            match teller {
-                Ok(teller) => tellers.push(teller),
+        let sockets =
+            listeners.flat_map(|(id, sockets)| sockets.iter().map(move |socket| (id, socket)));
+        for acceptor in sockets.map(begin) {
+            match acceptor {
+                Ok(acceptor) => acceptors.push(acceptor),
                 Err(error) => {
                     tracing::warn!("can't answer other nodes that are damaged as well: {error}");
                 }
             }
         }
-        Answers { tellers, shared }
+        Answers { acceptors, shared }
     }
 }
 
 impl Drop for Answers {
     fn drop(&mut self) {
         self.shared.is_over.store(true, Ordering::Relaxed);
-        // After this, only the shard uses the sockets.
-        for teller in self.tellers.drain(..) {
-            let _ = teller.join();
+        // Once the accepting threads have ended, only the shard uses the sockets.
+        for acceptor in self.acceptors.drain(..) {
+            let _ = acceptor.join();
         }
     }
 }
@@ -109,12 +111,12 @@ impl Drop for Answers {
 fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
     while !shared.is_over.load(Ordering::Relaxed) {
         let mut waits = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-        if poll(&mut waits, PollTimeout::from(LOOK_PAUSE_MS)) != Ok(1) {
+        if poll(&mut waits, PollTimeout::from(CHECK_INTERVAL_MS)) != Ok(1) {
             continue;
         }
         let Ok((stream, _)) = listener.accept() else {
             // Either the connection is gone again, or there are no free file descriptors.
-            std::thread::sleep(Duration::from_millis(LOOK_PAUSE_MS.into()));
+            std::thread::sleep(Duration::from_millis(CHECK_INTERVAL_MS.into()));
             continue;
         };
         if shared.connections.load(Ordering::Relaxed) >= JOURNAL_QUESTIONS_MAX {
@@ -136,8 +138,8 @@ fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
 /// Answers the questions of one connection.
 fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> {
     socket.set_nonblocking(false)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+    socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
     let mut stream = shared.tls.accept_node(socket, id)?;
     let mut source = DirSource::new(&shared.dir);
     let mut is_welcome = false;

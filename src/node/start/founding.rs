@@ -1,8 +1,9 @@
 //! Decides whether a node with an empty data directory founds a cluster, or joins one.
 //!
-//! Empty nodes can be a majority of their `--peers`. Beside a cluster that exists, they would found
-//! a second one of the same id. So a node asks the others first. If none answers yet, the handshake
-//! ends the node before it votes (`shard/peers/refusal`).
+//! Nodes with empty directories can be a majority of their `--peers`. If their cluster exists
+//! already, they would found a second one with the same id. So a node asks the others first. If
+//! none answers yet, a later handshake with the existing cluster ends the node before it votes
+//! (`shard/peers/refusal`).
 
 use std::time::Duration;
 
@@ -21,28 +22,30 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// How long to wait for one node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two rounds of questions.
+/// The pause before the other nodes are asked again whether a cluster exists.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A cluster of this node's cluster id, as one of its nodes describes it.
+/// An existing cluster with this node's cluster id, as one of its nodes describes it.
 struct Existing {
     hello: Hello,
     layout: Layout,
 }
 
 impl Existing {
-    /// The data directory by which it knows this node. It is 0 if it hasn't seen the node yet.
+    /// The number of the data directory that the cluster has recorded for this node. It is 0 if the
+    /// cluster hasn't seen the node yet, and `None` if the node is no member.
     fn directory(&self, config: &Config) -> Option<u128> {
         self.layout.nodes.get(&config.node_id).map(|node| node.directory)
     }
 
-    /// Whether this node is one of its founders, and merely late.
+    /// Whether this node is one of the cluster's founders, and merely starts late.
     fn awaits(&self, config: &Config) -> bool {
         self.directory(config) == Some(0) && was_formed_by_peers(&self.hello, config)
     }
 }
 
-/// The settings with which the node opens its data directory. They may have `--join` or a new id.
+/// Decides whether the node founds or joins a cluster. Returns the settings with which it opens its
+/// data directory. They may have `--join` added, or a new node id.
 ///
 /// # Errors
 /// If the cluster knows the node with another data directory, or if `keep_waiting` returns false.
@@ -57,16 +60,18 @@ pub(super) fn decide(
         return Ok(config);
     }
     let existing = find(&config, dialer, &mut keep_waiting)?;
-    let may_found = existing.as_ref().is_none_or(|it| it.awaits(&config));
-    if let Some(Existing { hello, .. }) = existing.as_ref().filter(|_| may_found) {
-        // The defaults of a late founder may differ by its CPUs and its release.
+    let may_found = existing.as_ref().is_none_or(|cluster| cluster.awaits(&config));
+    if may_found && let Some(Existing { hello, .. }) = &existing {
+        // A late founder takes these settings from the cluster, since its own defaults depend on
+        // its CPUs and its release.
         config.groups.get_or_insert(hello.groups);
         config.segment_bytes.get_or_insert(hello.segment_bytes);
         config.cluster_level.get_or_insert(hello.levels.formed.min(FeatureLevel::NEWEST));
     }
     if let Some(unused) = unused {
-        // The cluster may have noted the directory, and would then refuse a new one.
-        let known = existing.as_ref().and_then(|it| it.directory(&config));
+        // If the cluster has recorded this data directory, the node must keep it. The cluster would
+        // refuse a new one.
+        let known = existing.as_ref().and_then(|cluster| cluster.directory(&config));
         if known == Some(unused.directory()) || (may_found && unused.fits(&config)) {
             return Ok(config);
         }
@@ -87,28 +92,29 @@ pub(super) fn decide(
     wait_for_id(config, dialer, existing, keep_waiting)
 }
 
-/// The cluster, if there is one. With `--wait-for-first-peer`, only that node can say there isn't.
+/// Asks the other nodes for an existing cluster. With `--wait-for-first-peer`, waits until a
+/// cluster is found or the first node in `--peers` answers.
 fn find(
     config: &Config,
     dialer: &Dialer,
     mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Option<Existing>> {
     let first = config.peers.first().filter(|first| first.node != config.node_id);
-    let mut said = String::new();
+    let mut logged = String::new();
     loop {
         let existing = ask_others(config, dialer);
-        let Some(first) = first.filter(|_| config.waits_for_first_peer && existing.is_none())
-        else {
+        if existing.is_some() || !config.waits_for_first_peer {
             return Ok(existing);
-        };
+        }
+        let Some(first) = first else { return Ok(None) };
         let why = match open(config, dialer, first) {
             Ok(node) if was_formed_by_peers(&node.hello, config) => return Ok(None),
             Ok(_) => "it was started with other --peers, and doesn't serve yet".to_owned(),
             Err(why) => format!("{why:#}"),
         };
-        if why != said {
+        if why != logged {
             tracing::info!("waits for node {first}: {why}");
-            said = why;
+            logged = why;
         }
         ensure!(keep_waiting(), "stopped before it has joined the cluster");
         std::thread::sleep(PAUSE);
@@ -130,11 +136,11 @@ fn wait_for_id(
     mut existing: Option<Existing>,
     mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Config> {
-    let mut said = String::new();
+    let mut logged = String::new();
     loop {
         let identity = match &existing {
-            Some(it) if it.hello.levels.current < FeatureLevel::ZONES => Identity::Own,
-            Some(it) => successor::identity(&config, &it.layout)?,
+            Some(cluster) if cluster.hello.levels.current < FeatureLevel::ZONES => Identity::Own,
+            Some(cluster) => successor::identity(&config, &cluster.layout)?,
             None => Identity::NotYet(format!(
                 "an earlier start has found it, and none of its nodes serves. If it is gone for \
                  good, empty {} to found a new one",
@@ -148,9 +154,9 @@ fn wait_for_id(
                 tracing::info!("node {old} was removed: this one replaces it as node {id}");
                 return Ok(config.as_successor(id));
             }
-            Identity::NotYet(why) if why != said => {
+            Identity::NotYet(why) if why != logged => {
                 tracing::info!("waits to join the cluster: {why}");
-                said = why;
+                logged = why;
             }
             Identity::NotYet(_) => {}
         }
@@ -159,11 +165,12 @@ fn wait_for_id(
         }
         std::thread::sleep(PAUSE);
         let both = existing.into_iter().chain(ask_others(&config, dialer));
-        existing = both.max_by_key(|it| it.layout.epoch);
+        existing = both.max_by_key(|cluster| cluster.layout.epoch);
     }
 }
 
-/// Asks all other nodes at the same time. Those of a new cluster have no layout yet.
+/// Asks all other nodes at the same time, and returns the answer with the newest layout. The nodes
+/// of a cluster that is still forming have no layout.
 fn ask_others(config: &Config, dialer: &Dialer) -> Option<Existing> {
     let ask = |peer: &Peer| {
         let mut node = open(config, dialer, peer).ok()?;
@@ -174,7 +181,7 @@ fn ask_others(config: &Config, dialer: &Dialer) -> Option<Existing> {
         let others = config.peers.iter().filter(|peer| peer.node != config.node_id);
         let asking =
             others.flat_map(|peer| std::thread::Builder::new().spawn_scoped(scope, || ask(peer)));
-        let answers = Vec::from_iter(asking).into_iter().filter_map(|it| it.join().ok()?);
-        answers.max_by_key(|it| it.layout.epoch)
+        let answers = Vec::from_iter(asking).into_iter().filter_map(|thread| thread.join().ok()?);
+        answers.max_by_key(|cluster| cluster.layout.epoch)
     })
 }

@@ -17,19 +17,24 @@ use hutong_core::metadata::placement::{JOURNALS_PER_NODE, REPLICAS_DEFAULT};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The operations a second for each journal. A write then waits for 2 ms at most.
+/// The disk operations a second that each busy journal should have. A write then waits for 2 ms at
+/// most.
 const JOURNAL_OPERATIONS: u32 = 500;
-/// Each node leads at least this many groups with partitions, so that a cluster can double.
+/// Each node leads at least this many Raft groups with partitions, so that a cluster of twice the
+/// nodes still has one to lead for each.
 const LED_MIN: usize = 2;
 
-/// The measurement counts writes in slices. The first one uses up what the disk has saved.
+/// The disk's writes are counted in slices of this length. The first slice is ignored, since it
+/// uses up the burst that the disk has saved.
 const SLICE: Duration = Duration::from_millis(100);
 const SLICES: usize = 7;
 const WRITERS: usize = 32;
-/// Writes are this far apart, because a disk merges neighbours into one operation.
+/// The writes that measure the disk are this many bytes apart, because a disk merges adjacent
+/// writes into one operation.
 const STRIDE_BYTES: usize = 4 * ENTRY_ALIGN_BYTES;
 
-/// Adds the setting to those that the node gives its new cluster, if the disk calls for it.
+/// Adds `hutong.journals.per.node` to the first settings of a new cluster, if the disk has too few
+/// operations a second for all journals.
 pub(super) fn decide(config: &mut Config, dir: &DataDir) {
     let facts = dir.facts();
     let least = (LED_MIN * facts.nodes.len().min(REPLICAS_DEFAULT)) as u32;
@@ -45,12 +50,13 @@ pub(super) fn decide(config: &mut Config, dir: &DataDir) {
         Some(given) => Ok(given),
         None => measure(dir.path(), journals * JOURNAL_OPERATIONS),
     };
-    let (used, why) = match found {
-        Ok(limit) => (
-            ((limit + JOURNAL_OPERATIONS / 2) / JOURNAL_OPERATIONS).clamp(least, journals),
-            format!("the disk does {limit} operations a second"),
-        ),
-        Err(why) => (journals, why),
+    let used = match found {
+        Ok(limit) => ((limit + JOURNAL_OPERATIONS / 2) / JOURNAL_OPERATIONS).clamp(least, journals),
+        Err(_) => journals,
+    };
+    let why = match found {
+        Ok(limit) => format!("the disk does {limit} operations a second"),
+        Err(why) => why,
     };
     tracing::info!(
         "new partitions go to {used} of this node's {journals} journals, since {why}. The \
@@ -61,7 +67,7 @@ pub(super) fn decide(config: &mut Config, dir: &DataDir) {
     }
 }
 
-/// The small writes that the disk does in a second, or why that isn't known.
+/// Measures the disk's limit of small writes a second. The error says why no limit was found.
 fn measure(data_dir: &Path, enough: u32) -> Result<u32, String> {
     let path = data_dir.join("probe.tmp");
     let rates = open_direct(&path, true, 0).and_then(|file| count_writes(&file, enough));
@@ -73,15 +79,17 @@ fn measure(data_dir: &Path, enough: u32) -> Result<u32, String> {
     steady(&rates[1..]).ok_or_else(|| "the disk shows no steady limit of operations".to_owned())
 }
 
-/// The writes a second in each slice. It ends early if the disk does `enough` of them.
+/// Measures the disk's writes a second in each slice of time. Returns fewer slices if the disk does
+/// more than `enough` writes a second.
 fn count_writes(file: &File, enough: u32) -> io::Result<Vec<u32>> {
     let mut memory = AlignedMemory::zeroed(WRITERS * STRIDE_BYTES);
-    // Some disks write zeros in no time.
+    // The test data isn't zeros, which some disks write in no time.
     memory.bytes_mut().fill(0x5a);
     file.write_all_at(memory.bytes(), 0)?;
     file.sync_all()?;
     let all = (f64::from(enough) * SLICE.as_secs_f64()) as u32 * SLICES as u32;
-    let (count, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let count = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
     let block = &memory.bytes()[..ENTRY_ALIGN_BYTES];
     let write = &|nth: usize| -> io::Result<()> {
         while !is_over.load(Relaxed) && count.fetch_add(1, Relaxed) < all {
@@ -91,9 +99,11 @@ fn count_writes(file: &File, enough: u32) -> io::Result<Vec<u32>> {
     };
     std::thread::scope(|scope| {
         let start = |nth| std::thread::Builder::new().spawn_scoped(scope, move || write(nth));
-        let (writers, mut rates) = (Vec::from_iter((0..WRITERS).map(start)), Vec::new());
+        let writers = Vec::from_iter((0..WRITERS).map(start));
+        let mut rates = Vec::new();
         while rates.len() < SLICES && count.load(Relaxed) < all {
-            let (before, began) = (count.load(Relaxed), Instant::now());
+            let before = count.load(Relaxed);
+            let began = Instant::now();
             std::thread::sleep(SLICE);
             let writes = f64::from(count.load(Relaxed) - before);
             rates.push((writes / began.elapsed().as_secs_f64()) as u32);
@@ -106,8 +116,8 @@ fn count_writes(file: &File, enough: u32) -> io::Result<Vec<u32>> {
     })
 }
 
-/// The median, if all rates but two are within a twentieth of it. Partitions can't move, so a disk
-/// that is only disturbed must not count as slow.
+/// The median of the disk's measured rates, if all but two are within 5 % of it. Partitions never
+/// move to other journals, so a disk that is only disturbed must not be taken for slow.
 fn steady(rates: &[u32]) -> Option<u32> {
     let mut sorted = rates.to_vec();
     sorted.sort_unstable();

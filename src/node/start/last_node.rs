@@ -70,8 +70,8 @@ impl Recovery {
     }
 }
 
-/// Fences the transactional producers of a backup on which no node was started yet. The program
-/// that made it may not have done that. If this is interrupted, it can be repeated.
+/// Fences the transactional producers in a backup on which no node was started yet, since the
+/// program that made the backup may not have. If this is interrupted, it can be repeated.
 ///
 /// # Errors
 /// If the data can't be trusted, or a system call fails.
@@ -80,14 +80,16 @@ pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
     let checkpoints = files.iter().filter_map(|files| files.checkpoint.as_deref());
     if checkpoints
         .flat_map(checkpoint::decode)
-        .all(|it| it.stores.transactions.is_empty() && it.stores.queues.iter().len() == 0)
+        .all(|state| state.stores.transactions.is_empty() && state.stores.queues.iter().len() == 0)
     {
         return Ok(());
     }
     let alone = begin_anew(dir, |node, source| node.copied(&files, source, dir.facts().directory))?;
-    // A start refuses a copy with lost files. New votes would hide the loss from it.
-    let mut groups = alone.groups.iter().filter(|_| alone.losses.is_empty());
-    groups.try_for_each(|group| write_group(dir.path(), group))
+    // A start refuses a backup that has lost files. Writing new votes would hide that loss.
+    if !alone.losses.is_empty() {
+        return Ok(());
+    }
+    alone.groups.iter().try_for_each(|group| write_group(dir.path(), group))
 }
 
 fn files_of(dir: &DataDir) -> Result<Vec<GroupFiles>> {

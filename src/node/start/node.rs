@@ -1,8 +1,8 @@
 //! The process of a node. It starts the shards, reports when they serve, and stops them.
 //!
-//! The main thread starts everything and then waits for news. Signals are blocked in every thread
+//! The main thread starts everything and then waits for events. Signals are blocked in every thread
 //! except one, which does nothing but wait for them. Shard threads are never joined. Once
-//! everything is on disk, the process ends, which is the one clean-up that can't hang.
+//! everything is on disk the process ends, which is the only clean-up that can't hang.
 
 use std::convert::Infallible;
 use std::io::IsTerminal;
@@ -51,7 +51,8 @@ use hutong_protocol::security::names::Protocol;
 /// How long the shards may take after a signal until everything is on disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The segments that a busy journal has besides those that it keeps: in use, ahead, and spare.
+/// How many segments a busy journal has on top of its part of `--journal-bytes`: the one being
+/// written, those made ahead, and spares.
 const RING_SEGMENTS: u64 = 5;
 
 /// A second signal within this time counts as the same one.
@@ -74,7 +75,7 @@ struct ShardStart {
     clock: Clock,
     /// The sockets of each listener.
     sockets: Vec<Vec<OwnedFd>>,
-    /// For each listener with one port, this shard's part in it.
+    /// For each listener whose shards share one port, this shard's handle of that port.
     ports: Vec<Option<SharedPort>>,
     mail: channel::Receiver<ShardMail>,
     mailboxes: Vec<Mailbox>,
@@ -82,7 +83,8 @@ struct ShardStart {
     bucket: Option<NodeBucket>,
     security: NodeSecurity,
     news: flume::Sender<News>,
-    /// Disconnected when the node must stop, for a shard that isn't open yet.
+    /// This channel is disconnected when the node must stop. It ends the repairs of a shard that
+    /// isn't open yet.
     running: flume::Receiver<Infallible>,
 }
 
@@ -99,21 +101,22 @@ pub struct Started {
 /// # Errors
 /// A message that says why it could not start or continue.
 pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
-    // This must happen before any thread starts, since threads inherit it.
+    // Signals must be blocked before any thread starts, since threads inherit the signal mask.
     let signals = block_signals()?;
     logging::end_process_on_panic();
     host::keep_freed_memory(asked.limits.allocator_kept_bytes(), asked.bucket.is_some());
     logging::start_thread().context("can't start the thread for the log")?;
     host::raise_open_files();
     choose_io(asked.io)?;
-    // If the file can't be read, `DataDir::open` says why.
+    // If `hutong.json` can't be read, `DataDir::open` reports the error later.
     let asked = match read_facts(&asked.data_dir) {
         Ok(Some(facts)) if facts.started_as == Some(asked.node_id.0) => {
             asked.as_successor(NodeId(facts.node_id))
         }
         _ => asked.clone(),
     };
-    // A mistake in these files must not leave a new data directory behind.
+    // Certificates and the bucket are checked first, so that a mistake in them leaves no new data
+    // directory behind.
     let security = NodeSecurity::start(&with_stored_shards(&asked))?;
     let bucket = NodeBucket::open(&asked, matches!(read_facts(&asked.data_dir), Ok(None)))?;
     let (news, inbox) = flume::unbounded();
@@ -130,13 +133,14 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     };
     let path = &config.data_dir;
     let is_new = matches!(read_facts(path), Ok(None)) || Unused::lock(path).is_some();
-    // This is never dropped. Its lock must outlive every thread that writes, and those end with the
-    // process.
     let opened = DataDir::open(config, ask)?;
+    // The data directory is never dropped. Its lock must outlive every thread that writes, and
+    // those threads end with the process.
     let dir: &DataDir = Box::leak(Box::new(opened));
     tracing::info!("release {}", program::name());
     if dir.known_nodes().is_none() && dir.facts().is_alone(None) {
-        // The others wait to be added.
+        // This node is a cluster of its own. The other nodes in `--peers` are ignored until an
+        // operator adds them.
         asked.peers.retain(|peer| peer.node == config.node_id);
     }
     if is_new {
@@ -175,21 +179,24 @@ fn with_stored_shards(asked: &Config) -> Config {
     })
 }
 
-/// Returns the settings for this directory under the limits of the container, and logs them. Only
-/// now is the level of a cluster known that this node has joined.
+/// Returns the settings for this data directory under the limits of the container, and logs them.
+/// This comes after the directory is opened, because a node that joins only then knows its
+/// cluster's feature level.
 fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     let mut config = asked.with_shards(dir.facts().shards);
     let is_alone = dir.facts().is_alone(dir.known_nodes());
     // A node that has just joined has yet to get its groups.
     let expected = if is_alone { 1 } else { REPLICAS_DEFAULT * usize::from(config.shards) };
     match config.fit_memory(dir.groups_here()?.len().max(expected), is_alone) {
-        Ok(line) => line.into_iter().for_each(|line| tracing::info!("{line}")),
+        Ok(Some(line)) => tracing::info!("{line}"),
+        Ok(None) => {}
         Err(warning) => tracing::warn!("{warning}"),
     }
     if !config.memory.has_huge_pages {
         host::refuse_huge_pages();
     }
-    let (journals, segment) = (dir.groups_here()?.len() as u64, dir.facts().segment_bytes);
+    let journals = dir.groups_here()?.len() as u64;
+    let segment = dir.facts().segment_bytes;
     let kept = config.settling.journal_bytes.max(journals * segment);
     tracing::info!(
         "journals: {journals} with segments of {}, which keep at least {} whatever \
@@ -198,7 +205,7 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
         ByteSize(journals * segment),
         ByteSize(kept.saturating_add(RING_SEGMENTS * journals * segment))
     );
-    // A node that joins has asked its cluster.
+    // For a node that joins, the cluster has decided the feature level, so it isn't checked here.
     if !config.join {
         config.check_level(dir.facts().level())?;
     }
@@ -210,7 +217,7 @@ fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
     let mut all = Vec::new();
     for (number, listener) in config.listeners.iter().enumerate() {
         let bound_sockets = bind_all(&listener.reach.listen, listener.reach.ports(config.shards));
-        let bound_sockets = bound_sockets.and_then(|it| it.shared_by(config.shards));
+        let bound_sockets = bound_sockets.and_then(|sockets| sockets.shared_by(config.shards));
         let bound_sockets = match config.listeners.len() {
             1 => bound_sockets?,
             _ => bound_sockets.with_context(|| format!("the listener {}", listener.name))?,
@@ -243,10 +250,14 @@ fn endpoints(config: &Config, bound_sockets: &[BoundSockets]) -> Endpoints {
 
 /// Logs the nodes for which this one has to wait.
 fn tell_of_peers(config: &Config, dir: &DataDir) {
-    let peer = |it: &NodeAddress| Peer { node: it.node, host: it.host.clone(), port: it.port };
+    let peer = |address: &NodeAddress| Peer {
+        node: address.node,
+        host: address.host.clone(),
+        port: address.port,
+    };
     // Nodes may have joined and left since the cluster was formed.
     let nodes: Vec<String> = match dir.known_nodes() {
-        Some(known) => known.iter().map(|it| peer(it).to_string()).collect(),
+        Some(known) => known.iter().map(|address| peer(address).to_string()).collect(),
         None => config.peers.iter().map(Peer::to_string).collect(),
     };
     if nodes.len() < 2 {
@@ -277,16 +288,21 @@ fn start_shards(
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<NodeFacts> {
-    let (journal_bytes, limits) = (config.settling.journal_bytes, config.disk_limits);
-    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes, limits)
-        .context("can't start the file threads")?;
+    let helper = FileHelper::start(
+        dir.path(),
+        dir.facts().segment_bytes,
+        config.settling.journal_bytes,
+        config.disk_limits,
+    )
+    .context("can't start the file threads")?;
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
     let endpoints = endpoints(config, &bound_sockets);
     let mut sockets: Vec<_> =
         bound_sockets.into_iter().map(|bound_sockets| bound_sockets.sockets.into_iter()).collect();
-    let shared = |it: &Listener| SharedPort::of_shards(&it.reach.advertise_host, config.shards);
+    let shared =
+        |listener: &Listener| SharedPort::of_shards(&listener.reach.advertise_host, config.shards);
     let mut ports: Vec<_> = config.listeners.iter().map(shared).map(Vec::into_iter).collect();
     for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
         let shard = ShardId(shard as u16);
@@ -310,8 +326,14 @@ fn start_shards(
         };
         start_shard(&config.cpus, start)?;
     }
-    let (node, data_dir, security) = (config.node_id.0, dir.path().to_path_buf(), security.clone());
-    Ok(NodeFacts { node, data_dir, shards: mailboxes, security, disk: helper.budget, bucket })
+    Ok(NodeFacts {
+        node: config.node_id.0,
+        data_dir: dir.path().to_path_buf(),
+        shards: mailboxes,
+        security: security.clone(),
+        disk: helper.budget,
+        bucket,
+    })
 }
 
 fn start_shard(cpus: &CpuPlacement, start: ShardStart) -> Result<()> {
@@ -351,8 +373,8 @@ async fn run_shard(mut start: ShardStart) {
     io.bucket.replace(start.bucket);
     io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
-    // Connections are accepted before the shard can serve. It may need other nodes to become able
-    // to, and those use the same sockets. Clients have to wait.
+    // Connections are accepted before the shard can serve, because the shard may need other nodes
+    // to get ready, and those use the same sockets. Clients have to wait.
     for ((listener, sockets), port) in (0..).map(ListenerId).zip(start.sockets).zip(start.ports) {
         match port {
             Some(port) => port.accept_clients(&io, listener, sockets),
@@ -444,7 +466,8 @@ fn groups_of(config: &Config, dir: &DataDir, shard: ShardId) -> Result<Vec<Group
         .collect()
 }
 
-/// Follows the shards from start to stop.
+/// Waits until all shards have stopped. Meanwhile prints the ready line, and tells the shards to
+/// stop when a signal comes.
 fn wait(
     config: &Config,
     inbox: &flume::Receiver<News>,
@@ -453,7 +476,8 @@ fn wait(
     until_stop: flume::Sender<Infallible>,
 ) -> Result<()> {
     let mut until_stop = Some(until_stop);
-    let (mut ready, mut running) = (0, mailboxes.len());
+    let mut ready = 0;
+    let mut running = mailboxes.len();
     let mut stop_by: Option<Instant> = None;
     while running > 0 {
         let news = match stop_by {

@@ -1,7 +1,7 @@
-//! Repairs a shard whose journals are damaged where its start must read them. It fetches the
-//! damaged entries from other nodes before it is opened, and so before it takes part in anything.
-//! Meanwhile it answers other nodes that do the same (`answer_at_start`), and gives running nodes
-//! the entries that they lack.
+//! Repairs a shard whose journals are damaged in the part that its start must read. The shard
+//! fetches the damaged entries from other nodes before it is opened, and so before it votes or
+//! serves. Meanwhile it answers other nodes that are repairing themselves (`answer_at_start`), and
+//! gives running nodes the entries that they lack.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -30,15 +30,15 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Position, Term};
 use hutong_tls::NodeTls;
 
-/// The pause between two rounds through the other nodes.
+/// The pause before the other nodes are asked again for a damaged entry.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The result of a repair at the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AtStart {
-    /// There was no damage, or there are no other nodes.
+    /// Nothing was repaired: there was no damage, or there are no other nodes.
     AsItWas,
-    /// The groups must be opened again.
+    /// Something was repaired, so the shard should try again to open its Raft groups.
     Repaired,
     /// The node must stop.
     Stopping,
@@ -66,15 +66,17 @@ pub fn repair_at_start(
     }
     let mut outcome = AtStart::AsItWas;
     let ids: Vec<RaftGroupId> = groups.iter().map(|files| files.group).collect();
-    // Answers other nodes until this function returns.
+    // From the first damage until this function returns, threads answer other nodes' questions.
     let mut answers = None;
     for files in groups.iter_mut() {
-        let (mut told, mut repaired) = (None, None);
+        let mut logged_position = None;
+        let mut repaired_position = None;
         while !files.wants_snapshot
             && let Some(mut damage) = damage_at_start(config, files, &mut source)
         {
-            let (group, position) = (damage.group, damage.position());
-            let is_first = told.replace(position) != Some(position);
+            let group = damage.group;
+            let position = damage.position();
+            let is_first = logged_position.replace(position) != Some(position);
             if is_first {
                 tracing::error!(
                     "group {group}: damaged entry at position {position}, behind the last \
@@ -89,21 +91,23 @@ pub fn repair_at_start(
                     files.vote.resize(VOTE_FILE_BYTES, 0);
                     files.vote[at as usize..][..bytes.len()].copy_from_slice(bytes);
                 }
-                // The node that gives entries may fail after the last one that was needed.
+                // Each write counts as a repair, since the other node may fail after it has sent
+                // the last entry that was needed.
                 outcome = AtStart::Repaired;
                 Ok(())
             };
             match repair(config, tls, &others, write, &mut damage, &mut source, is_first) {
                 Repaired::Entries(_) | Repaired::CutOff
-                    if repaired.replace(position) != Some(position) => {}
+                    if repaired_position.replace(position) != Some(position) => {}
                 Repaired::Trimmed => {
-                    // The snapshot replaces this journal, which may have the last intact copy of
-                    // an entry that is damaged on the leader.
+                    // A snapshot will replace this journal, which may have the last intact copy of
+                    // an entry that is damaged on the leader. So such entries are handed over
+                    // first.
                     give(config, tls, &others, &ids, &mut source);
                     files.wants_snapshot = true;
                     outcome = AtStart::Repaired;
                 }
-                // The last repair of this place didn't help, so wait before the next attempt.
+                // No node had the entry, or its repair didn't help. Wait before the next attempt.
                 Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => {
                     give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
@@ -163,9 +167,10 @@ fn repair(
     write: &mut Write<'_>,
     damage: &mut DamageAtStart,
     source: &mut DirSource,
-    tells: bool,
+    should_log: bool,
 ) -> Repaired {
-    let (group, position) = (damage.group, damage.position());
+    let group = damage.group;
+    let position = damage.position();
     let mut outcome = Repaired::Nothing;
     for address in others {
         let node = address.node;
@@ -174,7 +179,7 @@ fn repair(
             .map_err(|error| format!("{error:#}"))
             .and_then(|client| damage.repair(source, &mut Asked { client, node }, write));
         match repaired {
-            Ok(Repaired::Nothing) if tells => {
+            Ok(Repaired::Nothing) if should_log => {
                 tracing::warn!("group {group}: node {node} doesn't have it yet");
             }
             Ok(Repaired::Nothing) => {}
@@ -199,14 +204,17 @@ fn repair(
                 );
                 return Repaired::CutOff;
             }
-            Err(why) if tells => tracing::warn!("group {group}: from node {node}: {why}"),
+            Err(why) if should_log => tracing::warn!("group {group}: from node {node}: {why}"),
             Err(_) => {}
         }
     }
     if outcome == Repaired::Nothing && damage.has_got_further() {
-        return repair(config, tls, others, write, damage, source, tells);
+        return repair(config, tls, others, write, damage, source, should_log);
     }
-    if let Some(doubt) = damage.doubt.as_ref().filter(|_| tells && outcome == Repaired::Nothing) {
+    if should_log
+        && outcome == Repaired::Nothing
+        && let Some(doubt) = &damage.doubt
+    {
         let nodes: Vec<String> = doubt.unheard.iter().map(NodeId::to_string).collect();
         tracing::warn!(
             "group {group}: the entry is no torn tail: {}. Start the nodes that may have it: {}",
@@ -217,8 +225,8 @@ fn repair(
     outcome
 }
 
-/// Gives the entries that running nodes lack to them. If a node can't be reached now, it may be
-/// later.
+/// Sends running nodes the entries that are damaged in their journals. A node that can't be reached
+/// is skipped until the next call.
 fn give(
     config: &ShardConfig,
     tls: &NodeTls,

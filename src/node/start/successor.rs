@@ -1,8 +1,9 @@
 //! Lets a node that has lost its disk come back with the options that it had, as a pod of a
 //! StatefulSet must.
 //!
-//! Its votes are lost, so it can't have its id again. Once an operator has removed that id, and has
-//! added a new one at the same address, the node takes the new one.
+//! The node's Raft votes are lost with the disk, so it can't have its old id again. Once an
+//! operator has removed that id, and has added a new one at the same address, the node takes the
+//! new id.
 
 use anyhow::{Result, bail};
 
@@ -14,24 +15,30 @@ use hutong_protocol::model::ids::NodeId;
 pub(super) enum Identity {
     Own,
     New(NodeId),
-    /// It has none yet, for this reason.
+    /// The node has no id to join with yet. The text says why.
     NotYet(String),
 }
 
+/// Finds the id under which a node with an empty data directory may join this cluster.
+///
 /// # Errors
 /// If the cluster knows the node with another data directory.
 pub(super) fn identity(config: &Config, layout: &Layout) -> Result<Identity> {
     let id = config.node_id;
-    let Some(own) = config.peers.iter().find(|it| it.node == id) else { return Ok(Identity::Own) };
+    let Some(own) = config.peers.iter().find(|peer| peer.node == id) else {
+        return Ok(Identity::Own);
+    };
     let address = Some((own.host.clone(), own.port));
     let here = layout.nodes.iter().find(|(_, node)| node.address == address);
     let known = match layout.nodes.get_key_value(&id) {
         Some((_, node)) if node.directory == 0 || config.join => return Ok(Identity::Own),
         None if !layout.forgotten.contains(&id) => return Ok(Identity::Own),
-        // A successor at another address may have this id.
+        // The node at this address comes first, since `--node-id` may by now belong to a
+        // replacement at another address.
         known => here.or(known),
     };
-    let next = layout.nodes.keys().chain(&layout.forgotten).max().map_or(0, |it| it.0 + 1);
+    let next =
+        layout.nodes.keys().chain(&layout.forgotten).max().map_or(0, |highest| highest.0 + 1);
     let add = format!("hutong cluster add {next}@{}", own.address());
     match known.filter(|(_, node)| node.state != NodeState::Leaving) {
         Some((new, node)) if node.directory == 0 => Ok(Identity::New(*new)),
