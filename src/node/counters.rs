@@ -54,8 +54,8 @@ impl Durations {
     }
 }
 
-/// The longest duration of this minute and the one before. So every scrape sees a long one, and
-/// scrapers don't disturb each other.
+/// The longest duration in the current minute and the one before. So every scrape of the metrics
+/// sees a long duration, and several scrapers don't disturb each other.
 #[derive(Clone, Debug, Default)]
 pub struct Longest {
     minute_ends: Cell<Time>,
@@ -73,7 +73,7 @@ impl Longest {
         self.current.set(self.current.get().max(took));
     }
 
-    /// The longest duration.
+    /// The longest duration of the last one or two minutes.
     pub fn get(&self) -> Duration {
         self.current.get().max(self.previous.get())
     }
@@ -106,13 +106,15 @@ impl Sizes {
 pub struct Counters {
     pub connections_opened: Counter,
     pub connections_closed: Counter,
-    /// Refused because `--connections-max` was reached.
+    /// Connections that were refused because `--connections-max` was reached.
     pub connections_refused: Counter,
-    /// Closed because the client sent only part of a frame, or didn't read its responses.
+    /// Connections that were closed because the client sent only part of a frame, or didn't read
+    /// its responses.
     pub connections_timed_out: Counter,
-    /// Closed because a frame began with an impossible length.
+    /// Connections that were closed because a frame began with an impossible length.
     pub frames_bad: Counter,
-    /// Closed because too many connections were in their handshake or their first login.
+    /// Connections that were closed because too many connections were in their handshake or their
+    /// first login.
     pub strangers_dropped: Counter,
     /// The successful handshakes of accepted connections, including the resumed ones.
     pub tls_handshakes: Counter,
@@ -130,8 +132,8 @@ pub struct Counters {
     /// The duration of whole turns, from the beginning to the last output.
     pub turn: Durations,
     pub longest_turn: Longest,
-    /// For produce responses, from the turn that reached their level until they are given to their
-    /// connections.
+    /// For produce responses, the time from the start of the turn in which their `acks` were
+    /// satisfied until they are given to their connections.
     pub release: Durations,
     /// For responses, from the end of their turn until the socket has taken everything that was
     /// ready.

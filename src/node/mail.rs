@@ -34,7 +34,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 use hutong_protocol::security::check::Verdict;
 
-/// The way to a shard from another thread.
+/// The sender through which another thread reaches a shard.
 pub(crate) type Mailbox = channel::Sender<ShardMail>;
 
 /// A message to a shard from another thread.
@@ -78,7 +78,7 @@ pub enum ShardMail {
     Shutdown,
 }
 
-/// The report of a shard's thread.
+/// A shard's counters and CPU time, for the metrics.
 #[derive(Debug)]
 pub struct ShardReport {
     pub core: ShardNumbers,
@@ -113,10 +113,12 @@ pub enum Question {
     Surroundings(flume::Sender<Option<Surroundings>>),
 }
 
-/// The ends of a group's partitions. Or the address of the group's leader, if it has one.
+/// The start and end offsets of a Raft group's partitions. If this shard doesn't lead the group,
+/// the error has the leader's host and port, if there is a leader.
 type EndsAnswer = std::result::Result<EndsPart, Option<(String, u16)>>;
 
-/// The bytes of a message. They count as unread until this is dropped.
+/// The size of a message between shards. Its bytes count against the receiver's limit of unread
+/// mail until this is dropped.
 #[derive(Debug)]
 pub struct Postage {
     pub bytes: usize,
@@ -138,22 +140,29 @@ pub enum Unsent {
     Overflow,
 }
 
-/// The way from one shard to the mailboxes of all shards of the node, including its own.
+/// Sends one shard's messages to the mailboxes of all shards of the node, including its own.
 pub struct Post {
     from: ShardId,
-    /// Each mailbox, with the bytes from this shard that wait in it.
-    mailboxes: Vec<(Mailbox, Arc<AtomicUsize>)>,
+    recipients: Vec<Recipient>,
+}
+
+/// A shard to which another shard sends messages.
+struct Recipient {
+    mailbox: Mailbox,
+    /// The bytes of the sending shard that wait in this mailbox.
+    unread: Arc<AtomicUsize>,
 }
 
 impl Post {
-    /// Nothing is sent yet.
+    /// Makes the sender of the shard `from`. `mailboxes` are those of all shards, in their order.
     pub fn new(from: ShardId, mailboxes: Vec<Mailbox>) -> Post {
-        Post { from, mailboxes: mailboxes.into_iter().map(|it| (it, Arc::default())).collect() }
+        let recipient = |mailbox| Recipient { mailbox, unread: Arc::default() };
+        Post { from, recipients: mailboxes.into_iter().map(recipient).collect() }
     }
 
     /// The mailbox of this shard.
     pub fn own(&self) -> Mailbox {
-        self.mailboxes[usize::from(self.from.0)].0.clone()
+        self.recipients[usize::from(self.from.0)].mailbox.clone()
     }
 
     /// Sends a message, and never waits.
@@ -161,7 +170,9 @@ impl Post {
     /// # Errors
     /// If the receiver has left too much unread.
     pub fn send(&self, to: ShardId, message: ShardMessage) -> Result<(), Unsent> {
-        let Some((mailbox, unread)) = self.mailboxes.get(usize::from(to.0)) else { return Ok(()) };
+        let Some(Recipient { mailbox, unread }) = self.recipients.get(usize::from(to.0)) else {
+            return Ok(());
+        };
         match unread.load(Ordering::Relaxed) {
             SHARD_MAIL_BYTES_FULL.. if message.may_be_dropped() => return Err(Unsent::Dropped),
             SHARD_MAIL_BYTES_MAX.. => return Err(Unsent::Overflow),
@@ -221,7 +232,8 @@ mod tests {
     fn messages_that_must_not_be_lost_have_a_bound_too() {
         let (mailbox, _mail) = channel::unbounded();
         let post = Post::new(ShardId(0), vec![mailbox]);
-        // Zeros that nobody touches take no memory.
+        // Zeroed memory that is never touched takes no physical memory, so these large messages are
+        // cheap.
         let catalog = || ShardMessage::Catalog { snapshot: vec![0; SHARD_MAIL_BYTES_MAX / 4] };
         (0..4).for_each(|_| assert_eq!(post.send(ShardId(0), catalog()), Ok(())));
         assert_eq!(post.send(ShardId(0), ShardMessage::HasTransactions), Err(Unsent::Overflow));

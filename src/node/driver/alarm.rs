@@ -11,7 +11,13 @@ use hutong_protocol::model::time::Time;
 /// kept. To wake in vain now and then is cheaper than to set a new timer in every turn.
 #[derive(Default)]
 pub(crate) struct Alarm {
-    set: Option<(Time, Timer)>,
+    set: Option<SetTimer>,
+}
+
+struct SetTimer {
+    rings_at: Time,
+    /// The timer only wakes the driver as long as it is kept.
+    _timer: Timer,
 }
 
 impl Alarm {
@@ -24,12 +30,12 @@ impl Alarm {
             self.set = None;
             return Poll::Pending;
         }
-        if self.set.as_ref().is_none_or(|(rings, _)| *rings <= now || *rings > deadline) {
+        if self.set.as_ref().is_none_or(|set| set.rings_at <= now || set.rings_at > deadline) {
             let mut timer = Timer::after(deadline.since(now));
             if Pin::new(&mut timer).poll(context).is_ready() {
                 return Poll::Ready(());
             }
-            self.set = Some((deadline, timer));
+            self.set = Some(SetTimer { rings_at: deadline, _timer: timer });
         }
         Poll::Pending
     }

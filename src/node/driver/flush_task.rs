@@ -23,8 +23,8 @@ use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteId};
 use hutong_protocol::model::time::Time;
 
-/// How many fdatasync calls of a group may be under way. With only one, a write that has just
-/// missed it would wait for two, and the disk would be idle in between.
+/// How many fdatasync calls of a Raft group may be under way. With only one, a write that has just
+/// missed a call would wait for two calls, and the disk would be idle in between.
 const SYNCS_MAX: usize = 2;
 
 /// Writes that wait for an fdatasync, by group.
@@ -55,12 +55,15 @@ pub fn write_journal(
     at: u64,
     page: Page,
 ) {
-    let (io, removals) = (io.clone(), io.files.removals());
+    let io = io.clone();
+    let removals = io.files.removals();
     spawn_local(async move {
-        let (began, key) = (io.clock.time(), FileKey::Segment(group, segment));
+        let began = io.clock.time();
+        let key = FileKey::Segment(group, segment);
         io.counters.journal_write_sizes.record(page.bytes().len());
         match write_page(&io, key, at, page).await {
-            // The shard may have removed the segment by itself, while the write was under way.
+            // A segment that has lost its name is an error, unless the shard itself has removed a
+            // file while the write was under way.
             Ok(file)
                 if removals == io.files.removals()
                     && file.has_lost_its_name(|| io.files.path(key)) =>
@@ -93,7 +96,9 @@ pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: Page) {
         let vote = VoteFile::of_copy(page.bytes());
         let written = write_page(&io, FileKey::Vote(group), at, page).await;
         let result = written.map(|_| ());
-        if let Some(vote) = vote.filter(|_| result.is_ok()) {
+        if result.is_ok()
+            && let Some(vote) = vote
+        {
             io.helper.send(FileJob::CopyVote { group, vote }, io.mailbox());
         }
         io.inbox.push(Input::VoteWritten { group, result });
@@ -150,7 +155,8 @@ async fn sync_and_report(io: &ShardIo, group: RaftGroupId, written: Written) {
     }
 }
 
-/// Syncs each file once. At the end of a segment there are two.
+/// Syncs each file of these writes once. The writes span two files when a journal moves to its next
+/// segment.
 async fn sync_files(io: &ShardIo, group: RaftGroupId, writes: &[Written]) -> Result<(), IoFailure> {
     for (nth, Written { file, .. }) in writes.iter().enumerate() {
         if writes[..nth].iter().any(|before| Rc::ptr_eq(&before.file, file)) {

@@ -22,8 +22,9 @@ pub struct Inbox {
     driver: RefCell<Option<Waker>>,
     /// Whether there is an input that needs a turn.
     ready: Cell<bool>,
-    /// How many turns have begun, and in `done` how many have ended.
+    /// How many turns of the shard have begun.
     begun: Cell<u64>,
+    /// How many turns of the shard have ended.
     done: Cell<u64>,
     turn_waiters: RefCell<Vec<Waker>>,
     /// Whether a connection has filled its buffer and can read more at once.
@@ -71,13 +72,13 @@ impl Inbox {
         }
     }
 
-    /// Whether [`Inbox::has_more_to_read`] was called since the last call of this.
+    /// Whether a connection has filled its read buffer since the previous call.
     pub(crate) fn take_more_to_read(&self) -> bool {
         self.more_to_read.take()
     }
 
-    /// The current reader has filled its buffer, so its next read won't have to wait for the
-    /// kernel.
+    /// Notes that a connection has filled its read buffer, so that its next read won't have to wait
+    /// for the kernel.
     pub(crate) fn has_more_to_read(&self) {
         self.more_to_read.set(true);
     }

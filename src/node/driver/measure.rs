@@ -75,7 +75,7 @@ fn measure_echo() {
                 trips.extend(t);
             }
             trips.sort_unstable();
-            let at = |q: f64| trips.get((trips.len() as f64 * q) as usize).copied();
+            let at = |quantile: f64| trips.get((trips.len() as f64 * quantile) as usize).copied();
             println!(
                 "{durability:?} {clients} x {window}: {} frames/s, \
                  window p50 {:?} p99 {:?} max {:?}",
@@ -107,7 +107,7 @@ fn measure_beside_a_flood() {
     let (_, mut trips) = client(address, 1, run);
     let count: usize = flood.into_iter().map(|thread| thread.join().unwrap().0).sum();
     trips.sort_unstable();
-    let at = |q: f64| trips[(trips.len() as f64 * q) as usize];
+    let at = |quantile: f64| trips[(trips.len() as f64 * quantile) as usize];
     println!(
         "beside {} frames/s: {} round trips, p50 {:?} p90 {:?} p99 {:?} max {:?}",
         count / 3,
@@ -152,8 +152,8 @@ fn measure_silent_connections() {
 fn measure_comings_and_goings() {
     let shard = EchoShard::start(Durability::Dsync, 20_000);
     let one = with_length(&[7; 166]);
-    let churn = |n: usize| {
-        for _ in 0..n {
+    let churn = |rounds: usize| {
+        for _ in 0..rounds {
             let mut stream = connect(shard.address);
             stream.write_all(&one).unwrap();
             stream.read_exact(&mut vec![0; one.len()]).unwrap();
@@ -204,24 +204,24 @@ fn measure_pages() {
     crate::os::host::keep_large_blocks();
     start_executor("measure", Some(0), || async {
         for bytes in [4096, 16 << 10, 64 << 10, 256 << 10, 1 << 20] {
-            let build = |n: usize| {
+            let build = |rounds: usize| {
                 let began = Instant::now();
                 let mut live = std::collections::VecDeque::new();
-                for _ in 0..n {
-                    live.push_back(Page::build(bytes, |b| {
+                for _ in 0..rounds {
+                    live.push_back(Page::build(bytes, |memory| {
                         // Touch each page of memory, as a writer would.
-                        b.iter_mut().step_by(4096).for_each(|b| *b = 1);
+                        memory.iter_mut().step_by(4096).for_each(|byte| *byte = 1);
                     }));
                     if live.len() > 16 {
                         live.pop_front();
                     }
                 }
-                began.elapsed() / n as u32
+                began.elapsed() / rounds as u32
             };
             build(200);
             println!("a page of {bytes} takes {:?}", build(2000));
         }
-        assert_eq!(Page::build(4096, |b| b.fill(1)).bytes().len(), 4096);
+        assert_eq!(Page::build(4096, |memory| memory.fill(1)).bytes().len(), 4096);
     })
     .unwrap()
     .join()

@@ -15,11 +15,11 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId, ShardId};
 /// Sends a message to another shard.
 ///
 /// # Errors
-/// Why the node must end.
+/// The receiving shard has left so much mail unread that the node must end.
 pub(crate) fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(), String> {
     match io.post.send(to, message) {
         Ok(()) => {}
-        Err(Unsent::Dropped) => io.complaints.say(|| {
+        Err(Unsent::Dropped) => io.warnings.say(|| {
             format!(
                 "shard {to} doesn't keep up with the messages of shard {}, so transactions are \
                  delayed: look for a busy or stopped CPU",
@@ -41,7 +41,8 @@ pub(crate) fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Res
 pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<ShardMail>) {
     let mut taken = 0;
     while let Ok(mail) = mail.recv().await {
-        // Otherwise messages could pile up in the inbox, where nobody counts them.
+        // Wait for a turn after this many bytes of mail. Otherwise messages could pile up in the
+        // inbox, which has no bound for them.
         if taken >= SHARD_MAIL_BYTES_PER_TURN {
             taken = 0;
             io.inbox.wake_driver();

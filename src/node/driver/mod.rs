@@ -1,11 +1,12 @@
 //! Drives one shard. It only carries inputs to the core, and outputs away from it.
 //!
-//! Two rules keep it fair:
+//! A *turn* hands all waiting inputs to the core, and carries out its outputs. A *reader* is the
+//! task that reads one socket. Two rules keep the driver fair:
 //! - A reader waits for the turn that takes its frames. By then it has either emptied its socket,
-//!   so its next read must wait for the kernel. Or it has filled its buffer and could read on at
-//!   once. If there is a reader of the second kind, the driver checks the kernel ([`let_io_in`])
-//!   before it lets the readers continue. So completed disk writes and other sockets are noticed
-//!   once in each turn, and a turn takes no more than the inbox holds.
+//!   so that its next read must wait for the kernel, or filled its buffer, so that it could read on
+//!   at once. If any reader could read on, the driver polls the kernel ([`let_io_in`]) before it
+//!   lets the readers continue. So completed disk writes and other sockets are noticed once in each
+//!   turn, and a turn takes no more than the inbox holds.
 //! - When the driver is woken, it runs after all readers that are already runnable. So a turn takes
 //!   everything that they have read, and batches grow with the load by themselves.
 //!
@@ -40,7 +41,7 @@ use std::time::Duration;
 
 use crate::backup::source::answer;
 use crate::bucket::requests;
-use crate::disk::budget::{Claim, DiskUser};
+use crate::disk::budget::{DiskShare, DiskUser};
 use crate::disk::journal_files::FileKey;
 use crate::disk::segment_files::FileJob;
 use crate::net::connection::Connection;
@@ -60,8 +61,8 @@ use mesh::send_mail;
 use read_task::{read_dense, read_journal};
 use shard_io::ShardIo;
 
-/// After turns have taken this long without a wait, the kernel is checked. Otherwise steps of
-/// upkeep could follow each other without a look at the sockets.
+/// After the shard has been busy for this long without a wait, it polls the kernel for I/O.
+/// Otherwise steps of maintenance could follow each other while the sockets are never checked.
 const BUSY_MAX: Duration = Duration::from_millis(1);
 
 /// The events of a shard that the rest of the node must know.
@@ -75,7 +76,7 @@ pub(crate) enum Milestone {
     Fatal(String),
 }
 
-/// The calls that a driver makes to the core, and what it asks. Tests of the runtime use their own
+/// The interface through which the driver runs a shard's core. Tests of the runtime have their own
 /// implementation.
 pub trait Core {
     /// See [`Shard::handle`].
@@ -121,7 +122,8 @@ impl Core for Shard {
 pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Milestone)) {
     spawn_local(io.clone().tick()).detach();
     let mut inputs = VecDeque::new();
-    let (mut alarm, mut busy) = (Alarm::default(), Duration::ZERO);
+    let mut alarm = Alarm::default();
+    let mut busy = Duration::ZERO;
     loop {
         let now = io.clock.now();
         io.inbox.begin_turn(&mut inputs);
@@ -144,8 +146,8 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
                 output => perform(&io, now.time, output),
             }
         }
-        // This happens before the turn ends, so that the cost of answering appears in the next
-        // report.
+        // Questions for the metrics are answered before the turn ends, so that their cost appears
+        // in the next report.
         if let Some(shard) = core.shard() {
             io.answer(shard);
             io.access.borrow_mut().follow(shard);
@@ -181,11 +183,13 @@ fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
 /// Does one thing that the core has requested, or begins it.
 fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
     match output {
-        Output::Respond { connection, parts } => with(io, connection, |it| it.respond(now, parts)),
-        Output::CloseConnection { connection } => with(io, connection, |it| it.close(now)),
+        Output::Respond { connection, parts } => {
+            with(io, connection, |open| open.respond(now, parts))
+        }
+        Output::CloseConnection { connection } => with(io, connection, |open| open.close(now)),
         Output::PauseReading { connection } => with(io, connection, Connection::pause),
         Output::ResumeReading { connection } => with(io, connection, Connection::resume),
-        Output::Admit { connection } => with(io, connection, |it| it.admit(io)),
+        Output::Admit { connection } => with(io, connection, |open| open.admit(io)),
         Output::CheckLogin { connection, check } => {
             io.access.borrow().check_login(connection, check, io.mailbox());
         }
@@ -206,7 +210,9 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
             io.helper.dense.remove(group, file);
         }
         Output::RunJob(job) => io.helper.dense.run(job, io.mailbox()),
-        Output::Bucket(it) => requests::send(io.bucket.borrow().as_ref(), *it, io.mailbox()),
+        Output::Bucket(request) => {
+            requests::send(io.bucket.borrow().as_ref(), *request, io.mailbox())
+        }
         Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {
@@ -215,7 +221,8 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
             io.helper.send(FileJob::Create { group, segment, header }, io.mailbox());
         }
         Output::GrowSegment { group, segment, bytes, header } => {
-            // If the file exists, it is being written to and stays open.
+            // A segment that grows from byte 0 is a new file. Any other is being written to, and
+            // stays open.
             if bytes.start == 0 {
                 io.files.forget(FileKey::Segment(group, segment));
             }
@@ -251,10 +258,11 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
 
 /// Answers a backup's question about files, on a thread of its own.
 fn read_files(io: &Rc<ShardIo>, reply: ReplyTo, group: RaftGroupId, question: FileQuestion) {
-    let (io, dir) = (io.clone(), io.files.data_dir().to_path_buf());
+    let io = io.clone();
+    let dir = io.files.data_dir().to_path_buf();
     spawn_local(async move {
-        let claim = Claim::new(&io.helper.budget, DiskUser::Backups);
-        let read = spawn_blocking("backup", move || answer(&dir, group, question, claim)).await;
+        let share = DiskShare::new(&io.helper.budget, DiskUser::Backups);
+        let read = spawn_blocking("backup", move || answer(&dir, group, question, share)).await;
         let result = read.map_err(anyhow::Error::from).flatten().map_err(|why| format!("{why:#}"));
         io.inbox.push(Input::FilesRead { reply, result });
     })

@@ -18,9 +18,10 @@ use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId};
 
-/// How often a read looks whether clients have read their responses, and how many times. After that
-/// it goes on, so that clients that never read can't stop the others.
+/// How often a waiting disk read checks whether clients have read their earlier responses.
 const UNREAD_PAUSE: Duration = Duration::from_millis(10);
+/// A disk read waits for unread responses at most this many times, so that clients that never read
+/// can't stop the others.
 const UNREAD_PAUSES_MAX: u32 = 100;
 
 /// Keeps the reads for consumers from getting ahead of the sockets. Otherwise each consumer that
@@ -49,7 +50,8 @@ impl ReadGate {
     }
 }
 
-/// The memory that unread responses hold. A few bytes of a page keep all of it.
+/// The memory that unread responses hold. A response that refers to a few bytes of a page keeps the
+/// whole page in memory.
 fn unread_bytes(io: &ShardIo) -> usize {
     let mut pages = FxHashMap::default();
     for connection in io.connections.borrow().values() {
@@ -60,7 +62,7 @@ fn unread_bytes(io: &ShardIo) -> usize {
     pages.values().sum()
 }
 
-/// Begins a read. `Input::JournalRead` follows.
+/// Begins to read from a journal's segment. `Input::JournalRead` follows.
 pub fn read_journal(
     io: &Rc<ShardIo>,
     group: RaftGroupId,
@@ -79,7 +81,7 @@ pub fn read_journal(
     .detach();
 }
 
-/// Begins a read. `Input::DenseRead` follows.
+/// Begins to read from a dense file. `Input::DenseRead` follows.
 pub fn read_dense(
     io: &Rc<ShardIo>,
     group: RaftGroupId,
@@ -104,11 +106,12 @@ async fn read_page(
     at: u64,
     bytes: usize,
 ) -> Result<Page, IoFailure> {
-    // The file is opened first, since it may be removed during the wait.
+    // The file is opened before the read waits for its turn, since the file may be removed
+    // meanwhile.
     let file = io.files.get(key, Use::Read).await?;
-    let _reservation = match io.read_gate.as_ref().filter(|_| user == DiskUser::Readers) {
-        Some(gate) => Some(gate.pass(io, bytes).await),
-        None => None,
+    let _reservation = match &io.read_gate {
+        Some(gate) if user == DiskUser::Readers => Some(gate.pass(io, bytes).await),
+        _ => None,
     };
     match io.reads[user as usize].read(&file, at, bytes).await {
         Ok(read) if read.bytes().len() == bytes => Ok(Page::from(read)),

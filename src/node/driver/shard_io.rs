@@ -49,7 +49,7 @@ const CONNECTION_SHARD_SHIFT: u32 = 48;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
     /// The shard has as many clients as allowed.
-    Places,
+    Connections,
     /// The process has too many open files for another client.
     Descriptors,
 }
@@ -61,25 +61,25 @@ pub struct ShardIo {
     pub timings: Cell<Timings>,
     pub inbox: Inbox,
     pub counters: Counters,
-    pub complaints: Complaints,
+    pub warnings: Complaints,
     /// The memory for incomplete frames.
     pub budgets: Budgets,
-    /// Only a node that is short of memory has one.
+    /// Holds back reads for consumers. Only a node that is short of memory has this gate.
     pub read_gate: Option<ReadGate>,
     /// The reads that wait for the disk's budget, by user.
     pub(crate) reads: [Rc<ReadQueue>; DiskUser::ALL.len()],
     /// The buffer into which all connections read, one at a time.
     pub scratch: RefCell<ReadBuffer>,
     pub connections: RefCell<FxHashMap<ConnectionId, Rc<Connection>>>,
-    /// How many of these connect to other nodes.
+    /// How many of the shard's connections lead to other nodes.
     pub to_nodes: Cell<usize>,
-    /// The limit for all others.
+    /// The most connections of clients. Connections to other nodes aren't limited.
     pub connections_max: usize,
     /// The first file descriptor that clients may not use.
     descriptors_max: RawFd,
     pub unauthenticated: RefCell<Unauthenticated>,
     pub tls: RefCell<ShardTls>,
-    /// Each step of a TLS handshake keeps one of these places until it is computed.
+    /// Bounds the steps of TLS handshakes that this shard has handed to other threads.
     pub handshakes: Rc<Budget>,
     pub access: RefCell<AccessHelpers>,
     pub files: JournalFiles,
@@ -98,7 +98,7 @@ pub struct ShardIo {
 }
 
 impl ShardIo {
-    /// Combines the parts, on the shard's own thread.
+    /// Makes the shared state of a shard. It must be called on the shard's own thread.
     pub fn new(
         shard: ShardId,
         clock: Clock,
@@ -115,7 +115,7 @@ impl ShardIo {
             timings: Cell::new(Timings::DEFAULT),
             inbox: Inbox::default(),
             counters: Counters::default(),
-            complaints: Complaints::new(clock),
+            warnings: Complaints::new(clock),
             budgets: Budgets::new(memory),
             read_gate: ReadGate::of(memory),
             reads: DiskUser::ALL.map(|(user, _)| ReadQueue::new(&helper.budget, user)),
@@ -161,7 +161,7 @@ impl ShardIo {
         self.connections.borrow().get(&id).cloned()
     }
 
-    /// How many clients are connected. Every connection counts that hasn't proved to come from
+    /// How many clients are connected. A connection is a client's until it has proved to come from
     /// another node.
     pub fn clients(&self) -> usize {
         self.connections.borrow().len() - self.to_nodes.get()
@@ -171,7 +171,7 @@ impl ShardIo {
     /// number of clients. Each limit may be exceeded by `beyond`.
     pub fn lacks(&self, descriptor: RawFd, clients: usize, beyond: u16) -> Option<Lack> {
         if clients > self.connections_max + usize::from(beyond) {
-            return Some(Lack::Places);
+            return Some(Lack::Connections);
         }
         let last = self.descriptors_max.saturating_add(beyond.into());
         (descriptor >= last).then_some(Lack::Descriptors)
@@ -180,8 +180,8 @@ impl ShardIo {
     /// Counts a client that was refused.
     pub(crate) fn turned_away(&self, lack: Lack) {
         self.counters.connections_refused.up();
-        self.complaints.say(|| match lack {
-            Lack::Places => format!(
+        self.warnings.say(|| match lack {
+            Lack::Connections => format!(
                 "turned a client away: shard {} has {} connections; allow more with \
                  --connections-max",
                 self.shard, self.connections_max
@@ -207,13 +207,15 @@ impl ShardIo {
         loop {
             let began = Instant::now();
             sleep(TICK_PERIOD).await;
-            control.iter_mut().for_each(|control| control.look(began.elapsed()));
+            if let Some(control) = &mut control {
+                control.sample(began.elapsed());
+            }
             self.tick_once();
         }
     }
 
     fn tick_once(&self) {
-        // Inputs that were added quietly wait no longer than this.
+        // Inputs that were added without waking the driver are handled at the latest by this tick.
         self.inbox.wake_driver();
         let now = self.clock.time();
         if now < self.next_sweep.get() {

@@ -32,7 +32,8 @@ pub fn serve_alone<C: Core>(
     make: impl FnOnce(SocketAddr) -> C + Send + 'static,
 ) -> Result<()> {
     host::raise_open_files();
-    // Tools have no log for the executor's warning, and their figures depend on this.
+    // A tool has no log for the executor's warning about epoll, but its measurements depend on the
+    // kind of I/O. So the warning is printed here.
     if chosen_io()? == Io::Auto
         && let Err(Refusal { cause, cure, .. }) = try_io_uring()
     {
@@ -40,7 +41,7 @@ pub fn serve_alone<C: Core>(
     }
     let BoundSockets { addresses, sockets } = bind_all(&[listen], 1)?;
     let address = addresses[0];
-    // This core asks for no files, and the helpers find none below this path.
+    // The tool's core asks for no files, and the helper threads find none below `/dev/null`.
     let no_files = Path::new("/dev/null");
     let helper = FileHelper::start(no_files, 0, 0, Default::default())
         .context("can't start the file threads")?;

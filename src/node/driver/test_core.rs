@@ -32,15 +32,25 @@ const GROUP: RaftGroupId = RaftGroupId(0);
 const WRITE_BYTES_MAX: usize = 512 << 10;
 
 /// Frames of a connection that are echoed once they are on disk.
-type Echo = (ConnectionId, Bytes);
+struct Echo {
+    connection: ConnectionId,
+    frames: Bytes,
+}
 
-/// A core that echoes frames. See the module.
+/// A journal write whose frames weren't echoed yet.
+struct PendingWrite {
+    id: WriteId,
+    is_done: bool,
+    echoes: Vec<Echo>,
+}
+
+/// A core for tests that writes each frame to the journal, and then sends it back.
 pub struct EchoCore {
     segment_bytes: u64,
     segment: SegmentId,
     at: u64,
     waiting: VecDeque<Echo>,
-    in_flight: VecDeque<(WriteId, bool, Vec<Echo>)>,
+    in_flight: VecDeque<PendingWrite>,
     writes: u64,
     outputs: VecDeque<Output>,
     readers: VecDeque<ConnectionId>,
@@ -146,7 +156,7 @@ impl EchoCore {
         while !self.waiting.is_empty() && self.in_flight.len() < JOURNAL_WRITES_IN_FLIGHT_MAX {
             let mut echoes = Vec::new();
             let mut bytes = 0;
-            while let Some((_, frames)) = self.waiting.front() {
+            while let Some(Echo { frames, .. }) = self.waiting.front() {
                 if bytes > 0 && bytes + frames.len() > WRITE_BYTES_MAX {
                     break;
                 }
@@ -155,7 +165,7 @@ impl EchoCore {
             }
             let page = Page::build(align_up(bytes), |page| {
                 let mut at = 0;
-                for (_, frames) in &echoes {
+                for Echo { frames, .. } in &echoes {
                     page[at..at + frames.len()].copy_from_slice(frames);
                     at += frames.len();
                 }
@@ -168,7 +178,7 @@ impl EchoCore {
             let write = WriteId { purpose: WriteFor::Append, number: self.writes };
             let at = self.at;
             self.at += page.bytes().len() as u64;
-            self.in_flight.push_back((write, false, echoes));
+            self.in_flight.push_back(PendingWrite { id: write, is_done: false, echoes });
             let segment = self.segment;
             self.outputs.push_back(Output::WriteJournal { group: GROUP, write, segment, at, page });
         }
@@ -182,16 +192,18 @@ impl Core for EchoCore {
                 if frames.get(4) == Some(&b'!') {
                     self.order(now, connection, &frames[4..]);
                 } else {
-                    self.waiting.push_back((connection, frames));
+                    self.waiting.push_back(Echo { connection, frames });
                 }
             }
             Input::JournalWritten { write, result, .. } => {
                 result.expect("the disk takes it");
-                for (id, done, _) in &mut self.in_flight {
+                for PendingWrite { id, is_done: done, .. } in &mut self.in_flight {
                     *done |= *id == write;
                 }
-                while self.in_flight.front().is_some_and(|(_, done, _)| *done) {
-                    for (connection, frames) in self.in_flight.pop_front().expect("is there").2 {
+                while self.in_flight.front().is_some_and(|pending| pending.is_done) {
+                    for Echo { connection, frames } in
+                        self.in_flight.pop_front().expect("is there").echoes
+                    {
                         self.say(connection, frames);
                     }
                 }

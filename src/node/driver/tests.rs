@@ -30,8 +30,9 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{TempDir, with_length};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
-/// Only a shard that hangs takes this long, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a test waits for the shard. Only a shard that hangs takes this long, however busy the
+/// machine is.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One shard with an [`EchoCore`] and its own directory.
 pub struct EchoShard {
@@ -90,7 +91,7 @@ impl EchoShard {
         })
         .unwrap();
         let shard = EchoShard { address: address.recv().unwrap(), dir, mail, milestones };
-        let ready = shard.milestones.recv_timeout(PATIENCE).unwrap();
+        let ready = shard.milestones.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(ready, Milestone::Ready), "{ready:?}");
         shard
     }
@@ -98,7 +99,7 @@ impl EchoShard {
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     }
 
@@ -117,7 +118,7 @@ impl EchoShard {
 
     pub fn stop(self) {
         self.mail.unbounded_send(ShardMail::Shutdown).unwrap();
-        let stopped = self.milestones.recv_timeout(PATIENCE).unwrap();
+        let stopped = self.milestones.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(stopped, Milestone::Stopped), "{stopped:?}");
     }
 }
@@ -155,9 +156,9 @@ fn what_is_sent_comes_back_once_it_is_on_disk() {
     for durability in [Durability::Dsync, Durability::Fdatasync] {
         let shard = EchoShard::start(durability, 100);
         let clients: Vec<_> = (0..4)
-            .map(|n| {
+            .map(|client| {
                 let stream = shard.connect();
-                let sizes = vec![1, 100, 5_000, 70_000, 3, 300_000, 2_000_000 + n, 40_000, 9];
+                let sizes = vec![1, 100, 5_000, 70_000, 3, 300_000, 2_000_000 + client, 40_000, 9];
                 std::thread::spawn(move || echo(stream, sizes))
             })
             .collect();
@@ -269,10 +270,10 @@ fn silence_in_the_middle_of_a_frame_ends_a_connection() {
 fn unread_answers_end_a_connection() {
     let shard = EchoShard::with_timings(Durability::Dsync, 10, "unread=2000");
     let (whole, mut deaf, began) = (shard.connect(), shard.connect(), Instant::now());
-    // This is more than the two kernels buffer for a client that doesn't read.
+    // These 24 MiB are more than the sockets on both sides buffer for a client that doesn't read.
     let _ = deaf.write_all(&with_length(&vec![b'x'; 1 << 20]).repeat(24));
     while deaf.write_all(&with_length(b"more")).is_ok() {
-        assert!(began.elapsed() < PATIENCE, "it isn't closed for not reading");
+        assert!(began.elapsed() < TIMEOUT, "it isn't closed for not reading");
         std::thread::sleep(Duration::from_millis(100));
     }
     assert!(began.elapsed() >= Duration::from_secs(2), "it is closed for another reason");

@@ -41,7 +41,7 @@ pub fn dial(io: &Rc<ShardIo>, connection: ConnectionId, host: String, port: u16)
                 let reason = format!("can't connect to port {port} of {host}: {error}");
                 if is_mistake(&error) {
                     // The core logs only the first failure, and that is often another one.
-                    io.complaints.say(|| reason.clone());
+                    io.warnings.say(|| reason.clone());
                 }
                 io.inbox.push(Input::DialFailed { connection, reason });
             }

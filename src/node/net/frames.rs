@@ -48,8 +48,15 @@ const LARGE_FRAME_BEGUN_BYTES: usize = CARRIED_FRAME_BYTES_MAX / 2;
 pub struct Budget {
     all: usize,
     left: Cell<usize>,
-    waiting: RefCell<VecDeque<(u64, Waker)>>,
+    waiting: RefCell<VecDeque<Waiter>>,
     request_ids: Cell<u64>,
+}
+
+/// A task that waits for a part of a [`Budget`].
+#[derive(Debug)]
+struct Waiter {
+    request_id: u64,
+    waker: Waker,
 }
 
 /// The budgets of a shard.
@@ -114,48 +121,46 @@ impl Budget {
         let bytes = bytes.min(self.all);
         let request_id = self.request_ids.get();
         self.request_ids.set(request_id + 1);
-        let mut place = Place { budget: self, request_id, queued: false };
+        let mut entry = QueueEntry { budget: self, request_id, queued: false };
         poll_fn(|context| {
             let mut waiting = self.waiting.borrow_mut();
-            let mine = waiting.iter().position(|(other, _)| *other == request_id);
+            let mine = waiting.iter().position(|waiter| waiter.request_id == request_id);
             let first = mine.unwrap_or(waiting.len()) == 0;
             if first && self.left.get() >= bytes {
                 return Poll::Ready(());
             }
             match mine {
-                Some(mine) => waiting[mine].1 = context.waker().clone(),
-                None => waiting.push_back((request_id, context.waker().clone())),
+                Some(mine) => waiting[mine].waker = context.waker().clone(),
+                None => waiting.push_back(Waiter { request_id, waker: context.waker().clone() }),
             }
-            place.queued = true;
+            entry.queued = true;
             Poll::Pending
         })
         .await;
         self.left.set(self.left.get() - bytes);
-        drop(place);
+        drop(entry);
         Reservation { budget: self.clone(), bytes }
     }
 
     fn wake_first(&self) {
-        if let Some((_, waker)) = self.waiting.borrow().front() {
+        if let Some(Waiter { waker, .. }) = self.waiting.borrow().front() {
             waker.wake_by_ref();
         }
     }
 }
 
-/// A place in the queue of a budget. It is removed however the wait ends.
-struct Place<'a> {
+/// A connection's entry in the queue for memory. It is removed when the wait ends, also if the wait
+/// is cancelled.
+struct QueueEntry<'a> {
     budget: &'a Budget,
     request_id: u64,
     queued: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         if self.queued {
-            self.budget
-                .waiting
-                .borrow_mut()
-                .retain(|(request_id, _)| *request_id != self.request_id);
+            self.budget.waiting.borrow_mut().retain(|waiter| waiter.request_id != self.request_id);
             self.budget.wake_first();
         }
     }
@@ -168,13 +173,21 @@ impl Drop for Reservation {
     }
 }
 
+/// An incomplete frame that is read into a buffer of its own.
+#[derive(Debug)]
+struct LargeFrame {
+    buffer: ReadBuffer,
+    /// How many bytes of the frame have arrived.
+    have: usize,
+    total: usize,
+}
+
 /// The incomplete frame of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Partial {
     /// The first bytes of a small frame, which go to the front of the next read.
     carried: Vec<u8>,
-    /// A large frame, with the number of bytes that have arrived and the total.
-    large: Option<(ReadBuffer, usize, usize)>,
+    large: Option<LargeFrame>,
     reservation: Option<Reservation>,
     /// For how many bytes memory is reserved.
     reserved: usize,
@@ -200,7 +213,7 @@ impl Partial {
     /// The place for the next read. It is in the large frame, or in `scratch` behind the bytes of
     /// the small one.
     pub fn space<'a>(&'a mut self, scratch: &'a mut ReadBuffer, contended: bool) -> &'a mut [u8] {
-        if let Some((buffer, have, total)) = &mut self.large {
+        if let Some(LargeFrame { buffer, have, total }) = &mut self.large {
             return &mut buffer.memory()[*have..*total];
         }
         let at_most = if contended { READ_BYTES_CONTENDED } else { READ_BYTES };
@@ -210,10 +223,10 @@ impl Partial {
 
     /// Handles `read` bytes that were read into the place from [`Partial::space`].
     pub fn take(&mut self, scratch: &mut ReadBuffer, read: usize) -> Result<Cut, FrameError> {
-        if let Some((buffer, have, total)) = self.large.take() {
+        if let Some(LargeFrame { buffer, have, total }) = self.large.take() {
             let have = have + read;
             if have < total {
-                self.large = Some((buffer, have, total));
+                self.large = Some(LargeFrame { buffer, have, total });
                 return Ok(Cut { frames: None, paid: None, reserve: None });
             }
             let paid = self.reservation.take();
@@ -285,7 +298,7 @@ impl Partial {
             let have = self.carried.len();
             buffer.memory()[..have].copy_from_slice(&self.carried);
             self.carried = Vec::new();
-            self.large = Some((buffer, have, total));
+            self.large = Some(LargeFrame { buffer, have, total });
         } else {
             self.carried.reserve_exact(total.saturating_sub(self.carried.len()));
         }
@@ -376,7 +389,7 @@ mod tests {
         let sent =
             [frame(0, 0), frame(1, 1), frame(UNAUTHENTICATED_FRAME_BYTES_MAX, 2), frame(0, 0)];
         let bytes = sent.concat();
-        let taken: Vec<Bytes> = bytes.chunks(3).filter_map(|it| read(it).unwrap()).collect();
+        let taken: Vec<Bytes> = bytes.chunks(3).filter_map(|chunk| read(chunk).unwrap()).collect();
         assert!(taken == sent);
         let too_large = frame(UNAUTHENTICATED_FRAME_BYTES_MAX + 1, 3);
         assert!(matches!(read(&too_large[..4]), Err(FrameError::TooLong { .. })));

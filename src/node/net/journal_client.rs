@@ -18,7 +18,7 @@ use hutong_protocol::model::position::Term;
 use hutong_tls::dialer::Dialer;
 
 /// How long to wait for a connection or an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// If a node is too busy to answer, it is asked again after this pause.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -56,7 +56,7 @@ impl JournalClient {
         port: u16,
         cluster_id: &str,
     ) -> Result<JournalClient> {
-        let connection = NodeConnection::open_by(dialer, host, port, cluster_id, PATIENCE)?;
+        let connection = NodeConnection::open_by(dialer, host, port, cluster_id, TIMEOUT)?;
         let (address, hello) = (connection.address().to_owned(), connection.hello.clone());
         let shard = hello.shard;
         let first = port.checked_sub(shard.0).with_context(|| {
@@ -169,7 +169,7 @@ impl JournalClient {
         if !self.connections.contains_key(&shard) {
             let (port, cluster_id) = (self.port + shard.0, &self.hello.cluster_id);
             let connection =
-                NodeConnection::open_by(&self.dialer, &self.host, port, cluster_id, PATIENCE)?;
+                NodeConnection::open_by(&self.dialer, &self.host, port, cluster_id, TIMEOUT)?;
             self.connections.insert(shard, connection);
         }
         Ok(self.connections.get_mut(&shard).expect("it was just put there"))

@@ -32,7 +32,8 @@ const ON_TRIAL_MAX: u16 = 64;
 const ACCEPTS_IN_A_ROW: usize = 64;
 /// How long to wait if the system has no file descriptor or memory for another client.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often to look whether a burst of strangers has made room.
+/// How often a listener that has stopped accepting checks whether fewer connections are waiting to
+/// log in.
 const BURST_PAUSE: Duration = Duration::from_millis(5);
 /// How often to try again to bind a port that is in use. `IN_USE_PAUSE` is the time in between.
 const IN_USE_TRIES: u32 = 10;
@@ -239,7 +240,7 @@ pub(super) async fn accept_from(
             None => return,
             Some(Ok(client)) => take(&io, client),
             Some(Err(error)) => {
-                io.complaints.say(|| {
+                io.warnings.say(|| {
                     format!(
                         "can't take a client: {error}; raise the limit of open files (ulimit -n)"
                     )
@@ -273,7 +274,8 @@ pub(super) fn take_client(io: &Rc<ShardIo>, listener: ListenerId, stream: Stream
     if let Some(lack) = io.lacks(descriptor, clients, ON_TRIAL_MAX) {
         return io.turned_away(lack);
     }
-    // This may be another node, for which there is always room. Its first bytes will tell.
+    // A connection over the limit may come from another node, for which there is always room. Its
+    // first bytes will tell.
     let lack = io.lacks(descriptor, clients, 0);
     Connection::start(io, io.next_connection(), stream, listener, lack, first);
 }

@@ -22,7 +22,8 @@ use hutong_tls::client::{ClientStream, is_tls_record};
 pub use hutong_tls::dialer::Dialer;
 use hutong_tls::mistakes::{is_mistake, mistake};
 
-/// So much of an answer must arrive within a connection's patience. A backup over a slow link goes
+/// This many bytes of an answer must arrive within a connection's timeout. A backup over a slow
+/// link goes
 /// on, but single bytes can't keep a caller waiting for ever.
 const PROGRESS_BYTES: usize = 64 << 10;
 
@@ -30,16 +31,16 @@ const PROGRESS_BYTES: usize = 64 << 10;
 pub struct NodeConnection {
     address: String,
     stream: ClientStream,
-    patience: Duration,
+    timeout: Duration,
     outstanding: Outstanding<()>,
-    /// What the node says about itself.
+    /// The other node's description of itself, from the handshake.
     pub hello: Hello,
 }
 
 impl NodeConnection {
     /// Connects to a shard, on a stream from `dialer`. The node must belong to the cluster with
     /// this id, unless the id is empty. A question fails if its answer, or 64 KiB of a long one,
-    /// takes more than `patience`.
+    /// takes more than `timeout`.
     ///
     /// # Errors
     /// A message that names the address.
@@ -48,14 +49,15 @@ impl NodeConnection {
         host: &str,
         port: u16,
         cluster_id: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<NodeConnection> {
         let own = Hello::of_visitor(cluster_id);
-        let answer = match NodeConnection::greet_by(dialer, host, port, own.clone(), patience)? {
-            // It takes no hello but its own, and has hung up.
+        let answer = match NodeConnection::greet_by(dialer, host, port, own.clone(), timeout)? {
+            // A node that only speaks the oldest peer protocol refuses a newer hello, and has hung
+            // up. Connect again in its version.
             Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST => {
                 let own = own.spoken_in(PEER_PROTOCOL_OLDEST);
-                NodeConnection::greet_by(dialer, host, port, own, patience)?
+                NodeConnection::greet_by(dialer, host, port, own, timeout)?
             }
             answer => answer,
         };
@@ -72,16 +74,16 @@ impl NodeConnection {
         host: &str,
         port: u16,
         mut own: Hello,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<std::result::Result<NodeConnection, Refusal>> {
         if own.node == VISITOR {
             own.release = program::name().into();
         }
         let address = format!("{host}:{port}");
-        let stream = dialer.dial(host, port, patience)?;
-        stream.socket().set_write_timeout(Some(patience))?;
+        let stream = dialer.dial(host, port, timeout)?;
+        stream.socket().set_write_timeout(Some(timeout))?;
         let (outstanding, hello) = (Outstanding::new(1), own.clone());
-        let mut connection = NodeConnection { address, stream, patience, outstanding, hello };
+        let mut connection = NodeConnection { address, stream, timeout, outstanding, hello };
         let answer = match connection.ask(&Request::Hello(own)) {
             Err(error) if is_tls_mistake(&error) => return Err(error),
             answer => answer.with_context(|| {
@@ -128,7 +130,7 @@ impl NodeConnection {
         let lost = || format!("lost the connection to {address}");
         self.stream.send(&frame).with_context(lost)?;
         let mut length = [0; 4];
-        self.stream.read_until(&mut length, Instant::now() + self.patience).with_context(lost)?;
+        self.stream.read_until(&mut length, Instant::now() + self.timeout).with_context(lost)?;
         if is_tls_record(&length) {
             let why = "it expects TLS: give a command --ssl-ca, and a node --peer-certificate";
             return Err(mistake(why)).with_context(lost);
@@ -140,7 +142,7 @@ impl NodeConnection {
         let mut received = length.to_vec();
         received.resize(length.len() + bytes, 0);
         for part in received[length.len()..].chunks_mut(PROGRESS_BYTES) {
-            self.stream.read_until(part, Instant::now() + self.patience).with_context(lost)?;
+            self.stream.read_until(part, Instant::now() + self.timeout).with_context(lost)?;
         }
         let nonsense = || format!("{address} says nonsense");
         let answer = Frames::new(&received, FRAME_BYTES_MAX).cut().with_context(nonsense)?;
@@ -158,7 +160,7 @@ pub(crate) fn is_tls_mistake(error: &anyhow::Error) -> bool {
 fn is_timeout(error: &anyhow::Error) -> bool {
     let cause = error.root_cause().downcast_ref::<std::io::Error>();
     // The kind of error for a read that takes too long depends on the system.
-    cause.is_some_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
+    cause.is_some_and(|cause| matches!(cause.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
 }
 
 #[cfg(test)]
@@ -181,9 +183,8 @@ mod tests {
                 socket.write_all(&[0])
             })
         });
-        let (dialer, patience) = (Dialer::default(), Duration::from_millis(500));
-        let error =
-            NodeConnection::open_by(&dialer, "127.0.0.1", port, "", patience).err().unwrap();
+        let (dialer, timeout) = (Dialer::default(), Duration::from_millis(500));
+        let error = NodeConnection::open_by(&dialer, "127.0.0.1", port, "", timeout).err().unwrap();
         assert!(is_timeout(&error), "{error:#}");
         assert!(node.join().unwrap().is_err(), "the whole answer was awaited");
     }

@@ -31,16 +31,20 @@ const ON_THEIR_WAY_MAX: usize = 64;
 /// How many addresses are logged whose clients send no name.
 const NAMELESS_MAX: usize = 256;
 
-/// A socket, and the bytes that were read from it.
-type Arrival = (OwnedFd, Vec<u8>);
+/// A connection that one shard hands to the shard that its client has asked for.
+struct Arrival {
+    socket: OwnedFd,
+    /// The bytes that were already read from the socket.
+    first: Vec<u8>,
+}
 
-/// One shard's part in a listener with one port.
+/// One shard's handle of a listener whose shards all share one port.
 pub(crate) struct SharedPort {
     names: Arc<Names>,
     arrivals: flume::Receiver<Arrival>,
 }
 
-/// What all shards know.
+/// The routing table of a shared port, which all shards use.
 struct Names {
     /// The way to each shard, by its name in lower case.
     shards: BTreeMap<String, flume::Sender<Arrival>>,
@@ -56,7 +60,7 @@ struct Strangers {
 }
 
 impl SharedPort {
-    /// The part of each shard. There are none if the host doesn't name shards.
+    /// Makes a handle for each shard. Returns none if the advertised host has no `{shard}` in it.
     pub(crate) fn of_shards(host: &str, shards: u16) -> Vec<SharedPort> {
         let all = (0..shards).filter(|_| host.contains(SHARD_IN_HOST)).map(|shard| {
             let name = host.replace(SHARD_IN_HOST, &shard.to_string()).to_ascii_lowercase();
@@ -90,7 +94,7 @@ impl SharedPort {
         }
         let io = io.clone();
         spawn_local(async move {
-            while let Ok((socket, first)) = self.arrivals.recv_async().await {
+            while let Ok(Arrival { socket, first }) = self.arrivals.recv_async().await {
                 if io.unauthenticated.borrow().are_many() {
                     hold_back(&io, listener).await;
                 }
@@ -158,7 +162,8 @@ impl Names {
             None => return,
             Some(Asked::Name(name)) => {
                 if let Some(shard) = self.shards.get(name.trim_end_matches('.')) {
-                    let _ = shard.send_async((client.into_socket(), reader.bytes)).await;
+                    let arrival = Arrival { socket: client.into_socket(), first: reader.bytes };
+                    let _ = shard.send_async(arrival).await;
                     return;
                 }
             }

@@ -11,7 +11,7 @@ use hutong_tls::session::Session;
 /// mostly padding, so the limits on frames don't bound them.
 const RECEIVED_IN_A_ROW_BYTES: usize = 1 << 20;
 
-/// What a connection reads from and writes to.
+/// The socket of a connection, with its TLS session if it has one.
 pub struct Transport {
     /// The bytes as they are on the wire.
     pub stream: Stream,

@@ -72,7 +72,8 @@ impl Unauthenticated {
     }
 }
 
-/// One machine can have all addresses of an IPv6 network, so these count as one.
+/// The address under which a client's connections are counted. One machine can have all addresses
+/// of an IPv6 network, so such a network counts as one address.
 fn origin(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),

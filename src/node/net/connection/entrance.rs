@@ -71,7 +71,7 @@ impl Connection {
                 "more than {UNAUTHENTICATED_MAX} connections are in their handshake or login, and \
                  this address has the most of them"
             );
-            other.complain(io, &why);
+            other.warn(io, &why);
             other.kill();
         }
     }
@@ -130,7 +130,7 @@ impl Connection {
                     io.inbox.push(Input::CertificateRefused { connection, why });
                 }
                 if is_mistake(&error) {
-                    self.complain(io, &error);
+                    self.warn(io, &error);
                     or(self.linger(io), sleep(LINGER_TIMEOUT)).await;
                 }
                 Err(Ended)
@@ -236,26 +236,26 @@ impl Connection {
     }
 
     /// Logs bytes that can't be frames. Most often they are TLS.
-    pub(super) fn complain_of_frame(&self, io: &ShardIo, bad: FrameError) {
+    pub(super) fn warn_of_frame(&self, io: &ShardIo, bad: FrameError) {
         let is_tls = matches!(bad, FrameError::TooLong { bytes, .. }
             if is_tls_record(&(bytes as u32).to_be_bytes()));
         if is_tls && self.dialed {
-            self.complain(io, &"it expects TLS: give this node --peer-certificate");
+            self.warn(io, &"it expects TLS: give this node --peer-certificate");
         } else if is_tls {
-            self.complain(io, &TLS_ON_PLAIN);
+            self.warn(io, &TLS_ON_PLAIN);
         } else if self.is_unauthenticated.get() {
-            self.complain(io, &format_args!("before its login, {bad}"));
+            self.warn(io, &format_args!("before its login, {bad}"));
         } else {
-            io.complaints.say(|| format!("closed a connection: {bad}"));
+            io.warnings.say(|| format!("closed a connection: {bad}"));
         }
     }
 
     /// Logs why this connection ends.
-    pub(super) fn complain(&self, io: &ShardIo, why: &dyn std::fmt::Display) {
+    pub(super) fn warn(&self, io: &ShardIo, why: &dyn std::fmt::Display) {
         let (tls, address) = (io.tls.borrow(), self.address);
         let (name, protocol) = tls.node.listener(self.listener);
         let protocol = protocol.name();
-        io.complaints.say(|| match self.dialed {
+        io.warnings.say(|| match self.dialed {
             true => format!("lost the connection to the node at {address}: {why}"),
             false => {
                 format!("listener {name} ({protocol}) closed a connection of {address}: {why}")

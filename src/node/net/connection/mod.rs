@@ -39,6 +39,14 @@ const WRITE_PIECES_MAX: usize = 256;
 /// The core is told about smaller writes only at its next turn, if they left nothing in the queue.
 const QUIET_BYTES_MAX: usize = 64 << 10;
 
+/// The time that a connection over the limit of clients gets to prove that it is from another node.
+#[derive(Clone, Copy)]
+struct Trial {
+    until: Time,
+    /// The limit that was reached.
+    lack: Lack,
+}
+
 /// A connection, which its two tasks and the driver share.
 pub struct Connection {
     id: ConnectionId,
@@ -50,9 +58,8 @@ pub struct Connection {
     /// Whether it connects to another node. That is so if this node has opened it, or the other
     /// side has shown a node's certificate. Where none is needed, a hello will do.
     to_node: Cell<bool>,
-    /// Set for a connection over the client limit. Until this time it must prove that it comes from
-    /// another node. `Lack` is the limit that was reached.
-    on_trial: Cell<Option<(Time, Lack)>>,
+    /// Set for a connection over the limit of clients, which only stays if it is from another node.
+    on_trial: Cell<Option<Trial>>,
     /// Whether it is in its TLS handshake or its first login.
     is_unauthenticated: Cell<bool>,
     handshake_by: Cell<Option<Time>>,
@@ -99,7 +106,7 @@ impl Connection {
         let transport: Transport = transport.into();
         let address = transport.stream.socket().peer_addr().ok().map(|peer| peer.ip());
         let host = address.map_or(String::new(), |address| address.to_string());
-        let on_trial = lack.map(|lack| (io.clock.time() + TRIAL_TIMEOUT, lack));
+        let on_trial = lack.map(|lack| Trial { until: io.clock.time() + TRIAL_TIMEOUT, lack });
         let connection = Rc::new(Connection {
             id,
             listener,
@@ -157,9 +164,13 @@ impl Connection {
         wake(&self.writer);
     }
 
-    /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
+    /// Calls `show` with each page that unsent responses to a client keep in memory. Connections to
+    /// other nodes are skipped, since they have their own limit.
     pub(crate) fn unread_pages(&self, mut show: impl FnMut(&Page)) {
-        for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
+        if self.to_node.get() {
+            return;
+        }
+        for part in self.queue.borrow().iter() {
             if let ResponseSlice::Page { page, .. } = part {
                 show(page);
             }
@@ -187,14 +198,15 @@ impl Connection {
     /// Ends the connection if it has made no progress for too long. If it is making progress with a
     /// frame, tells the core so.
     pub(crate) fn sweep(&self, now: Time, io: &ShardIo) {
-        let over =
-            |since: &Cell<Option<Time>>, limit| since.get().is_some_and(|t| now.since(t) >= limit);
+        let over = |since: &Cell<Option<Time>>, limit| {
+            since.get().is_some_and(|began| now.since(began) >= limit)
+        };
         let timings = io.timings.get();
         let half_frame_timeout =
             if self.is_pressed(io) { timings.half_frame_contended } else { timings.half_frame };
         let by = |by: &Cell<Option<Time>>| by.get().is_some_and(|by| now >= by);
         if !self.dead.get()
-            && let Some((until, lack)) = self.on_trial.get()
+            && let Some(Trial { until, lack }) = self.on_trial.get()
             && now >= until
         {
             io.turned_away(lack);
@@ -223,14 +235,15 @@ impl Connection {
     /// Makes both tasks end now.
     fn kill(&self) {
         self.dead.set(true);
-        // This wakes whatever waits for the socket in the kernel. An error means that the socket is
-        // already closed.
+        // Shutting the socket down wakes any operation that waits for it in the kernel. An error
+        // means that the socket is already closed.
         let _ = self.transport.borrow().stream.socket().shutdown(Shutdown::Both);
         wake(&self.reader);
         wake(&self.writer);
     }
 
-    /// One of the two tasks has ended, and makes the other one end. The second one tells the core.
+    /// Notes that the connection's reader or writer has ended, and makes the other one end. The
+    /// last of the two tells the core.
     fn end_task(&self, io: &ShardIo) {
         self.tasks.set(self.tasks.get() - 1);
         if self.tasks.get() > 0 {
@@ -358,7 +371,7 @@ impl Connection {
             Ok(cut) => Poll::Ready(Ok(Some((read, cut)))),
             Err(bad) => {
                 io.counters.frames_bad.up();
-                self.complain_of_frame(io, bad);
+                self.warn_of_frame(io, bad);
                 Poll::Ready(Ok(None))
             }
         }
@@ -408,7 +421,7 @@ impl Connection {
     #[cold]
     fn broken(&self, io: &ShardIo, error: &std::io::Error) -> Ended {
         if is_mistake(error) {
-            self.complain(io, error);
+            self.warn(io, error);
         }
         Ended
     }
