@@ -80,7 +80,9 @@ impl<'a> Mount<'a> {
     }
 
     fn has(&self, controllers: &str) -> bool {
-        controllers.split(',').all(|wanted| self.controllers.split(',').any(|it| it == wanted))
+        controllers
+            .split(',')
+            .all(|wanted| self.controllers.split(',').any(|controller| controller == wanted))
     }
 
     /// The path of a group below the top, if it lies there.

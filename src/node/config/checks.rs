@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 const LOOKUP_CURE: &str = "Check the name, or start again when the name server answers.";
 
-/// An invalid setting. The command line exits with code 2 for these, unless they may pass.
+/// An invalid setting. The command then exits with code 2, unless the error may be temporary.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub String);
@@ -17,14 +17,14 @@ impl ConfigError {
     }
 }
 
-/// The addresses of `HOST:PORT`. While a machine boots, a resolver may call any name unknown. So no
-/// failed lookup counts as a wrong setting.
+/// Resolves `HOST:PORT`. While a machine boots, its resolver may report any name as unknown. So a
+/// failed lookup is always a temporary error, and not a wrong setting.
 pub(super) fn look_up(
     flag: &str,
     text: &str,
     wrong: impl Fn(&str) -> ConfigError,
 ) -> Result<Vec<SocketAddr>, ConfigError> {
-    let is_name = |it: char| it.is_alphanumeric() || "-._".contains(it);
+    let is_name = |letter: char| letter.is_alphanumeric() || "-._".contains(letter);
     let has_name = text
         .rsplit_once(':')
         .is_some_and(|(host, _)| host.chars().all(is_name) && host.contains(char::is_alphabetic));
@@ -71,7 +71,7 @@ pub(super) fn items(list: &str, divider: char) -> impl Iterator<Item = &str> {
     list.split(divider).map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// The choice with this name, in any letter case.
+/// Finds the choice that an option's value names, in any letter case.
 pub(super) fn one_of<T: Copy, const N: usize>(
     flag: &str,
     typed: &str,
@@ -87,5 +87,5 @@ pub(super) fn one_of<T: Copy, const N: usize>(
 /// Whether the host of a URL is this machine.
 pub(super) fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback())
 }

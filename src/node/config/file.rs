@@ -68,17 +68,27 @@ impl RawConfig {
         };
         let places = DeTable::parse(text).map_err(invalid)?;
         let mut typed = flatten("", places.get_ref(), &toml::from_str(text).map_err(invalid)?);
-        typed.sort_by_key(|(at, ..)| *at);
+        typed.sort_by_key(|setting| setting.at);
         let mut sorted = Sorted::default();
-        for (at, key, value) in typed {
+        for Setting { at, key, value } in typed {
             sorted.add(&key, value).map_err(|why| (at, why))?;
         }
         sorted.read().map_err(|error| (0, one_line(error.message())))
     }
 }
 
-/// Each setting with its place and its whole name. TOML makes nested tables of a name with dots.
-fn flatten(prefix: &str, places: &DeTable<'_>, values: &Table) -> Vec<(usize, String, Value)> {
+/// One setting in the configuration file.
+struct Setting {
+    /// The byte of the file at which the setting's name begins.
+    at: usize,
+    /// The setting's whole name, with its dots.
+    key: String,
+    value: Value,
+}
+
+/// Lists the settings of a TOML table under their whole names. TOML parses a name with dots into
+/// nested tables.
+fn flatten(prefix: &str, places: &DeTable<'_>, values: &Table) -> Vec<Setting> {
     let mut settings = Vec::new();
     for (key, place) in places {
         let name: &str = key.get_ref();
@@ -89,7 +99,9 @@ fn flatten(prefix: &str, places: &DeTable<'_>, values: &Table) -> Vec<(usize, St
             {
                 settings.extend(flatten(&format!("{whole}."), places, values));
             }
-            (_, value) => settings.push((key.span().start, whole, value.clone())),
+            (_, value) => {
+                settings.push(Setting { at: key.span().start, key: whole, value: value.clone() })
+            }
         }
     }
     settings
@@ -173,8 +185,8 @@ fn twice(key: impl std::fmt::Display) -> String {
 fn as_meant<T: Args>(name: &str, value: Value) -> Result<Value, String> {
     let Value::String(text) = &value else { return Ok(value) };
     let command = T::augment_args(clap::Command::new("serve"));
-    let mut own = command.get_arguments().filter(|it| dashed(it.get_id().as_str()) == name);
-    if own.any(|it| it.get_value_parser().type_id() == TypeId::of::<PathBuf>()) {
+    let mut own = command.get_arguments().filter(|option| dashed(option.get_id().as_str()) == name);
+    if own.any(|option| option.get_value_parser().type_id() == TypeId::of::<PathBuf>()) {
         return Ok(meant(Path::new(text))?.to_string_lossy().as_ref().into());
     }
     Ok(units::number_of_setting(name, text)?.map_or(value, Value::Integer))
@@ -201,7 +213,9 @@ fn joined(name: &str, value: &Value) -> Option<Value> {
 
 fn unknown(key: &str, before_known: &str, known: &[String]) -> String {
     let near = nearest(&dashed(key), known.iter().map(String::as_str));
-    match first_settings::cure_for(&dotted(key)).or(near.map(|it| format!("did you mean {it}?"))) {
+    match first_settings::cure_for(&dotted(key))
+        .or(near.map(|name| format!("did you mean {name}?")))
+    {
         Some(cure) => format!("there is no setting {key:?}: {cure}"),
         None => format!("there is no setting {key:?}; {before_known}: {}", known.join(", ")),
     }
@@ -257,7 +271,9 @@ mod tests {
         let names = |file: &str, flags: RawConfig| {
             let config = Config::new(flags.over(RawConfig::from_text(file).unwrap()), &[0]);
             let listeners = config.unwrap().listeners.into_iter();
-            listeners.map(|it| (it.name, it.reach.advertise_host)).collect::<Vec<_>>()
+            listeners
+                .map(|listener| (listener.name, listener.reach.advertise_host))
+                .collect::<Vec<_>>()
         };
         let told = |name: &str, host: &str| (name.to_string(), host.to_string());
         let listen = RawConfig { listen: Some("127.0.0.1:1".into()), ..RawConfig::default() };

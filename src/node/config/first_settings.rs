@@ -21,7 +21,7 @@ pub(super) fn is_known(name: &str) -> bool {
     exists(name) && instead(name).is_none()
 }
 
-/// What a user should write in place of another name.
+/// Advice on which setting to use in place of a name that isn't supported.
 pub(super) fn cure_for(name: &str) -> Option<String> {
     instead(name).map(str::to_owned).or_else(|| cure(name))
 }

@@ -15,8 +15,9 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level at which a data directory may store its number of shards.
 const SHARDS_STORED_FROM: FeatureLevel = FeatureLevel(3);
-/// A new data directory gets no more shards than this. They write more than a disk or a network
-/// takes, and each is a broker that costs every client of librdkafka a thread.
+/// By default, a new data directory gets at most this many shards. So many already write more than
+/// a disk or a network takes. Each shard is also a broker, which costs every librdkafka client a
+/// thread.
 pub const SHARDS_DEFAULT_MAX: u16 = 16;
 /// A new data directory gets no more than one shard for this much memory.
 const MEMORY_PER_SHARD: u64 = 256 << 20;
@@ -47,14 +48,13 @@ impl Given {
 impl ContainerLimits {
     /// The smallest memory limit into which a node with one shard fits.
     pub fn least_memory() -> u64 {
-        let (journal_cache, compaction) = (None, None);
         let one = Demand {
             shards: 1,
             groups: 1,
             has_bucket: false,
             is_alone: true,
-            journal_cache,
-            compaction,
+            journal_cache: None,
+            compaction: None,
         };
         one.least_limit() as u64
     }
@@ -79,15 +79,19 @@ impl Config {
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
         let shards = shards.min(SHARDS_DEFAULT_MAX.into());
         let is_open = !self.given.shards && level >= SHARDS_STORED_FROM;
-        NonZero::new(shards as u16).filter(|_| is_open && shards < self.given.cpus)
+        if is_open && shards < self.given.cpus { NonZero::new(shards as u16) } else { None }
     }
 
-    /// These settings for a data directory that has stored this number of shards.
+    /// Returns the settings adjusted to the number of shards that the data directory has stored.
     pub(crate) fn with_shards(&self, stored: Option<NonZero<u16>>) -> Config {
         let mut config = self.clone();
-        if let Some(shards) = stored.filter(|it| !self.given.shards && it.get() < self.shards) {
+        if let Some(shards) = stored
+            && !self.given.shards
+            && shards.get() < self.shards
+        {
             config.shards = shards.get();
-            // All containers of a machine would choose its first CPUs.
+            // Under a container's limits, shards aren't pinned. Otherwise all containers of a
+            // machine would choose its first CPUs.
             let is_limited = config.shards < SHARDS_DEFAULT_MAX || self.limits.cpus.is_some();
             if is_limited && !self.given.pinning {
                 config.cpus = CpuPlacement::Unpinned;
@@ -96,12 +100,12 @@ impl Config {
         config
     }
 
-    /// Sizes the caches, queues and jobs of a node that holds this many groups. Returns a line for
-    /// the log if limits have a say.
+    /// Sizes the caches, queues and jobs of a node that holds this many Raft groups. Returns a line
+    /// for the log if a container's limits apply.
     ///
     /// # Errors
-    /// A warning, if even the smallest sizes don't fit. The node then has those and may run, since
-    /// one with little load takes far less.
+    /// A warning, if even the smallest sizes don't fit into the memory limit. The node then runs
+    /// with the smallest sizes, since it needs far less under little load.
     pub(crate) fn fit_memory(
         &mut self,
         groups: usize,

@@ -120,8 +120,10 @@ pub fn listeners(
 
 /// Checks the listeners that have one port for all shards.
 fn with_one_port_checked(listeners: Vec<Listener>) -> Result<Vec<Listener>, ConfigError> {
-    for (at, it) in listeners.iter().enumerate().filter(|(_, it)| it.reach.has_one_port()) {
-        let why = match (at, it.protocol.has_tls()) {
+    for (at, listener) in
+        listeners.iter().enumerate().filter(|(_, listener)| listener.reach.has_one_port())
+    {
+        let why = match (at, listener.protocol.has_tls()) {
             (0, _) => format!(
                 "nodes need a port for each shard: put another listener for them before it in \
                  {LISTENERS}"
@@ -134,22 +136,22 @@ fn with_one_port_checked(listeners: Vec<Listener>) -> Result<Vec<Listener>, Conf
         };
         return Err(ConfigError(format!(
             "the listener {} has {{shard}} in its host, so it has one port, but {why}.",
-            it.name
+            listener.name
         )));
     }
     Ok(listeners)
 }
 
-/// Moves the listener to the front where other nodes look for this one. `own` is this node in
+/// Moves the listener to which other nodes connect to the front of the list. `own` is this node in
 /// `--peers`.
 fn with_that_of_nodes_first(
     mut listeners: Vec<Listener>,
     own: &Peer,
 ) -> Result<Vec<Listener>, ConfigError> {
-    let is_host = |it: &Listener| {
+    let is_host = |listener: &Listener| {
         let ip: Option<IpAddr> = own.host.parse().ok();
-        it.reach.advertise_host == own.host
-            || it.reach.listen.iter().any(|address| Some(address.ip()) == ip)
+        listener.reach.advertise_host == own.host
+            || listener.reach.listen.iter().any(|address| Some(address.ip()) == ip)
     };
     let has_port = |at: &usize| listeners[*at].reach.listen[0].port() == own.port;
     let with_port = (0..listeners.len()).filter(has_port);
@@ -171,14 +173,15 @@ fn named(
     divider: &str,
 ) -> Result<Vec<(String, String)>, ConfigError> {
     let mut list: Vec<(String, String)> = Vec::new();
-    for part in typed.unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty()) {
+    for part in typed.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty())
+    {
         let wrong = |why: &str| {
             let example =
                 format!("NAME{divider}{}", if divider == ":" { "PLAINTEXT" } else { "b1:9092" });
             ConfigError(format!("{flag} can't be read at {part:?}: {why}. Write {example}."))
         };
         let (name, value) = part.split_once(divider).ok_or_else(|| wrong("it has no name"))?;
-        let plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+        let plain = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
         if name.is_empty() || !name.chars().all(plain) {
             return Err(wrong("a name has letters, digits, dots, dashes and underscores"));
         }
@@ -213,7 +216,7 @@ fn check_names(names: &[&str], advertised: &[(String, String)]) -> Result<(), Co
 
 /// The protocol of a listener: the one in the map, or else its name.
 fn protocol_of(name: &str, protocols: &[(String, String)]) -> Result<Protocol, ConfigError> {
-    let mapped = protocols.iter().find(|(of, _)| of == name).map(|(_, it)| it.as_str());
+    let mapped = protocols.iter().find(|(of, _)| of == name).map(|(_, protocol)| protocol.as_str());
     Protocol::from_name(mapped.unwrap_or(name)).ok_or_else(|| {
         let choices = format!("{name}:PLAINTEXT, or SSL, SASL_PLAINTEXT or SASL_SSL");
         ConfigError(match mapped {
@@ -240,31 +243,28 @@ pub(super) fn protocol_option(
 
 /// Checks that no two listeners need the same port.
 fn check_ports(listeners: &[Listener], shards: u16) -> Result<(), ConfigError> {
-    let meet = |a: &SocketAddr, b: &SocketAddr, [one, other]: [&Listener; 2]| {
+    let meet = |of_one: &SocketAddr, of_other: &SocketAddr, [one, other]: [&Listener; 2]| {
         let any = |ip: IpAddr| ip.is_unspecified();
-        let (apart, lower) =
-            (a.port().abs_diff(b.port()), if a.port() < b.port() { one } else { other });
-        a.port() != 0
-            && b.port() != 0
+        let apart = of_one.port().abs_diff(of_other.port());
+        let lower = if of_one.port() < of_other.port() { one } else { other };
+        of_one.port() != 0
+            && of_other.port() != 0
             && apart < lower.reach.ports(shards)
-            && (a.ip() == b.ip() || any(a.ip()) || any(b.ip()))
+            && (of_one.ip() == of_other.ip() || any(of_one.ip()) || any(of_other.ip()))
     };
     for (at, one) in listeners.iter().enumerate() {
         for other in &listeners[at + 1..] {
-            let ports = |it: &Listener| {
-                let first = it.reach.listen[0].port();
+            let ports = |listener: &Listener| {
+                let first = listener.reach.listen[0].port();
                 format!(
                     "{} ({first} to {})",
-                    it.name,
-                    u32::from(first) + u32::from(it.reach.ports(shards)) - 1
+                    listener.name,
+                    u32::from(first) + u32::from(listener.reach.ports(shards)) - 1
                 )
             };
-            if one
-                .reach
-                .listen
-                .iter()
-                .any(|a| other.reach.listen.iter().any(|b| meet(a, b, [one, other])))
-            {
+            if one.reach.listen.iter().any(|of_one| {
+                other.reach.listen.iter().any(|of_other| meet(of_one, of_other, [one, other]))
+            }) {
                 return Err(ConfigError(format!(
                     "the listeners {} and {} need the same ports: each has one for each of the \
                      {shards} shards, so leave as many between them.",
@@ -303,7 +303,13 @@ mod tests {
         let found = listeners(typed, None, 2).unwrap();
         let told: Vec<_> = found
             .iter()
-            .map(|it| (&*it.name, it.reach.listen[0].to_string(), &*it.reach.advertise_host))
+            .map(|listener| {
+                (
+                    &*listener.name,
+                    listener.reach.listen[0].to_string(),
+                    &*listener.reach.advertise_host,
+                )
+            })
             .collect();
         let inside = ("INSIDE", "127.0.0.1:9092".to_string(), "127.0.0.1");
         let outside = ("OUTSIDE", "0.0.0.0:19092".to_string(), "broker.example.org");
@@ -316,7 +322,10 @@ mod tests {
         let typed = || options("OUTSIDE://127.0.0.1:19092,INSIDE://127.0.0.1:9092", "", PLAIN);
         let own: Peer = "1@127.0.0.1:9092".parse().unwrap();
         let found = listeners(typed(), Some(&own), 1).unwrap();
-        assert_eq!(found.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["INSIDE", "OUTSIDE"]);
+        assert_eq!(
+            found.iter().map(|listener| &*listener.name).collect::<Vec<_>>(),
+            ["INSIDE", "OUTSIDE"]
+        );
         let elsewhere: Peer = "1@127.0.0.1:9999".parse().unwrap();
         let said = listeners(typed(), Some(&elsewhere), 1).unwrap_err().to_string();
         assert!(said.contains("1@127.0.0.1:9999"), "{said}");

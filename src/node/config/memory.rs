@@ -15,8 +15,9 @@ use hutong_protocol::limits::{PACKS_IN_FLIGHT_MAX, PackSizes};
 pub(super) const MIB: usize = 1 << 20;
 /// The smallest journal cache. It must have room for the entries that are being written.
 pub(super) const JOURNAL_CACHE_BYTES_MIN: u64 = 8 << 20;
-/// The memory of the program and its threads, and that of each shard without its caches.
+/// The memory of the program and its helper threads.
 const NODE_BYTES: usize = 10 * MIB;
+/// The memory of a shard without its caches and queues.
 const SHARD_BYTES: usize = 4 * MIB;
 /// The buffers with which a job reads ahead and writes behind.
 const JOB_BYTES: usize = 16 * MIB;
@@ -32,12 +33,12 @@ pub(super) struct Demand {
     pub groups: usize,
     pub is_alone: bool,
     pub has_bucket: bool,
-    /// The sizes that options have set.
+    /// The sizes of the journal cache and of compaction's memory, if options have set them.
     pub journal_cache: Option<usize>,
     pub compaction: Option<usize>,
 }
 
-/// The sizes that a node gets.
+/// The sizes of a node's caches, queues and jobs under a memory limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shares {
     pub percent: usize,
@@ -51,16 +52,18 @@ impl Demand {
     pub fn within(&self, limit: usize) -> Shares {
         let fits = |percent: &usize| self.limit_for(&self.shares(*percent)) <= limit;
         let mut shares = self.shares((1..=100).rev().find(fits).unwrap_or(0));
-        let (sizes, of_group) = (&mut shares.sizes, (limit / 4 / self.groups).max(4 * MIB));
-        // A follower with the same limit would drop more, and the leader would send it again.
+        let sizes = &mut shares.sizes;
+        let of_group = (limit / 4 / self.groups).max(4 * MIB);
+        // A leader keeps no more uncommitted bytes than a follower with the same memory limit can
+        // queue. The follower would drop the excess, and the leader would have to send it again.
         sizes.uncommitted = of_group.min(sizes.peer_queue);
         sizes.consumer_groups = sizes.consumer_groups.min(of_group);
         sizes.staged_offsets = sizes.staged_offsets.min(of_group);
-        // The widest request must be able to wait.
+        // The fetch request with the most partitions must still be able to wait as a long poll.
         let widest = PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES;
         sizes.long_poll_partitions = (limit / 4 / self.shards / LONG_POLL_PARTITION_BYTES)
             .clamp(widest, sizes.long_poll_partitions);
-        // Sessions stay after their clients are gone, so they only get a part of that quarter.
+        // Fetch sessions outlive their clients, so they only get a sixteenth of the memory limit.
         sizes.fetch_session_partitions = (limit / 16 / self.shards / FETCH_SESSION_PARTITION_BYTES)
             .min(sizes.fetch_session_partitions);
         shares
@@ -112,8 +115,9 @@ impl Demand {
     /// The limit that the node needs with these sizes.
     fn limit_for(&self, shares: &Shares) -> usize {
         let sizes = &shares.sizes;
-        // A shard keeps journal chunks by the size of its cache, and reads as much at a time as it
-        // keeps of blocks.
+        // Besides its journal cache, a shard keeps chunks that it has read for lagging consumers,
+        // up to the same size. Its cache of dense files counts twice, since as many bytes may be in
+        // reads under way.
         let chunks = shares.journal_cache.min(READ_CHUNKS_KEPT * READ_CHUNK_BYTES);
         let for_consumers = shares.journal_cache + chunks + 2 * sizes.dense_cache + sizes.unsent;
         let frames = sizes.small_frames + sizes.large_frames + sizes.spare_buffers;
@@ -124,10 +128,12 @@ impl Demand {
             of_shard += sizes.peer_unsent + sizes.settled_gather;
             of_group += sizes.peer_queue;
         }
-        // Beside a copy, two other lanes each gather blocks in a quarter of its memory.
+        // While one job copies records, two other jobs may each gather blocks in a quarter as much
+        // memory.
         let mut jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
         if self.has_bucket {
-            // Besides the uploads, there are the next pack, its blocks, and a part of a backup.
+            // Tiered storage needs memory for the uploads under way, and also for the next pack,
+            // its blocks, and a part of a backup.
             jobs += PACKS_IN_FLIGHT_MAX * sizes.packs.pack + 2 * sizes.packs.pack_max();
             of_shard += sizes.packs.cache + sizes.packs.pack_max();
         }

@@ -5,18 +5,23 @@
 //! Nothing behind this module looks at arguments, asks whether an option was set, or checks a range
 //! again.
 //!
-//! `options` has the command line, `presets` the defaults of `--dev` and of the image, and `page`
-//! the page's options. `file` reads the configuration file, and `first_settings` the settings of
-//! the cluster. `listeners` reads the listeners of a node. `reach` says where one of them listens,
-//! and which address its clients are told. `peers` reads the list of the cluster's nodes.
-//! `text_file` reads text in the encodings in which people save it, also for the tools. `security/`
-//! has the options about TLS, logins and the audit log, and finds what they leave open. `checks`
-//! has the error, and the checks that they all share. `disk_limits` has the limits of the disk.
-//!
-//! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
-//! option has set, once the data directory is known. `memory` divides a memory limit among caches,
-//! queues and jobs. `new_cluster` has the default groups and segments of a new data directory.
-//! `timings` has the timeouts that tests may shorten.
+//! - `options`: the command line
+//! - `presets`: the defaults of `--dev` and of the container image
+//! - `file`: reads the configuration file
+//! - `text_file`: reads text in the encodings in which people save it, also for the tools
+//! - `first_settings`: the settings that a new cluster begins with
+//! - `listeners`: the listeners of a node
+//! - `reach`: where a listener listens, and which address its clients are told
+//! - `peers`: the list of the cluster's nodes
+//! - `page`: the options of the web UI
+//! - `security/`: the options about TLS, logins and the audit log, and what they leave open
+//! - `disk_limits`: the limits of the disk that the operator has given
+//! - `timings`: the timeouts that tests may shorten
+//! - `checks`: the error of a wrong setting, and the checks that all settings share
+//! - `cgroups`: reads the limits of the node's container
+//! - `fit`: applies the container's limits to the settings that no option has set
+//! - `memory`: divides a memory limit among caches, queues and jobs
+//! - `new_cluster`: the default number of Raft groups and segment size of a new data directory
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -80,17 +85,19 @@ const REBALANCE_DELAY_MS_DEFAULT: u32 = 3000;
 #[derive(Clone, Debug)]
 pub struct Config {
     pub node_id: NodeId,
-    /// `None` means the id in the data directory, or a random one if that is new.
+    /// The cluster's id. `None` means the id in the data directory, or a random one if the
+    /// directory is new.
     pub cluster_id: Option<String>,
     /// All nodes of the cluster in ascending order. Empty if no cluster was named.
     pub peers: Vec<Peer>,
     /// Whether an empty data directory joins an existing cluster.
     pub join: bool,
-    /// Whether it founds no cluster before the lowest of `peers` has answered.
+    /// Whether the node waits for an answer of the first node in `peers` before it founds a
+    /// cluster.
     pub waits_for_first_peer: bool,
-    /// The `--node-id` of a node that has taken another id, because it has replaced that node.
+    /// The original `--node-id`, if this node has lost its disk and has rejoined under a new id.
     pub started_as: Option<NodeId>,
-    /// Empty if the node has none.
+    /// The node's rack or zone. Empty if it has none.
     pub rack: String,
     pub data_dir: PathBuf,
     /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
@@ -100,24 +107,28 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     pub security: Security,
     pub shards: u16,
-    /// `None` means the number in the data directory or, if that is new, the default.
+    /// The number of Raft groups. `None` means the number in the data directory, or the default if
+    /// the directory is new.
     pub groups: Option<u32>,
-    /// `None`: as the data directory says, or the newest if it is new.
+    /// The feature level of a new cluster. `None` means the level in the data directory, or the
+    /// newest if the directory is new.
     pub cluster_level: Option<FeatureLevel>,
     pub cpus: CpuPlacement,
-    /// `None` means the size in the data directory, or the default if that is new.
+    /// The size of a segment. `None` means the size in the data directory, or the default if the
+    /// directory is new.
     pub segment_bytes: Option<u64>,
     pub settling: Settling,
     pub bucket: Option<hutong_bucket::Address>,
     pub journal_cache_bytes: usize,
     pub memory: MemorySizes,
-    /// They take effect by `Config::with_shards` and `Config::fit_memory`.
+    /// The limits of the node's container. `Config::with_shards` and `Config::fit_memory` apply
+    /// them.
     pub limits: ContainerLimits,
     pub given: Given,
-    /// For all shards together. 0 turns the scrub off.
+    /// How fast all shards together read stored data to find damage. 0 turns this scrub off.
     pub scrub_bytes_per_second: u64,
     pub disk_limits: DiskLimits,
-    /// Whether `--io-memory` was given, which has no effect any more.
+    /// Whether `--io-memory` was given. That option is accepted, but has no effect.
     pub io_memory_given: bool,
     pub io: Io,
     pub journal_sync: JournalSync,
@@ -126,13 +137,13 @@ pub struct Config {
     /// How long an empty consumer group waits for more members.
     pub initial_rebalance_delay_ms: u32,
     pub connections_max: u32,
-    /// Settings for a cluster that has no values for them.
+    /// Cluster settings from the options. Each only applies while the cluster has no value for it.
     pub first_settings: first_settings::FirstSettings,
     /// How long a client may be silent. `None` means for ever.
     pub connections_max_idle: Option<Duration>,
     /// The address of the metrics over HTTP. With port 0 the system chooses the port.
     pub metrics: Option<SocketAddr>,
-    /// `None` turns the page off.
+    /// The settings of the web UI. `None` turns it off.
     pub page: Option<PageConfig>,
     pub timings: Timings,
     pub log_format: LogFormat,
@@ -143,7 +154,7 @@ impl Config {
     /// Reads the file that `args` names, if any, and validates the settings of both.
     ///
     /// # Errors
-    /// One sentence that says what is wrong and what to do.
+    /// A message that names the wrong setting and says how to correct it.
     pub fn from_args(args: &ServeArgs) -> Result<Config, ConfigError> {
         let file = args.config.as_deref().map(RawConfig::from_file).transpose()?;
         let mut raw = args.settings.clone().over(file.unwrap_or_default());
@@ -162,16 +173,18 @@ impl Config {
     /// Validates settings. `allowed` are the CPUs that this process may use.
     ///
     /// # Errors
-    /// One sentence that says what is wrong and what to do.
+    /// A message that names the wrong setting and says how to correct it.
     pub fn new(raw: RawConfig, allowed: &[usize]) -> Result<Config, ConfigError> {
         let raw = if raw.dev == Some(true) { raw.for_dev() } else { raw };
         let ephemeral = raw.ephemeral == Some(true);
         let node_id = NodeId(within("--node-id", raw.node_id, 0, 0, NODE_ID_MAX)?);
         let (shards, cpus) =
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
-        let (settling, disk_limits) = (Settling::new(&raw)?, DiskLimits::new(&raw)?);
+        let settling = Settling::new(&raw)?;
+        let disk_limits = DiskLimits::new(&raw)?;
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
-        let (page, bucket) = (PageConfig::new(&raw)?, settling::bucket(&raw)?);
+        let page = PageConfig::new(&raw)?;
+        let bucket = settling::bucket(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
         let options = ListenerOptions {
@@ -228,19 +241,22 @@ impl Config {
         })
     }
 
-    /// These settings for the node that has replaced this one under another id.
+    /// Returns the settings with which a node that has lost its disk rejoins under a new id.
     pub(crate) fn as_successor(&self, node_id: NodeId) -> Config {
         let mut peers = self.peers.clone();
         peers.retain(|peer| peer.node != node_id);
-        peers.iter_mut().filter(|peer| peer.node == self.node_id).for_each(|it| it.node = node_id);
+        for own in peers.iter_mut().filter(|peer| peer.node == self.node_id) {
+            own.node = node_id;
+        }
         peers.sort_by_key(|peer| peer.node);
         Config { node_id, started_as: Some(self.node_id), join: true, peers, ..self.clone() }
     }
 
     /// Checks that a cluster at this level can do what the options ask for.
     pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), ConfigError> {
-        match self.listeners.iter().find(|it| it.reach.has_one_port()) {
-            // Nodes of earlier releases would tell clients the host as it is written.
+        match self.listeners.iter().find(|listener| listener.reach.has_one_port()) {
+            // Below this feature level, another node may tell clients the host with `{shard}` still
+            // in it.
             Some(listener) if level < FeatureLevel::ZONES => Err(ConfigError(format!(
                 "one port for the listener {} needs cluster level {}, and the cluster is at level \
                  {level}: start without {{shard}}, and run 'hutong cluster upgrade' first.",
@@ -251,7 +267,7 @@ impl Config {
         }
     }
 
-    /// The level of a new cluster.
+    /// The feature level at which this node forms a new cluster.
     pub(crate) fn level_of_new_dir(&self) -> FeatureLevel {
         self.cluster_level.unwrap_or(FeatureLevel::NEWEST)
     }
@@ -315,7 +331,7 @@ fn cluster_level(level: Option<u16>) -> Result<Option<FeatureLevel>, ConfigError
     Ok(level.transpose()?.map(FeatureLevel))
 }
 
-/// -1 means for ever, as in Kafka.
+/// Parses how long a client may be silent. -1 means for ever, as in Kafka.
 fn max_idle(ms: Option<i64>) -> Result<Option<Duration>, ConfigError> {
     let ms = ms.unwrap_or(CONNECTIONS_MAX_IDLE_MS_DEFAULT);
     if ms == -1 {

@@ -1,5 +1,5 @@
-//! The groups and the segments that a new cluster gets unless options say otherwise. All its nodes
-//! must come to the same numbers.
+//! The number of Raft groups and the segment size that a new cluster gets unless options say
+//! otherwise. All its nodes must compute the same numbers.
 
 use super::{Config, ConfigError, ContainerLimits, RawConfig};
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
@@ -8,7 +8,8 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::release::FeatureLevel;
 
-/// This leaves room for the groups of topics with other numbers of replicas.
+/// The most Raft groups of a new cluster by default. It leaves room for the groups that topics with
+/// other replication factors add later.
 const GROUPS_DEFAULT_MAX: u32 = 512;
 
 impl Config {
@@ -25,10 +26,11 @@ impl Config {
 
     /// The number of groups of a new data directory.
     pub(crate) fn groups_of_new_dir(&self) -> u32 {
-        let (nodes, shards) = (self.peers.len().max(1) as u32, u32::from(self.shards));
+        let nodes = self.peers.len().max(1) as u32;
+        let shards = u32::from(self.shards);
         self.groups.unwrap_or(match nodes > 1 && self.level_of_new_dir() >= FeatureLevel::ZONES {
-            // Group 0 gets no partitions. With two groups for each node, twice as many nodes can
-            // each lead one.
+            // Raft group 0 gets no partitions. Each node gets at least two other groups, so that a
+            // cluster of twice the size still has one to lead for each node.
             true => (1 + nodes * shards.max(2)).min(GROUPS_DEFAULT_MAX),
             false => (nodes * shards).min(GROUPS_MAX),
         })
@@ -36,7 +38,8 @@ impl Config {
 
     /// The segment size of a new data directory. Each journal keeps at least one segment.
     pub(crate) fn segment_bytes_of_new_dir(&self) -> u64 {
-        let (nodes, groups) = (self.peers.len().max(1) as u64, u64::from(self.groups_of_new_dir()));
+        let nodes = self.peers.len().max(1) as u64;
+        let groups = u64::from(self.groups_of_new_dir());
         let journals = (groups * nodes.min(REPLICAS_DEFAULT as u64)).div_ceil(nodes);
         let share = self.settling.journal_bytes.max(JOURNAL_BYTES_DEFAULT) / journals;
         self.segment_bytes.unwrap_or(match self.level_of_new_dir() >= FeatureLevel::ZONES {

@@ -39,7 +39,7 @@ pub struct ServeArgs {
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct RawConfig {
     /// Take defaults for tests and development: one shard that isn't pinned, little memory,
-    /// consumer groups that begin at once, and a page that can change things. Other options beat
+    /// consumer groups that begin at once, and a web UI that can change things. Other options beat
     /// them
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
@@ -246,32 +246,32 @@ pub struct RawConfig {
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
 
-    /// Serve the page for browsers at this address [default: 127.0.0.1:9088]
+    /// Serve the web UI at this address [default: 127.0.0.1:9088]
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_page")]
     pub page: Option<String>,
 
-    /// Don't serve the page
+    /// Don't serve the web UI
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub no_page: Option<bool>,
 
-    /// Further host names under which browsers may ask for the page, without ports:
+    /// Further host names under which browsers may ask for the web UI, without ports:
     /// broker1,hutong.example.org
     #[arg(long, value_name = "LIST")]
     pub page_hosts: Option<String>,
 
-    /// Whether the page can change topics, records, offsets and transactions, with the rights of
+    /// Whether the web UI can change topics, records, offsets and transactions, with the rights of
     /// its visitor [default: only after a login, or with --dev]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub page_changes: Option<bool>,
 
-    /// Serve the page with TLS, by the certificate of the first listener that has one
+    /// Serve the web UI with TLS, by the certificate of the first listener that has one
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub page_tls: Option<bool>,
 
-    /// Serve the page with TLS, by this certificate with its chain, as PEM. It is read again when
+    /// Serve the web UI with TLS, by this certificate with its chain, as PEM. It is read again when
     /// it changes
     #[arg(long, value_name = "FILE")]
     pub page_certificate: Option<PathBuf>,
@@ -280,7 +280,7 @@ pub struct RawConfig {
     #[arg(long, value_name = "FILE")]
     pub page_key: Option<PathBuf>,
 
-    /// The schema registry with which the page decodes records in Avro and JSON Schema:
+    /// The schema registry with which the web UI decodes records in Avro and JSON Schema:
     /// http(s)://USER:PASSWORD@HOST:PORT, where the user and the password are optional
     #[arg(long, value_name = "URL")]
     pub page_schema_registry: Option<String>,
@@ -355,21 +355,27 @@ pub enum Io {
 }
 
 impl RawConfig {
-    /// Whether these settings override all of `below` about listeners, and about what clients are
-    /// told, which depends on the listeners.
-    fn decides_listeners(&self, below: &RawConfig) -> (bool, bool) {
-        let listens = self.listen.is_some() || self.listeners.is_some();
-        let is_other_list = self.listeners.is_some() != below.listeners.is_some();
-        let advertises = self.advertise.is_some() || self.advertised_listeners.is_some();
-        (listens, advertises || listens && is_other_list)
+    /// Whether these settings say where the node listens, and so override all settings of lower
+    /// priority about that.
+    fn decides_listeners(&self) -> bool {
+        self.listen.is_some() || self.listeners.is_some()
     }
 
-    /// These settings, completed by those of `below` where they are unset.
+    /// Whether these settings override the advertised addresses of `below`. They also do if they
+    /// switch between `--listen` and `--listeners`, since those addresses then don't fit.
+    fn decides_advertised(&self, below: &RawConfig) -> bool {
+        let advertises = self.advertise.is_some() || self.advertised_listeners.is_some();
+        let switches_option = self.listeners.is_some() != below.listeners.is_some();
+        advertises || (self.decides_listeners() && switches_option)
+    }
+
+    /// Merges two sets of settings. A value of `below` is only used where `self` has none.
     pub(super) fn over(self, below: RawConfig) -> RawConfig {
         // An option about CPUs overrides the file's settings about them, whichever of the two it
         // is.
         let placed = self.cpus.is_some() || self.no_pin.is_some();
-        let (listens, advertises) = self.decides_listeners(&below);
+        let listens = self.decides_listeners();
+        let advertises = self.decides_advertised(&below);
         let decides_page = self.page.is_some() || self.no_page.is_some();
         RawConfig {
             dev: self.dev.or(below.dev),

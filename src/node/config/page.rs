@@ -1,4 +1,4 @@
-//! The settings of the page for browsers.
+//! The settings of the web UI.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use super::options::RawConfig;
 use super::security::{ListenerTls, Security};
 use hutong_protocol::security::secret::Secret;
 
-/// The port of the page, unless `--page` names another.
+/// The port of the web UI, unless `--page` names another.
 pub const PORT_DEFAULT: u16 = 9088;
 
-/// Where the page is served, and under which names.
+/// Where the web UI is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageConfig {
     /// With port 0 the system chooses the port.
@@ -27,10 +27,10 @@ pub struct PageConfig {
     pub registry: Option<SchemaRegistry>,
 }
 
-/// Where the page gets the schemas of records.
+/// Where the web UI gets the schemas of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaRegistry {
-    /// It has no login, and no slash at its end.
+    /// The schema registry's URL, without a login and without a slash at its end.
     pub url: String,
     /// `USER:PASSWORD`
     pub login: Option<Secret>,
@@ -41,7 +41,8 @@ impl SchemaRegistry {
     /// The password is taken as it is typed. Those of hosted registries have slashes in them.
     fn new(typed: &str) -> Option<SchemaRegistry> {
         let (scheme, rest) = typed.trim().split_once("://")?;
-        let (login, place) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
+        let (login, place) =
+            rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));
         let url = format!("{scheme}://{}", place.trim_end_matches('/'));
         let uri: Uri = url.parse().ok().filter(|_| !place.contains(['?', '#', ',']))?;
         let is_loopback = is_loopback(uri.host().filter(|host| !host.is_empty())?);
@@ -50,7 +51,7 @@ impl SchemaRegistry {
     }
 }
 
-/// Which certificate the page shows.
+/// Which certificate the web UI shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Certificate {
     None,
@@ -60,14 +61,14 @@ pub enum Certificate {
 }
 
 impl PageConfig {
-    /// Returns `None` if the page is turned off.
+    /// Returns `None` if the web UI is turned off.
     pub(super) fn new(raw: &RawConfig) -> Result<Option<PageConfig>, ConfigError> {
         if raw.no_page == Some(true) {
             return Ok(None);
         }
         let typed = raw.page_hosts.as_deref().unwrap_or_default().split(',').map(str::trim);
         let mut hosts =
-            typed.filter(|it| !it.is_empty()).map(host).collect::<Result<Vec<_>, _>>()?;
+            typed.filter(|name| !name.is_empty()).map(host).collect::<Result<Vec<_>, _>>()?;
         let mut address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_DEFAULT));
         if let Some(text) = &raw.page {
             address = http_address("--page", text, PORT_DEFAULT)?;
@@ -92,7 +93,7 @@ impl PageConfig {
         Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
     }
 
-    /// The page's TLS on a node with these listeners. It never asks a browser for a certificate.
+    /// The web UI's TLS on a node with these listeners. It never asks a browser for a certificate.
     pub(super) fn tls(&self, security: &Security) -> Result<Option<ListenerTls>, ConfigError> {
         let (certificate, key) = match &self.certificate {
             Certificate::None => return Ok(None),
@@ -113,7 +114,7 @@ fn host(typed: &str) -> Result<String, ConfigError> {
     if let Ok(address) = typed.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         return Ok(address.to_string());
     }
-    if !typed.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+    if !typed.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter)) {
         return Err(ConfigError(format!(
             "--page-hosts can't be read at {typed:?}: write host names without scheme, port or \
              wildcard, such as broker1,hutong.example.org."
@@ -133,7 +134,7 @@ mod tests {
 
     #[test]
     fn an_option_turns_the_page_on_or_off_whatever_the_file_says() {
-        let port = |options, file| page(options, file).unwrap().map(|it| it.address.port());
+        let port = |options, file| page(options, file).unwrap().map(|page| page.address.port());
         assert_eq!(port("", ""), Some(9088));
         assert_eq!(port("", "no-page = true"), None);
         assert_eq!(port("page = '127.0.0.1:1'", "no-page = true"), Some(1));

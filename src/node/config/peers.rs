@@ -101,7 +101,7 @@ pub fn cluster_id(id: Option<String>, peers: &[Peer]) -> Result<Option<String>, 
         }
         return Ok(None);
     };
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if id.is_empty() || id.len() > CLUSTER_ID_BYTES_MAX || !id.chars().all(plain) {
         return Err(ConfigError(format!(
             "--cluster-id {id:?} can't be used: take 1 to {CLUSTER_ID_BYTES_MAX} letters, digits, \
@@ -149,7 +149,7 @@ pub(super) fn host_and_port(text: &str) -> Result<(String, Option<u16>), &'stati
     if host.is_empty() {
         return Err("it has no host");
     }
-    if host.contains(|c: char| c.is_whitespace() || ",@/[]".contains(c)) {
+    if host.contains(|letter: char| letter.is_whitespace() || ",@/[]".contains(letter)) {
         return Err("no host has such a name");
     }
     Ok((host.to_string(), port))

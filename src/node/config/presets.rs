@@ -12,7 +12,7 @@ pub(crate) const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";
 const DEV_COMPACTION_MEMORY: ByteSize = ByteSize(4 << 20);
 
 impl RawConfig {
-    /// These settings with the defaults of `--dev`.
+    /// Fills the unset settings with the defaults of `--dev`.
     pub(super) fn for_dev(self) -> RawConfig {
         self.on_one_shard().over(RawConfig {
             journal_cache: Some(ByteSize(JOURNAL_CACHE_BYTES_MIN)),
@@ -25,7 +25,8 @@ impl RawConfig {
         })
     }
 
-    /// These settings with the defaults for a container, whose loopback no mapped port reaches.
+    /// Fills the unset settings with the defaults for a container, in which a mapped port can't
+    /// reach the loopback address.
     pub(super) fn for_container(mut self) -> RawConfig {
         if self.listen.is_none() && self.listeners.is_none() && self.peers.is_none() {
             self.listen = Some("0.0.0.0:9092".into());
@@ -37,7 +38,8 @@ impl RawConfig {
         self.on_one_shard()
     }
 
-    /// One shard needs one port. It isn't pinned, since all such nodes would choose the same CPU.
+    /// Defaults to a single shard, which needs only one port. The shard isn't pinned, since all
+    /// such nodes of a machine would choose the same CPU.
     fn on_one_shard(mut self) -> RawConfig {
         if self.cpus.is_none() {
             self.no_pin.get_or_insert(true);

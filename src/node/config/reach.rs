@@ -52,7 +52,7 @@ impl Reach {
     /// is this node in `--peers`.
     ///
     /// # Errors
-    /// One sentence that says what is invalid.
+    /// A message that names the invalid address.
     pub fn new(
         listen: Option<String>,
         advertise: Option<&str>,
@@ -91,7 +91,7 @@ impl Reach {
     /// The addresses of one of several listeners.
     ///
     /// # Errors
-    /// One sentence that says what is invalid.
+    /// A message that names the invalid address.
     pub(super) fn of_listener(
         typed: Typed<'_>,
         listen: &str,
@@ -99,8 +99,11 @@ impl Reach {
         shards: u16,
     ) -> Result<Reach, ConfigError> {
         let found = addresses(typed, listen)?;
-        let shards =
-            if advertise.is_some_and(|it| it.contains(SHARD_IN_HOST)) { 1 } else { shards };
+        let shards = if advertise.is_some_and(|address| address.contains(SHARD_IN_HOST)) {
+            1
+        } else {
+            shards
+        };
         check_last(typed.listen, found[0].port(), shards)?;
         let (advertise_host, advertise_port) = match advertise {
             Some(told) => advertised(typed, told, shards)?,

@@ -1,4 +1,5 @@
-//! The settings for records that stay: when they leave the journals, and the memory of compaction.
+//! The settings for long-lived records: when they leave the journals, how much memory compaction
+//! has, and the bucket for tiered storage.
 
 use super::byte_size::ByteSize;
 use super::checks::{ConfigError, within};
@@ -8,11 +9,12 @@ use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, JOURNAL_BYTES_DEFAULT,
 };
 
-/// With less memory, compaction would rewrite a partition for every few of its keys.
+/// The lowest `--compaction-memory`. With less, compaction would rewrite a partition for every few
+/// of its keys.
 const COMPACTION_MEMORY_MIN: ByteSize = ByteSize(64 << 10);
 const COMPACTION_MEMORY_MAX: ByteSize = ByteSize(16 << 30);
 
-/// How a node settles and compacts.
+/// The settings for moving records from journals to dense files, and for compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Settling {
     /// How many bytes the journals of all shards keep together.
@@ -30,7 +32,7 @@ pub(super) fn bucket(raw: &RawConfig) -> Result<Option<Address>, ConfigError> {
         bucket_credentials: credentials,
         ..
     } = raw.clone();
-    let has_more = ca.is_some() || [&endpoint, &region, &credentials].iter().any(|it| it.is_some());
+    let has_more = ca.is_some() || endpoint.is_some() || region.is_some() || credentials.is_some();
     if has_more && raw.bucket.is_none() {
         return Err(ConfigError(
             "an option about a bucket is given: name it with --bucket.".into(),
@@ -61,7 +63,9 @@ mod tests {
     fn both_sizes_have_defaults_and_may_come_from_the_file() {
         let read = |text| {
             let raw = RawConfig::default().over(RawConfig::from_text(text).unwrap());
-            Settling::new(&raw).map(|it| (it.journal_bytes, it.compaction_keys)).unwrap()
+            Settling::new(&raw)
+                .map(|settling| (settling.journal_bytes, settling.compaction_keys))
+                .unwrap()
         };
         assert_eq!(read(""), (1 << 30, COMPACTION_KEYS_DEFAULT));
         let keys = (1 << 20) / COMPACTION_KEY_BYTES;

@@ -5,20 +5,23 @@ use std::time::Duration;
 use crate::config::ConfigError;
 use hutong_protocol::limits::RETENTION_INTERVAL;
 
-/// Has milliseconds by name, such as `retention=500,half-frame=2000`.
+/// The environment variable that sets timings in milliseconds, such as
+/// `retention=500,half-frame=2000`.
 pub(super) const VARIABLE: &str = "HUTONG_TEST_TIMINGS";
 
-/// How long a node waits.
+/// The timeouts and intervals of a node that tests may shorten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
-    /// A client that has sent part of a frame and makes no progress for this long is dead.
+    /// A connection is closed if its client has sent part of a frame, and nothing more for this
+    /// long.
     pub half_frame: Duration,
-    /// The same, while other connections wait for memory for their frames.
+    /// The shorter timeout for an incomplete frame that applies while other connections wait for
+    /// memory.
     pub half_frame_contended: Duration,
     /// How long the core may hold a large frame without handling it, while other connections wait
     /// for its memory.
     pub held_contended: Duration,
-    /// A client that reads none of its responses for this long is dead.
+    /// A connection is closed if its client reads none of its responses for this long.
     pub unread: Duration,
     /// How often retention is applied, and work on dense files is planned.
     pub retention: Duration,
@@ -33,7 +36,7 @@ impl Timings {
         retention: RETENTION_INTERVAL,
     };
 
-    /// The defaults, with the changes that a value of the variable asks for.
+    /// Returns the default timings, with the changes in a value of `HUTONG_TEST_TIMINGS`.
     pub(crate) fn parse(text: &str) -> Result<Timings, ConfigError> {
         let mut timings = Timings::DEFAULT;
         for pair in text.split_terminator(',') {

@@ -90,9 +90,9 @@ impl Exposure {
 }
 
 fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {
-    let host = |it: &&Listener| match it.reach.advertise_host.split_once('.') {
-        Some((_, domain)) if it.reach.has_one_port() => format!("'*.{domain}'"),
-        _ => it.reach.advertise_host.clone(),
+    let host = |listener: &&Listener| match listener.reach.advertise_host.split_once('.') {
+        Some((_, domain)) if listener.reach.has_one_port() => format!("'*.{domain}'"),
+        _ => listener.reach.advertise_host.clone(),
     };
     let mut hosts: Vec<String> = open.iter().map(host).collect();
     hosts.dedup();
@@ -100,7 +100,8 @@ fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {
         format!("hutong cert create-ca {dir} && hutong cert create-node {dir} --host {hosts}")
     };
     let mut files = make("certs", &hosts.join(" --host "));
-    let protocols = protocol_option(&config.listeners, Protocol::SaslSsl, |it| open.contains(&it));
+    let protocols =
+        protocol_option(&config.listeners, Protocol::SaslSsl, |listener| open.contains(&listener));
     let mut serve = format!(
         "hutong serve ... {protocols} --ssl-certificate certs/node.crt --ssl-key certs/node.key"
     );

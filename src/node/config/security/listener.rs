@@ -49,7 +49,7 @@ fn check_shared_options(
     listeners: &[Listener],
 ) -> Result<(), ConfigError> {
     let shared = &options.all_listeners;
-    let with = |has: fn(Protocol) -> bool| listeners.iter().find(|it| has(it.protocol));
+    let with = |has: fn(Protocol) -> bool| listeners.iter().find(|listener| has(listener.protocol));
     let tls = shared.about_tls();
     let user = options.bootstrap_user.as_ref().map(|_| "bootstrap-user");
     let sasl = user.or(shared.about_sasl()).or(options.about_oauth());
@@ -60,7 +60,7 @@ fn check_shared_options(
             (true, false) => Protocol::Ssl,
             (false, _) => Protocol::SaslPlaintext,
         };
-        let cure = protocol_option(listeners, wanted, |it| it == last);
+        let cure = protocol_option(listeners, wanted, |listener| listener == last);
         Err(ConfigError(format!(
             "--{option} would protect nothing, since no listener has {lacking}: give it to one, \
              as with {cure}."
@@ -92,8 +92,9 @@ fn check_own_options(
     listeners: &[Listener],
 ) -> Result<(), ConfigError> {
     let table = format!("[listener.name.{}]", name.to_ascii_lowercase().escape_debug());
-    let Some(Listener { protocol, .. }) = listeners.iter().find(|it| it.name == name) else {
-        let names: Vec<&str> = listeners.iter().map(|it| it.name.as_str()).collect();
+    let Some(Listener { protocol, .. }) = listeners.iter().find(|listener| listener.name == name)
+    else {
+        let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         return Err(ConfigError(format!(
             "{table} names no listener; there are: {}.",
             names.join(", ")
@@ -186,7 +187,7 @@ fn mechanisms(own: &LoginOptions, has_oauth: bool) -> Result<Vec<Mechanism>, Con
     };
     let mut mechanisms = Vec::new();
     for name in items(typed, ',') {
-        let mechanism = one_of(FLAG, name, Mechanism::ALL.map(|it| (it.name(), it)))?;
+        let mechanism = one_of(FLAG, name, Mechanism::ALL.map(|choice| (choice.name(), choice)))?;
         if !mechanisms.contains(&mechanism) {
             mechanisms.push(mechanism);
         }

@@ -34,7 +34,7 @@ pub use settings::{ClientAuth, ListenerTls, PeerFiles};
 pub struct Security {
     /// In the order of `Config::listeners`.
     pub listeners: Vec<ListenerSecurity>,
-    /// The TLS of the page, if it has any.
+    /// The TLS of the web UI, if it has any.
     pub page: Option<ListenerTls>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
@@ -66,17 +66,17 @@ pub enum AuditTarget {
 }
 
 impl Security {
-    /// The id under which [`Security::tls`] has the page's certificate.
+    /// The id under which [`Security::tls`] has the web UI's certificate.
     pub fn page_id(&self) -> ListenerId {
         ListenerId(self.listeners.len() as u8)
     }
 
     /// The part that is about TLS.
     pub fn tls(&self) -> settings::Settings {
-        let listeners = self.listeners.iter().map(|it| settings::Listener {
-            name: it.name.clone(),
-            protocol: it.protocol,
-            tls: it.tls.clone(),
+        let listeners = self.listeners.iter().map(|listener| settings::Listener {
+            name: listener.name.clone(),
+            protocol: listener.protocol,
+            tls: listener.tls.clone(),
         });
         let page = self.page.clone().map(|tls| settings::Listener {
             name: "page".into(),
@@ -95,7 +95,8 @@ impl Security {
         is_alone: bool,
     ) -> Result<Security, ConfigError> {
         let secured = listener::secure_all(options, listeners)?;
-        let takes_tokens = secured.iter().any(|it| it.mechanisms.contains(&Mechanism::OauthBearer));
+        let takes_tokens =
+            secured.iter().any(|listener| listener.mechanisms.contains(&Mechanism::OauthBearer));
         let (peers, peer_files) = between_nodes(options)?;
         let first = &listeners[0];
         if !is_alone && peers == PeerSecurity::Off && first.protocol != Protocol::Plaintext {
@@ -168,7 +169,7 @@ fn between_nodes(
 fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
     let checked = |principal: &str| {
         // A subject has commas, so a list with commas would pass for a single name.
-        let is_list = principal.split(',').skip(1).any(|it| it.trim().starts_with(USER_PREFIX));
+        let is_list = principal.split(',').skip(1).any(|part| part.trim().starts_with(USER_PREFIX));
         let is_user = principal.strip_prefix(USER_PREFIX).is_some_and(is_user_name);
         if principal == ANONYMOUS || is_user && !is_list {
             return Ok(principal.to_string());

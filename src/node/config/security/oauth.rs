@@ -32,7 +32,8 @@ pub struct Oauth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),
-    /// It is https, unless the host is a loopback address.
+    /// A URL of the identity provider's keys. Its scheme is https, unless the host is a loopback
+    /// address.
     Url {
         url: String,
         is_loopback: bool,
@@ -91,7 +92,8 @@ fn key_source(typed: &str) -> Result<KeySource, &'static str> {
         Some(_) => {}
     }
     let url: Uri = typed.parse().map_err(|_| "is not a URL")?;
-    let authority = url.authority().filter(|it| !it.host().is_empty()).ok_or("has no host")?;
+    let authority =
+        url.authority().filter(|authority| !authority.host().is_empty()).ok_or("has no host")?;
     if authority.as_str().contains('@') {
         return Err("has a user in it, though the keys are public");
     }

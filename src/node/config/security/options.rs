@@ -134,7 +134,7 @@ pub struct SecurityOptions {
 }
 
 impl LoginOptions {
-    /// These options, completed by those of `below` where they are unset.
+    /// Merges two sets of options. A value of `below` is only used where `self` has none.
     pub(super) fn over(self, below: LoginOptions) -> LoginOptions {
         LoginOptions {
             ssl_certificate: self.ssl_certificate.or(below.ssl_certificate),
@@ -173,7 +173,7 @@ impl LoginOptions {
 }
 
 impl SecurityOptions {
-    /// These options, completed by those of `below` where they are unset.
+    /// Merges two sets of options. A value of `below` is only used where `self` has none.
     pub(crate) fn over(self, below: SecurityOptions) -> SecurityOptions {
         SecurityOptions {
             all_listeners: self.all_listeners.over(below.all_listeners),

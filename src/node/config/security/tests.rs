@@ -19,7 +19,7 @@ const OAUTH: [&str; 3] = [
 
 fn raw(flags: &[&str]) -> RawConfig {
     let command = clap::Command::new("serve").no_binary_name(true).args_override_self(true);
-    let words = flags.iter().flat_map(|it| it.split_whitespace());
+    let words = flags.iter().flat_map(|line| line.split_whitespace());
     let matches = RawConfig::augment_args(command).try_get_matches_from(words).unwrap();
     let mut raw = RawConfig::from_arg_matches(&matches).unwrap();
     raw.security.bootstrap_password = Some(Secret::new("hunter2\n"));
@@ -33,7 +33,7 @@ fn node(protocol: &str, flags: &[&str]) -> Result<Config, ConfigError> {
 }
 
 fn mechanisms(listener: &ListenerSecurity) -> Vec<&str> {
-    listener.mechanisms.iter().map(|it| it.name()).collect()
+    listener.mechanisms.iter().map(|mechanism| mechanism.name()).collect()
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn a_listeners_own_settings_beat_options_and_options_beat_the_file() {
     let read =
         |file: &str| Config::new(raw(&[TLS]).over(RawConfig::from_text(file).unwrap()), &[0]);
     let security = read(file).unwrap().security;
-    let tls = security.listeners.iter().flat_map(|it| &it.tls);
-    let tls: Vec<_> = tls.map(|it| (it.key.to_str().unwrap(), it.client_auth)).collect();
+    let tls = security.listeners.iter().flat_map(|listener| &listener.tls);
+    let tls: Vec<_> = tls.map(|tls| (tls.key.to_str().unwrap(), tls.client_auth)).collect();
     assert_eq!(
         tls,
         [("k", ClientAuth::Required), ("k", ClientAuth::None), ("own", ClientAuth::Requested)]
