@@ -13,15 +13,15 @@ use hutong_protocol::limits::HTTP_JOBS_MAX;
 /// Work that may block.
 pub type Job = Box<dyn FnOnce() -> Response + Send>;
 
-/// Each lane has its own places for jobs.
+/// The priority of a job of the HTTP server. Each priority has its own limit of running jobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Lane {
-    /// Its threads have a low priority.
+pub enum Priority {
+    /// The job runs on a thread of low priority.
     Slow,
     Fast,
 }
 
-/// The jobs that run, by lane.
+/// The running jobs of the HTTP server, by priority.
 pub(crate) struct Jobs {
     running: [u64; 2],
     /// Count the jobs that have ended, and wake the server.
@@ -29,13 +29,13 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// No job runs yet.
+    /// Begins without running jobs.
     pub fn new() -> io::Result<Jobs> {
         let bell = || EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC);
         Ok(Jobs { running: [0; 2], ended: [Arc::new(bell()?), Arc::new(bell()?)] })
     }
 
-    /// One of them is readable when a job has ended.
+    /// The descriptors that the server polls. One of them becomes readable when a job has ended.
     pub(crate) fn bells(&self) -> [BorrowedFd<'_>; 2] {
         self.ended.each_ref().map(|ended| ended.as_fd())
     }
@@ -48,21 +48,22 @@ impl Jobs {
     }
 
     /// Whether another job may start.
-    pub fn has_room(&self, lane: Lane) -> bool {
-        self.running[lane as usize] < HTTP_JOBS_MAX
+    pub fn has_room(&self, priority: Priority) -> bool {
+        self.running[priority as usize] < HTTP_JOBS_MAX
     }
 
     /// Starts a job. It keeps its place until it ends, even if its client goes.
-    pub fn start(&mut self, lane: Lane, job: Job) -> io::Result<flume::Receiver<Response>> {
-        let ((tell, told), ended) = (flume::bounded(1), self.ended[lane as usize].clone());
+    pub fn start(&mut self, priority: Priority, job: Job) -> io::Result<flume::Receiver<Response>> {
+        let (tell, told) = flume::bounded(1);
+        let ended = self.ended[priority as usize].clone();
         std::thread::Builder::new().name("http-job".to_owned()).spawn(move || {
-            if lane == Lane::Slow {
+            if priority == Priority::Slow {
                 host::lower_thread_priority();
             }
             let _ = tell.send(job());
             let _ = ended.write(1);
         })?;
-        self.running[lane as usize] += 1;
+        self.running[priority as usize] += 1;
         Ok(told)
     }
 }

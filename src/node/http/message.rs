@@ -17,7 +17,7 @@ pub struct Request {
     pub route: Route,
     pub method: String,
     pub path: String,
-    /// What follows the `?`, still encoded.
+    /// The query string behind the `?`, still percent-encoded.
     pub query: String,
     headers: Vec<(String, String)>,
     pub body: Vec<u8>,
@@ -40,7 +40,7 @@ impl Request {
             Ok(_) => return Err(too_large(431)),
             Err(_) => return Err(bad()),
         };
-        let target = head.path.filter(|it| it.starts_with('/')).ok_or_else(bad)?;
+        let target = head.path.filter(|path| path.starts_with('/')).ok_or_else(bad)?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let headers = head.headers.iter().map(|header| {
             (header.name.to_ascii_lowercase(), String::from_utf8_lossy(header.value).into_owned())
@@ -92,7 +92,7 @@ impl Response {
         Response::error(405, "only GET is taken\n")
     }
 
-    /// Its bytes. `headers` are further lines of the head.
+    /// Encodes the response. `headers` are further lines of its head.
     pub fn encode(&self, headers: &str) -> Vec<u8> {
         let Response { status, content_type, body } = self;
         let (reason, own) = match status {
@@ -122,7 +122,8 @@ mod tests {
 
     fn parse(bytes: &[u8]) -> Result<Option<Request>, u16> {
         let address = IpAddr::from([127, 0, 0, 1]);
-        Request::parse(bytes, Route { client: address, server: address }).map_err(|it| it.status)
+        Request::parse(bytes, Route { client: address, server: address })
+            .map_err(|response| response.status)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A small HTTP/1.1 server for the metrics and the page, on one thread that no client can block.
+//! A small HTTP/1.1 server for the metrics and the web UI, on one thread that no client can block.
 //!
 //! It takes one request for each connection. The sizes of requests and the number of connections
 //! are limited. Each connection has a deadline, whatever its client does. When there are too many
@@ -19,7 +19,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use hutong_tls::server::Handshake;
-use jobs::{Job, Jobs, Lane};
+use jobs::{Job, Jobs, Priority};
 pub use message::{Request, Response, Route};
 use stream::Stream;
 
@@ -30,7 +30,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often a site that keeps something gets the chance to drop it.
 const TIDY_PERIOD: Duration = Duration::from_secs(5);
 
-/// What a server offers.
+/// The routes and the limits of an HTTP server.
 pub trait Site {
     /// The most connections at the same time.
     const CLIENTS_MAX: usize;
@@ -70,7 +70,7 @@ struct Client {
 
 enum State {
     Reading(Vec<u8>),
-    Queued(Lane, Job),
+    Queued(Priority, Job),
     Working(flume::Receiver<Response>),
     Writing {
         bytes: Vec<u8>,
@@ -104,7 +104,8 @@ fn serve<S: Site>(listener: &TcpListener, mut site: S, mut jobs: Jobs) {
         let tidy_at = site.tidy().then(|| Instant::now() + TIDY_PERIOD);
         let (accept, ready) = wait(listener, &jobs, &clients, tidy_at);
         jobs.collect();
-        // This must come first, since `ready` only covers the clients that were there.
+        // The known clients are served before new ones are accepted, since `ready` only covers the
+        // known ones.
         for (client, ready) in clients.iter_mut().zip(ready) {
             if ready {
                 client.go_on(&mut site);
@@ -142,7 +143,8 @@ fn wait(
     let timeout = match clients.iter().map(|client| client.deadline).chain(until).min() {
         None => PollTimeout::NONE,
         Some(deadline) => {
-            // One millisecond more, or it would repeatedly wake a little too early.
+            // The wait is rounded up by a millisecond, or the server would repeatedly wake a little
+            // too early.
             let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
             PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
         }
@@ -169,7 +171,9 @@ fn take_clients<S: Site>(listener: &TcpListener, site: &mut S, clients: &mut Vec
                 let _ = stream.set_nodelay(true);
                 if clients.len() >= S::CLIENTS_MAX {
                     // Work that has begun isn't thrown away.
-                    let idle = clients.iter().position(|it| !matches!(it.state, State::Working(_)));
+                    let idle = clients
+                        .iter()
+                        .position(|client| !matches!(client.state, State::Working(_)));
                     clients.remove(idle.unwrap_or(0));
                 }
                 clients.push(Client {
@@ -210,8 +214,8 @@ impl Client {
                 };
                 match request.map(|whole| whole.map(|request| site.answer(request))) {
                     Ok(None) => {}
-                    Ok(Some(Answer::Later(job))) => self.state = State::Queued(Lane::Slow, job),
-                    Ok(Some(Answer::Soon(job))) => self.state = State::Queued(Lane::Fast, job),
+                    Ok(Some(Answer::Later(job))) => self.state = State::Queued(Priority::Slow, job),
+                    Ok(Some(Answer::Soon(job))) => self.state = State::Queued(Priority::Fast, job),
                     Ok(Some(Answer::Now(response))) | Err(response) => self.respond::<S>(&response),
                 }
             }
@@ -229,7 +233,9 @@ impl Client {
     /// Starts the client's job if there is room, or takes its response.
     fn follow_job<S: Site>(&mut self, jobs: &mut Jobs) {
         match std::mem::replace(&mut self.state, State::Done) {
-            State::Queued(lane, job) if jobs.has_room(lane) => match jobs.start(lane, job) {
+            State::Queued(priority, job) if jobs.has_room(priority) => match jobs
+                .start(priority, job)
+            {
                 Ok(told) => self.state = State::Working(told),
                 Err(error) => {
                     self.respond::<S>(&Response::error(503, format!("no thread starts: {error}")));

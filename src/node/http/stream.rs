@@ -11,7 +11,7 @@ use hutong_tls::session::Session;
 pub(super) struct Stream {
     pub socket: TcpStream,
     handshake: Option<Box<Handshake>>,
-    /// What the handshake has yet to send.
+    /// The bytes that the TLS handshake has yet to send.
     reply: Vec<u8>,
     session: Option<Session>,
     is_new: bool,
@@ -46,8 +46,11 @@ impl Stream {
     /// Succeeds once no handshake is under way.
     fn shake_hands(&mut self, wire: &mut [u8]) -> io::Result<()> {
         if self.is_new && self.handshake.is_some() && self.socket.peek(&mut wire[..1])? > 0 {
-            (self.is_new, self.lacks_tls) = (false, wire[0] != HANDSHAKE_BYTE);
-            self.handshake.take_if(|_| self.lacks_tls);
+            self.is_new = false;
+            self.lacks_tls = wire[0] != HANDSHAKE_BYTE;
+            if self.lacks_tls {
+                self.handshake = None;
+            }
         }
         self.send_reply()?;
         let Some(handshake) = &mut self.handshake else { return Ok(()) };
@@ -59,7 +62,8 @@ impl Stream {
         // After a mistake, the reply is the alert.
         let (sent, done) = (self.send_reply(), step?);
         let Some((session, _)) = done else { return sent.and(Err(ErrorKind::WouldBlock.into())) };
-        (self.session, self.handshake) = (Some(session), None);
+        self.session = Some(session);
+        self.handshake = None;
         sent
     }
 

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::families::{self, Family};
-use super::lag::ConsumerGroups;
+use super::lag::{ConsumerGroups, PartitionLag};
 use super::{NodeFacts, security};
 use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
@@ -116,7 +116,8 @@ impl Page {
     }
 }
 
-/// Everything that can be reported now. Of a shard that didn't answer, only that is reported.
+/// Collects all samples of the metrics. For a shard that didn't answer, the only sample says that
+/// it isn't up.
 pub fn page(
     facts: &NodeFacts,
     reports: &[Option<Box<ShardReport>>],
@@ -125,7 +126,9 @@ pub fn page(
     let mut page = Page::default();
     node(&mut page, facts);
     security::of_node(&mut page, &facts.security);
-    facts.bucket.iter().for_each(|it| bucket(&mut page, it));
+    if let Some(link) = &facts.bucket {
+        bucket(&mut page, link);
+    }
     for (number, report) in reports.iter().enumerate() {
         let shard = number.to_string();
         page.number(families::SHARD_UP, [&shard], report.is_some());
@@ -164,7 +167,7 @@ fn consumer_groups(page: &mut Page, consumers: &ConsumerGroups) {
         page.number(families::CONSUMER_MEMBERS, [&group.id], group.members);
         page.number(families::CONSUMER_PARTITIONS, [&group.id], group.partitions);
         page.number(families::CONSUMER_TOTAL_LAG, [&group.id], group.lag);
-        for (topic, partition, lag, offset) in &group.each {
+        for PartitionLag { topic, partition, lag, offset } in &group.each {
             let partition = partition.to_string();
             page.number(families::CONSUMER_LAG, [&group.id, topic, &partition], *lag);
             page.number(families::CONSUMER_OFFSET, [&group.id, topic, &partition], *offset);
@@ -324,7 +327,8 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
 }
 
 fn dense_files(page: &mut Page, shard: &str, group: &GroupNumbers) {
-    let (id, settled) = (group.group.to_string(), &group.settled);
+    let id = group.group.to_string();
+    let settled = &group.settled;
     let labels = [shard, id.as_str()];
     page.number(families::DENSE_FILES, labels, group.dense_files);
     page.number(families::DENSE_BYTES, labels, group.dense_bytes);
@@ -344,13 +348,13 @@ fn packs(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::LOST_OBJECTS, labels, group.lost_objects);
 }
 
-fn bucket(page: &mut Page, it: &NodeBucket) {
-    for (request, counts) in it.bucket.counts() {
+fn bucket(page: &mut Page, link: &NodeBucket) {
+    for (request, counts) in link.bucket.counts() {
         page.number(families::BUCKET_REQUESTS, [request], counts.requests);
         page.number(families::BUCKET_FAILURES, [request], counts.failures);
         page.number(families::BUCKET_BYTES, [request], counts.bytes);
     }
-    let health = it.health();
+    let health = link.health();
     page.number(families::BUCKET_READY, [], health.is_ready);
     if let Some(ms) = health.backed_up_at_ms {
         page.number(families::BUCKET_BACKUP, [], Duration::from_millis(ms.unsigned_abs()));

@@ -7,9 +7,9 @@
 /// How the value of a metric changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows until the process ends.
+    /// A value that only grows until the process ends.
     Counter,
-    /// It goes up and down.
+    /// A value that goes up and down.
     Gauge,
     /// A histogram of durations, recorded in nanoseconds and reported in seconds.
     Durations,
@@ -384,7 +384,7 @@ mod tests {
             let name = family.name;
             assert!(names.insert(name), "{name} is there twice");
             assert!(name.starts_with("hutong_") || name.starts_with("process_"), "{name}");
-            assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{name}");
+            assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'), "{name}");
             assert_eq!(name.ends_with("_total"), family.kind == Kind::Counter, "{name}");
             assert_eq!(
                 name.ends_with("_seconds"),

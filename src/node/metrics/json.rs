@@ -15,7 +15,7 @@ use serde_json::{Map, Value as Json, json};
 use super::collect::{Page, Sample, Value};
 use super::families::FAMILIES;
 
-/// The page as JSON.
+/// Renders all samples of the metrics as JSON.
 pub fn render(page: &Page) -> String {
     let metrics = FAMILIES.iter().map(|family| {
         let samples: Vec<Json> = page.of(family).map(sample).collect();

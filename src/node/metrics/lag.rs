@@ -17,11 +17,13 @@ use hutong_protocol::limits::METRICS_OFFSETS_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, shard_of_group};
 use hutong_tls::dialer::Dialer;
 
-/// How long a result is reused, since a new one may take many questions.
+/// How long the computed lag is reused, since computing it may take many questions to shards and
+/// nodes.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
-/// The time limit for all those questions.
+/// The timeout for all questions to this node's shards that one computation of the lag needs.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time limit for the questions to other nodes. As leaders, these should be running.
+/// The timeout for questions to other nodes. It is short, since only leaders are asked, which
+/// should be running.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// All consumer groups that this node coordinates.
@@ -34,7 +36,7 @@ pub struct ConsumerGroups {
     pub unknown: usize,
 }
 
-/// A consumer group.
+/// The size and the lag of one consumer group.
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerGroupLag {
     pub id: String,
@@ -43,8 +45,19 @@ pub struct ConsumerGroupLag {
     pub partitions: usize,
     /// How many records it lags behind, in all partitions together.
     pub lag: u64,
-    /// Topic, partition, lag and committed offset of each partition, unless these are omitted.
-    pub each: Vec<(String, i32, u64, u64)>,
+    /// The lag in each partition. It is empty if there are too many partitions to report.
+    pub each: Vec<PartitionLag>,
+}
+
+/// How far a consumer group lags behind in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionLag {
+    pub topic: String,
+    pub partition: i32,
+    /// How many records lie behind the committed offset.
+    pub lag: u64,
+    /// The consumer group's committed offset.
+    pub offset: u64,
 }
 
 /// The mailbox of a shard, if the shard answers.
@@ -62,7 +75,7 @@ pub(crate) struct LastSeen {
 }
 
 impl LastSeen {
-    /// Nothing was seen yet. Other nodes will be asked through `dialer`.
+    /// Begins without a result. Other nodes will be asked through `dialer`.
     pub fn new(dialer: Dialer) -> LastSeen {
         LastSeen { dialer, ..LastSeen::default() }
     }
@@ -86,7 +99,8 @@ fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
         let mut from = Some(OffsetsFrom::START);
         while let Some(place) = from.take() {
             let question = |reply| Question::Offsets(place, reply);
-            let Some(part) = ask(shard, question).and_then(|it| it.recv_deadline(by).ok()) else {
+            let Some(part) = ask(shard, question).and_then(|answer| answer.recv_deadline(by).ok())
+            else {
                 break;
             };
             from = part.next.clone();
@@ -109,7 +123,7 @@ fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: In
         let mut from = Some(0);
         while let Some(slot) = from.take() {
             let question = |reply| Question::Ends(group, slot, reply);
-            let answer = ask(shard, question).and_then(|it| it.recv_deadline(by).ok());
+            let answer = ask(shard, question).and_then(|answer| answer.recv_deadline(by).ok());
             match answer {
                 Some(Ok(part)) => {
                     ends.extend(part.ends);
@@ -183,7 +197,8 @@ impl ConsumerGroups {
         };
         for (_, part) in parts() {
             let group = groups.entry(&part.id).or_default();
-            (group.id, group.members) = (part.id.clone(), part.members);
+            group.id = part.id.clone();
+            group.members = part.members;
             group.partitions += part.offsets.len();
             for offset in &part.offsets {
                 match lag(&offset.key, offset.offset) {
@@ -196,12 +211,12 @@ impl ConsumerGroups {
         for (topics, part) in parts().filter(|(_, part)| !omitted.contains(&part.id)) {
             let each = part.offsets.iter().filter_map(|offset| {
                 let lag = lag(&offset.key, offset.offset)?;
-                Some((
-                    topics[offset.topic].clone(),
-                    offset.partition,
+                Some(PartitionLag {
+                    topic: topics[offset.topic].clone(),
+                    partition: offset.partition,
                     lag,
-                    offset.offset.max(0) as u64,
-                ))
+                    offset: offset.offset.max(0) as u64,
+                })
             });
             groups.entry(&part.id).or_default().each.extend(each);
         }
@@ -283,8 +298,10 @@ mod tests {
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
         let group = &told.groups[0];
         assert_eq!((told.unknown, group.partitions, group.lag), (1, 3, 3));
-        // This offset was committed after the end was read, so it isn't behind.
-        assert_eq!(group.each, [("t".to_owned(), 0, 3, 7), ("t".to_owned(), 2, 0, 7)]);
+        let at_7 =
+            |partition, lag| PartitionLag { topic: "t".to_owned(), partition, lag, offset: 7 };
+        // The offset of partition 2 was committed after its end was read, so it isn't behind.
+        assert_eq!(group.each, [at_7(0, 3), at_7(2, 0)]);
     }
 
     #[test]
@@ -294,7 +311,7 @@ mod tests {
         let ends = [(0, ends(9, 10)), (1, ends(5, 10)), (2, ends(10, 10))];
         let ends: Ends = ends.map(|(key, ends)| (PartitionKey(key), ends)).into();
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
-        let each: Vec<u64> = told.groups[0].each.iter().map(|(_, _, lag, _)| *lag).collect();
+        let each: Vec<u64> = told.groups[0].each.iter().map(|partition| partition.lag).collect();
         assert_eq!((each, told.groups[0].lag), (vec![1, 3, 0], 4));
     }
 }

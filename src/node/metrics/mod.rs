@@ -5,7 +5,7 @@
 //! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
 //! [`collect`] fills in their values. [`lag`] finds out about consumer groups, and `queues` about
 //! share groups. [`text`] and [`json`] are the two output formats, and [`http`] is the server.
-//! [`pulses`] collects a few numbers of all nodes for the page.
+//! [`pulses`] collects a few numbers of all nodes for the web UI.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ const COLLECT_PAUSE: Duration = Duration::from_millis(10);
 const PATHS: &str =
     "hutong: /metrics for Prometheus, /snapshot.json for `hutong top`, /healthz, /ready\n";
 
-/// What is known about the node besides its shards.
+/// The parts of a running node that the metrics and the web UI report on.
 #[derive(Clone, Debug)]
 pub struct NodeFacts {
     pub node: u32,
@@ -79,7 +79,8 @@ pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
         .context("can't start the metrics thread")
 }
 
-/// The node, and when its shards were last asked.
+/// The source of a node's metrics. It asks the shards, and keeps costly results for the next
+/// scrape.
 pub struct Asked {
     facts: NodeFacts,
     at: Mutex<Option<Instant>>,
@@ -94,7 +95,7 @@ struct Scraped {
 }
 
 impl Asked {
-    /// A node that wasn't asked yet.
+    /// Makes the source of a node's metrics, without any results so far.
     pub fn new(facts: NodeFacts) -> Asked {
         let consumers = LastSeen::new(facts.security.tls.dialer());
         let scraped = Scraped { consumers, topics: Topics::default(), queues: Queues::default() };
@@ -124,7 +125,7 @@ impl Asked {
         let reports = self.ask_shards(Question::Report);
         // Stuck shards aren't asked, since they would use up the time of the others.
         let shards = self.facts.shards.iter().zip(&reports);
-        let shards: Vec<_> = shards.map(|(shard, it)| it.as_ref().map(|_| shard)).collect();
+        let shards: Vec<_> = shards.map(|(shard, report)| report.as_ref().map(|_| shard)).collect();
         let mut page = collect::page(&self.facts, &reports, scraped.consumers.now(&shards));
         scraped.topics.refresh(&shards);
         scraped.topics.report(&mut page);

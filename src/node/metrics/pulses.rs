@@ -1,4 +1,4 @@
-//! Collects the pulse of every node, for the page. This node's shards are asked through their
+//! Collects the pulse of every node, for the web UI. This node's shards are asked through their
 //! mailboxes, and those of other nodes over the peer protocol.
 
 use std::collections::BTreeMap;
@@ -29,7 +29,8 @@ pub struct NodePulse {
     pub pulse: Pulse,
     /// When the node was asked.
     pub at: Instant,
-    /// What the loss of one rack would stop. Only the node that collects the pulses says so.
+    /// A warning about the data that the loss of one rack would make unavailable. Only the node
+    /// that collects the pulses fills it in.
     pub rack_warning: Option<String>,
 }
 
@@ -47,7 +48,7 @@ pub struct Pulses {
 }
 
 impl NodeFacts {
-    /// What the first shard knows of the cluster.
+    /// Asks the first shard for its view of the cluster.
     ///
     /// # Errors
     /// If it knows nothing yet, or doesn't answer.
@@ -104,7 +105,7 @@ fn of_this_node(facts: &NodeFacts) -> Result<NodePulse> {
     let (at, mut pulse) = (Instant::now(), Pulse::ZERO);
     let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, Question::Pulse)).collect();
     for (shard, answer) in asked.into_iter().enumerate() {
-        let answer = answer.and_then(|it| it.recv_deadline(at + TIMEOUT).ok());
+        let answer = answer.and_then(|receiver| receiver.recv_deadline(at + TIMEOUT).ok());
         pulse.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
     }
     Ok(NodePulse { release: program::name().to_owned(), pulse, at, rack_warning: None })

@@ -12,10 +12,10 @@ use hutong_core::shard::report::queues::{QueueSum, QueuesFrom};
 use hutong_protocol::limits::METRICS_TOPICS_MAX;
 use hutong_protocol::model::time::Wallclock;
 
-/// The last result, and when it was made.
+/// The last result of asking the shards about their queues, and when it was made.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// Those with the most lag.
+    /// The queues with the most lag, by share group and topic.
     longest: Vec<((String, String), QueueSum)>,
     omitted: usize,
     at: Option<Instant>,
@@ -25,7 +25,8 @@ impl Queues {
     /// Asks the shards again, unless they were asked a moment ago.
     pub(super) fn refresh(&mut self, shards: &[Shard<'_>]) {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
-            // Without one shard, queues would seem to be shorter. A gap is more honest.
+            // If one shard doesn't answer, no queue is reported, since the queues would seem
+            // shorter than they are.
             let mut longest = Vec::from_iter(sums(shards).unwrap_or_default());
             let omitted = longest.len().saturating_sub(METRICS_TOPICS_MAX);
             longest.sort_by_key(|(_, sum)| Reverse(sum.state.lag));
@@ -53,7 +54,7 @@ impl Queues {
     }
 }
 
-/// `None` if a shard doesn't answer.
+/// Adds up the queues of all shards by share group and topic. `None` if a shard doesn't answer.
 fn sums(shards: &[Shard<'_>]) -> Option<BTreeMap<(String, String), QueueSum>> {
     let by = Instant::now() + TIMEOUT;
     let wallclock = Wallclock(SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis() as i64);

@@ -59,7 +59,8 @@ const SIZE_BOUNDS: [(u64, &str); 14] = [
     (32 << 20, "33554432"),
 ];
 
-/// The page as text. Each family has its help and type, even if it has no sample now.
+/// Renders all samples of the metrics in Prometheus' text format. Each family has its help and
+/// type, even if it has no sample now.
 pub fn render(page: &Page) -> String {
     let mut text = String::with_capacity(64 << 10);
     for family in FAMILIES {
