@@ -34,7 +34,7 @@ pub(super) struct AuditLog {
     shared: Arc<Shared>,
 }
 
-/// What must reach the thread even while its queue is full.
+/// The signals that must reach the audit log's thread even while its queue is full.
 #[derive(Debug, Default)]
 struct Shared {
     lost: AtomicU64,
@@ -60,7 +60,7 @@ impl AuditLog {
         let (sender, jobs) = flume::bounded(AUDIT_EVENTS_MAX);
         let (shared, clock) = (Arc::<Shared>::default(), Clock::start());
         let log = AuditLog { jobs: sender, shared: shared.clone() };
-        let complaints = Complaints::new(clock);
+        let warnings = Complaints::new(clock);
         Ok((
             log,
             Writer {
@@ -70,7 +70,7 @@ impl AuditLog {
                 file,
                 node,
                 clock,
-                complaints,
+                warnings,
                 told_lost: 0,
                 is_torn: false,
             },
@@ -111,7 +111,7 @@ struct Writer {
     file: File,
     node: NodeId,
     clock: Clock,
-    complaints: Complaints,
+    warnings: Complaints,
     /// How many of the lost lines the audit log has told of.
     told_lost: u64,
     /// Whether a failed write may have left half a line.
@@ -132,7 +132,7 @@ impl Writer {
                 Job::Write(event) => {
                     if let Err(error) = self.write(&event) {
                         self.shared.lost.fetch_add(1, Ordering::Relaxed);
-                        self.complaints.say(|| format!("can't write the audit log: {error}"));
+                        self.warnings.say(|| format!("can't write the audit log: {error}"));
                     }
                 }
                 Job::Wake => {}
@@ -162,7 +162,7 @@ impl Writer {
         };
         if self.write(&event).is_ok() {
             self.told_lost += count;
-            self.complaints.say(|| format!("the audit log has lost {count} lines"));
+            self.warnings.say(|| format!("the audit log has lost {count} lines"));
         }
     }
 
@@ -273,7 +273,7 @@ mod tests {
     fn the_text_of_a_client_stays_text() {
         let name = "a\"}\n{\u{1b}[2J\u{9b}\u{2028}\u{202e}";
         let line = json(&login(name), NodeId(3));
-        assert!(line.chars().all(|c| c.is_ascii_graphic()), "{line}");
+        assert!(line.chars().all(|letter| letter.is_ascii_graphic()), "{line}");
         assert!(line.starts_with(r#"{"time":"2024-02-29T01:02:03.045Z","audit":"login","node":3"#));
         assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["principal"], name);
     }
@@ -284,7 +284,7 @@ mod tests {
             (0..AUDIT_EVENTS_MAX + 5).for_each(|_| log.write(login("User:a")));
             assert_eq!(log.lost(), 5);
         });
-        let (lost, kept): (Vec<_>, Vec<_>) = lines.iter().partition(|it| it["audit"] == "lost");
+        let (lost, kept): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line["audit"] == "lost");
         assert_eq!((lost.len(), kept.len()), (1, AUDIT_EVENTS_MAX));
         assert_eq!(lost[0]["count"], 5);
     }

@@ -7,7 +7,8 @@ use async_task::Runnable;
 use crate::os::host;
 use hutong_protocol::limits::HANDSHAKE_STEPS_MAX;
 
-/// The queue that the threads of a node share. So a crowd at one shard can use several CPUs.
+/// The queue of TLS handshake steps. All shards share it, so that many new connections at one shard
+/// can use several CPUs.
 #[derive(Clone, Debug)]
 pub struct Handshakes(flume::Sender<Runnable>);
 
@@ -18,7 +19,8 @@ impl Handshakes {
         for _ in 0..shards {
             let steps: flume::Receiver<Runnable> = steps.clone();
             let work = move || {
-                // Strangers can keep this thread busy, and every CPU may have a shard.
+                // Clients that haven't logged in can keep this thread busy, and it may share its
+                // CPU with a shard.
                 host::lower_thread_priority();
                 for step in steps {
                     step.run();
@@ -30,7 +32,8 @@ impl Handshakes {
         Ok(Handshakes(sender))
     }
 
-    /// Has a thread do a step. If the caller stops waiting, a step that hasn't begun is left out.
+    /// Runs a step of a TLS handshake on another thread. If the caller stops waiting, a step that
+    /// hasn't begun is skipped.
     pub async fn compute<T: Send + 'static>(&self, step: impl FnOnce() -> T + Send + 'static) -> T {
         // A channel would wake the shard while its lock is held, and the shard would then wait for
         // a thread of low priority. A task hands its result over without a lock.

@@ -23,17 +23,25 @@ impl Asker {
     }
 }
 
-/// The thread's queue. It needs no limit, since each shard has at most `LOGIN_CHECKS_MAX` in it.
+/// A password or a token that waits to be checked.
+struct QueuedLogin {
+    asker: Asker,
+    check: Box<LoginCheck>,
+}
+
+/// The queue of the thread that checks logins. It needs no limit, since each shard has at most
+/// `LOGIN_CHECKS_MAX` checks in it.
 #[derive(Clone, Debug)]
-pub(super) struct Logins(flume::Sender<(Asker, Box<LoginCheck>)>);
+pub(super) struct Logins(flume::Sender<QueuedLogin>);
 
 impl Logins {
     pub fn start(keys: Option<Keys>) -> Result<Logins> {
-        let (sender, checks) = flume::unbounded::<(Asker, Box<LoginCheck>)>();
+        let (sender, checks) = flume::unbounded::<QueuedLogin>();
         let work = move || {
-            // Strangers can keep this thread busy, and every CPU may have a shard.
+            // Clients that haven't logged in can keep this thread busy, and it may share its CPU
+            // with a shard.
             host::lower_thread_priority();
-            for (asker, check) in checks {
+            for QueuedLogin { asker, check } in checks {
                 match (*check, &keys) {
                     (LoginCheck::Password { password, credential }, _) => {
                         asker.answer(check_password(&password, &credential));
@@ -51,7 +59,7 @@ impl Logins {
     }
 
     pub fn check(&self, asker: Asker, check: Box<LoginCheck>) {
-        // The thread runs as long as there is a sender.
-        let _ = self.0.send((asker, check));
+        // Sending can't fail, since the thread runs as long as there is a sender.
+        let _ = self.0.send(QueuedLogin { asker, check });
     }
 }

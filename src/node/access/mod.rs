@@ -1,7 +1,16 @@
-//! The work for security that a shard can't do in a turn, each on threads of its own:
-//! [`handshakes`] computes TLS handshakes, [`logins`] checks passwords and tokens, [`keys`] reads
-//! the identity provider's keys, and [`audit_log`] writes the audit log. `acl_mark` notes that ACLs
-//! are on, and [`exposure`] warns of open listeners. A shard never waits for any of them.
+//! The security work that would hold a shard up, and so runs on threads of its own.
+//!
+//! - [`handshakes`]: computes TLS handshakes
+//! - [`logins`]: checks passwords and tokens
+//! - [`keys`]: reads the identity provider's keys
+//! - [`audit_log`]: writes the audit log
+//! - `acl_mark`: records in the data directory that ACLs are on
+//! - [`exposure`]: warns of listeners that are open to other machines
+//!
+//! A shard serves its other connections while these threads work. But it hands the work over
+//! through queues that have a lock. The threads for handshakes and logins have low priority, so on
+//! busy CPUs one of them can be preempted while it holds that lock, and the shard then waits for
+//! it.
 
 use anyhow::Result;
 
@@ -33,7 +42,7 @@ use handshakes::Handshakes;
 use keys::Keys;
 use logins::{Asker, Logins};
 
-/// What the shards, the metrics and the signal thread of a node share for its security.
+/// The security state that the shards, the metrics and the signal thread of a node share.
 #[derive(Clone, Debug, Default)]
 pub struct NodeSecurity {
     pub tls: NodeTls,
@@ -55,15 +64,19 @@ impl NodeSecurity {
         Ok(NodeSecurity { tls, helpers, exposure: Exposure::of(config) })
     }
 
-    /// Asks the threads to open their files again.
+    /// Asks the threads to open the certificates, the keys for tokens and the audit log again.
     pub fn reload(&self) {
         self.tls.reload();
-        self.helpers.keys.iter().for_each(Keys::reload);
-        self.helpers.audit_log.iter().for_each(AuditLog::reopen);
+        if let Some(keys) = &self.helpers.keys {
+            keys.reload();
+        }
+        if let Some(log) = &self.helpers.audit_log {
+            log.reopen();
+        }
     }
 }
 
-/// The way to the threads of this module. The default has none, for a node without security.
+/// The handles of a node's security threads. The default has none, for a node without security.
 #[derive(Clone, Debug, Default)]
 pub struct AccessHelpers {
     handshakes: Option<Handshakes>,
@@ -80,7 +93,8 @@ impl AccessHelpers {
         let has_tls = (0..listeners.len()).any(|id| tls.may_shake_hands(ListenerId(id as u8)));
         let handshakes = has_tls.then(|| Handshakes::start(config.shards));
         let keys = oauth.clone().map(Keys::start).transpose()?;
-        let has_plain = listeners.iter().any(|it| it.mechanisms.contains(&Mechanism::Plain));
+        let has_plain =
+            listeners.iter().any(|listener| listener.mechanisms.contains(&Mechanism::Plain));
         let logins = (has_plain || keys.is_some()).then(|| Logins::start(keys.clone()));
         let audit_log = audit_log.clone().map(|target| AuditLog::start(target, config.node_id));
         Ok(AccessHelpers {
@@ -92,12 +106,12 @@ impl AccessHelpers {
         })
     }
 
-    /// The threads for handshakes. A node has them if any of its listeners may shake hands.
+    /// The threads for TLS handshakes. A node has them if any of its listeners may use TLS.
     pub fn handshakes(&self) -> Option<Handshakes> {
         self.handshakes.clone()
     }
 
-    /// Begins a check. The mailbox gets exactly one verdict for it.
+    /// Begins to check a password or a token. The mailbox gets exactly one answer.
     pub(crate) fn check_login(
         &self,
         connection: ConnectionId,
@@ -111,7 +125,8 @@ impl AccessHelpers {
         }
     }
 
-    /// Keeps what the next start must know of a shard's catalog. It is called after each turn.
+    /// Records in the data directory whether the cluster has ACLs and several nodes, which the next
+    /// start must know. It is called after each turn of a shard.
     #[inline]
     pub fn follow(&mut self, shard: &Shard) {
         if let Some(mark) = &mut self.acl_mark
@@ -130,7 +145,9 @@ impl AccessHelpers {
 
     /// Waits a limited time until the audit log has all events so far.
     pub fn flush(&self) {
-        self.audit_log.iter().for_each(AuditLog::flush);
+        if let Some(log) = &self.audit_log {
+            log.flush();
+        }
     }
 
     /// How many lines the audit log has lost.
@@ -144,7 +161,7 @@ impl AccessHelpers {
     }
 }
 
-/// What each shard is told about security. Each has a secret of its own.
+/// The security settings of each shard. Each shard gets a random secret of its own.
 ///
 /// # Errors
 /// If the system gives no random bytes.
