@@ -16,7 +16,7 @@ use hutong_protocol::security::names::PeerSecurity;
 /// The mark is an empty file, so that a full disk has room for it.
 const NAME: &str = "acls-on";
 
-/// The way to the thread that sets and removes the mark.
+/// The handle of the thread that creates and removes the file `acls-on`.
 #[derive(Clone, Debug)]
 pub(super) struct AclMark {
     wishes: flume::Sender<bool>,
@@ -55,7 +55,7 @@ impl AclMark {
     /// Sets or removes the mark soon. Only one shard may call this.
     pub fn keep(&mut self, wanted: bool) {
         if std::mem::replace(&mut self.last_wish, wanted) != wanted {
-            // The thread runs as long as there is a sender.
+            // Sending can't fail, since the thread runs as long as there is a sender.
             let _ = self.wishes.send(wanted);
         }
     }

@@ -27,7 +27,7 @@ use hutong_protocol::security::audit::AuditEvent;
 /// How long a node that stops waits for its audit log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The way to the thread.
+/// The handle of the thread that writes the audit log.
 #[derive(Clone, Debug)]
 pub(super) struct AuditLog {
     jobs: flume::Sender<Job>,
@@ -103,7 +103,7 @@ impl AuditLog {
     }
 }
 
-/// The state of the thread.
+/// The state of the thread that writes the audit log.
 struct Writer {
     jobs: flume::Receiver<Job>,
     shared: Arc<Shared>,
@@ -220,7 +220,8 @@ fn json(event: &AuditEvent, node: NodeId) -> String {
     let mut text = String::new();
     for c in serde_json::to_string(&line).expect("texts and numbers are JSON").chars() {
         match c {
-            // JSON allows these, but they steer terminals, end lines, or turn the text around.
+            // JSON allows these characters, but they control terminals, end lines, or reverse the
+            // direction of text. So they are escaped.
             '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
                 text.push_str(&format!("\\u{:04x}", u32::from(c)));
             }

@@ -1,8 +1,9 @@
 //! Keeps the identity provider's keys up to date, on a thread of its own.
 //!
 //! The keys are read at intervals, and when a token names an unknown key. Only one login of the
-//! node waits for that. Others with an unknown key are told to try again. So a slow provider can't
-//! fill the places that a shard has for checks, and a new key is never refused because of old news.
+//! node waits for that read. Other logins with an unknown key are told to try again. So a slow
+//! provider can't use up a shard's limit of pending checks, and a new key is never refused because
+//! the node's keys are stale.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,16 +27,17 @@ mod tests;
 
 /// How often a URL is read. A key that the provider has withdrawn works this long at most.
 const URL_PERIOD: Duration = Duration::from_secs(300);
-/// How often a file is read, and a URL that has failed.
+/// How often a file of keys is read, and how soon a URL of keys is tried again after a failure.
 const SHORT_PERIOD: Duration = Duration::from_secs(10);
-/// The pause between two reads for unknown keys, which any stranger can cause.
+/// The shortest time between two reads of the keys that tokens with unknown keys cause. Any client
+/// can send such tokens.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(3);
 /// How long the provider may take. With the pause, this is less than a client has for its login.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NO_KEYS: &str = "it has no key for signatures by RSA, P-256, P-384 or Ed25519";
 
-/// The present keys, and the way to the thread that renews them.
+/// The identity provider's current keys, and the handle of the thread that renews them.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     shared: Arc<Shared>,
@@ -59,7 +61,8 @@ struct Waiting {
 }
 
 impl Keys {
-    /// A file must have keys now. A provider may be down: the node has other clients to serve.
+    /// Starts the thread that renews the keys. A file must have keys from the start. A provider's
+    /// URL may be down, since the node has other clients to serve.
     pub fn start(oauth: Oauth) -> Result<Keys> {
         let Oauth { keys: source, rules } = oauth;
         let mut set = KeySet::default();
@@ -100,7 +103,7 @@ impl Keys {
                 asker.answer(Verdict::Unavailable(why.into()));
             }
             Err(UnknownKey) => {
-                // The thread runs as long as there is a sender.
+                // Sending can't fail, since the thread runs as long as there is a sender.
                 let _ = self.wishes.send(Some(Waiting { asker, token, now }));
             }
         }
@@ -127,7 +130,7 @@ impl Shared {
     }
 }
 
-/// The state of the thread.
+/// The state of the thread that reads the identity provider's keys.
 struct Reader {
     source: KeySource,
     shared: Arc<Shared>,
@@ -136,7 +139,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// `next_wish` waits for a wish, but no longer than it is told.
+    /// Renews the keys for as long as the node runs. `next_wish` waits for a request to read them,
+    /// up to the given timeout.
     fn run(
         mut self,
         mut next_wish: impl FnMut(Duration) -> Result<Option<Waiting>, RecvTimeoutError>,
@@ -167,7 +171,8 @@ impl Reader {
         match read(source).and_then(|text| Ok((KeySet::parse(&text)?, text))) {
             Ok((set, text)) => {
                 let count = set.count();
-                // An empty set counts too: the provider may have withdrawn its only key.
+                // An empty set of keys also replaces the old one, since the provider may have
+                // withdrawn its only key.
                 *self.shared.set() = set;
                 self.last = Some(text);
                 match count {

@@ -57,10 +57,11 @@ fn folders(root: &Path) -> Vec<PathBuf> {
 
 /// A mounted hierarchy of control groups.
 struct Mount<'a> {
-    /// The group that it shows at its top, and the folder where it does so.
+    /// The control group at the top of this mount.
     top: String,
+    /// The folder at which the hierarchy is mounted.
     at: String,
-    /// Version 2 has none. In version 1, other options stand among them.
+    /// The mount's controllers, among its other options. A mount of cgroups version 2 names none.
     controllers: &'a str,
 }
 
@@ -94,7 +95,7 @@ impl<'a> Mount<'a> {
 
 fn memory(folder: &Path) -> Option<u64> {
     let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| read(folder, name));
-    // Version 1 also tells the limit of groups above that aren't visible.
+    // In cgroups version 1, `memory.stat` also has the limit of parent groups that aren't visible.
     let stat = read(folder, "memory.stat");
     let above = stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     let limits = own.iter().map(String::as_str).chain(above);

@@ -59,7 +59,8 @@ impl RawConfig {
         let invalid = |error: toml::de::Error| {
             let at = error.span().map_or(0, |span| span.start);
             let why = format!("this is not valid TOML: {}", one_line(error.message()));
-            // A line of Kafka's server.properties has no quotes.
+            // The line may come from Kafka's server.properties, which has no quotes and so is no
+            // valid TOML.
             let line = text.lines().nth(line_at(text, at) - 1).unwrap_or_default();
             let name = dotted(line.split_once('=').unwrap_or_default().0.trim());
             let cure =
@@ -161,7 +162,8 @@ fn insert<T: Args + DeserializeOwned>(
     value: Value,
 ) -> Result<(), String> {
     let (key, value) = (key.escape_debug(), joined(&name, &value).unwrap_or(value));
-    // A template whose variable wasn't set must not turn a protection off.
+    // An empty value is refused: it may come from a template whose variable wasn't set, and must
+    // not turn a protection off.
     let needs_value = name != "super-users" && names::<SecurityOptions>().contains(&name);
     if needs_value && value.as_str() == Some("") {
         return Err(format!("{key} is empty: give it a value, or remove it"));

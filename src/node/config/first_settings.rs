@@ -45,7 +45,8 @@ pub(super) fn add(
     };
     for (variable, value) in environment {
         let (variable, value) = (variable.to_string_lossy(), value.to_string_lossy());
-        // A template whose own variable wasn't set leaves an empty one.
+        // An empty variable is ignored, since a template leaves one when its own variable wasn't
+        // set.
         if let Some(name) = variable.strip_prefix(VARIABLE_PREFIX).filter(|_| !value.is_empty()) {
             put(&variable, name, &value)?;
         }
@@ -56,7 +57,7 @@ pub(super) fn add(
     })
 }
 
-/// Refuses what a new cluster would.
+/// Refuses the settings that a new cluster would refuse.
 pub(super) fn checked(settings: FirstSettings) -> Result<FirstSettings, ConfigError> {
     check(&settings).map(|()| settings).map_err(|why| ConfigError(format!("{why}.")))
 }

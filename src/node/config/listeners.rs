@@ -19,14 +19,14 @@ const PROTOCOLS: &str = "--listener-security-protocol-map";
 /// A listener of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// In capital letters, as in Kafka.
+    /// The listener's name in capital letters, as in Kafka.
     pub name: String,
     pub protocol: Protocol,
     pub reach: Reach,
 }
 
 impl Listener {
-    /// Whether only this machine can connect to it.
+    /// Whether only this machine can connect to the listener.
     pub fn is_loopback(&self) -> bool {
         self.reach.listen.iter().all(|address| address.ip().to_canonical().is_loopback())
     }

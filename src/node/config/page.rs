@@ -32,13 +32,14 @@ pub struct PageConfig {
 pub struct SchemaRegistry {
     /// The schema registry's URL, without a login and without a slash at its end.
     pub url: String,
-    /// `USER:PASSWORD`
+    /// The login at the schema registry, as `USER:PASSWORD`.
     pub login: Option<Secret>,
     pub is_loopback: bool,
 }
 
 impl SchemaRegistry {
-    /// The password is taken as it is typed. Those of hosted registries have slashes in them.
+    /// Parses the URL of a schema registry. Its password isn't percent-decoded, and may contain
+    /// slashes, as those of hosted registries do.
     fn new(typed: &str) -> Option<SchemaRegistry> {
         let (scheme, rest) = typed.trim().split_once("://")?;
         let (login, place) =

@@ -8,7 +8,7 @@ use super::{JOURNAL_CACHE_BYTES_MIN, JournalSync};
 /// The container image sets this variable to 1.
 pub(crate) const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";
 
-/// Enough for about 140,000 keys in one round.
+/// The memory of compaction with `--dev`. It is enough for about 140,000 keys in one round.
 const DEV_COMPACTION_MEMORY: ByteSize = ByteSize(4 << 20);
 
 impl RawConfig {
@@ -17,7 +17,7 @@ impl RawConfig {
         self.on_one_shard().over(RawConfig {
             journal_cache: Some(ByteSize(JOURNAL_CACHE_BYTES_MIN)),
             compaction_memory: Some(DEV_COMPACTION_MEMORY),
-            // Measuring the disk would be most of the start.
+            // Measuring which way to sync is faster would take most of the start's time.
             journal_sync: Some(JournalSync::Dsync),
             group_initial_rebalance_delay_ms: Some(0),
             page_changes: Some(true),

@@ -22,7 +22,7 @@ impl Typed<'_> {
     }
 }
 
-/// The addresses of a listener. See the module.
+/// Where a listener listens, and which address its clients are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     /// The addresses of shard 0, all with the same port. IPv4 comes first.
@@ -43,7 +43,7 @@ impl Reach {
         self.has_one_port().then(|| self.advertise_host.replace(SHARD_IN_HOST, &shard.to_string()))
     }
 
-    /// How many ports it needs for this many shards.
+    /// How many ports the listener needs for this many shards.
     pub(crate) fn ports(&self, shards: u16) -> u16 {
         if self.has_one_port() { 1 } else { shards }
     }

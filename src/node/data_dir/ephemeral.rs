@@ -26,7 +26,8 @@ pub fn around(mut config: Config, run: impl FnOnce(&Config) -> Result<()>) -> Re
 }
 
 fn delete(dir: &Path) -> io::Result<()> {
-    // Helper threads run until the process ends. Under another name, they can add no more files.
+    // The directory is renamed before it is deleted, so that helper threads, which are still
+    // running, can add no more files to it.
     let doomed = dir.with_extension("deleted");
     let dir = if fs::rename(dir, &doomed).is_ok() { &doomed } else { dir };
     fs::remove_dir_all(dir)?;

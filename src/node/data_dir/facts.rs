@@ -48,7 +48,8 @@ pub struct DirFacts {
     /// The random number of the backup that the directory was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<u64>,
-    /// The levels. They are missing in a directory that releases without levels can open.
+    /// The directory's feature levels. They are missing in a directory that releases without
+    /// feature levels can open.
     #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
     pub levels: Option<DirLevels>,
 }
@@ -61,7 +62,8 @@ pub struct DirLevels {
     level: u16,
     /// The level that the cluster was formed at.
     formed_level: u16,
-    /// The release that has marked it. Releases that don't support the level show it to users.
+    /// The release that has raised the directory's feature level. A release that doesn't support
+    /// the level names it in its error.
     marked_by: String,
 }
 
@@ -130,7 +132,7 @@ impl DirFacts {
         self.nodes.iter().copied().map(NodeId).collect()
     }
 
-    /// Whether the node has no others, by the nodes that it last knew.
+    /// Whether this node is the only one of its cluster, as far as it last knew.
     pub fn is_alone(&self, known: Option<&[NodeAddress]>) -> bool {
         match known {
             Some(known) => known.iter().all(|address| address.node.0 == self.node_id),

@@ -22,7 +22,8 @@ struct KnownNode {
     node: u32,
     host: String,
     port: u16,
-    /// Zero if nobody has seen its data directory yet.
+    /// The random number of the node's data directory. Zero if the cluster hasn't seen that
+    /// directory yet.
     #[serde(with = "directory_text")]
     directory: u128,
 }

@@ -24,7 +24,7 @@ pub enum Priority {
 /// The running jobs of the HTTP server, by priority.
 pub(crate) struct Jobs {
     running: [u64; 2],
-    /// Count the jobs that have ended, and wake the server.
+    /// For each priority, an eventfd that counts the jobs that have ended, and wakes the server.
     ended: [Arc<EventFd>; 2],
 }
 

@@ -27,7 +27,7 @@ use stream::Stream;
 const LINGER: Duration = Duration::from_secs(1);
 /// How long to wait if the system has no file descriptor for another client.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often a site that keeps something gets the chance to drop it.
+/// How often the server lets its site drop cached data that is no longer used.
 const TIDY_PERIOD: Duration = Duration::from_secs(5);
 
 /// The routes and the limits of an HTTP server.
@@ -47,7 +47,7 @@ pub trait Site {
     /// Answers a request. All other clients wait meanwhile.
     fn answer(&mut self, request: Request) -> Answer;
 
-    /// Drops what nobody has used for a while. Returns whether anything is left to drop later.
+    /// Drops cached data that wasn't used for a while. Returns whether any is left to drop later.
     fn tidy(&mut self) -> bool {
         false
     }
@@ -57,7 +57,7 @@ pub trait Site {
 pub enum Answer {
     Now(Response),
     Later(Job),
-    /// Like `Later`, for short work that must not wait behind that.
+    /// Short work for another thread, which must not wait behind the slow work of `Later`.
     Soon(Job),
 }
 
@@ -161,7 +161,8 @@ fn wait(
 }
 
 fn take_clients<S: Site>(listener: &TcpListener, site: &mut S, clients: &mut Vec<Client>) {
-    // The number is limited, so that a flood of connections can't prevent responses.
+    // Only a limited number of connections is accepted at once, so that a flood of them can't
+    // prevent responses.
     for _ in 0..S::CLIENTS_MAX {
         match listener.accept() {
             Ok((stream, from)) => {
@@ -170,7 +171,7 @@ fn take_clients<S: Site>(listener: &TcpListener, site: &mut S, clients: &mut Vec
                 };
                 let _ = stream.set_nodelay(true);
                 if clients.len() >= S::CLIENTS_MAX {
-                    // Work that has begun isn't thrown away.
+                    // A client whose job is running isn't closed to make room.
                     let idle = clients
                         .iter()
                         .position(|client| !matches!(client.state, State::Working(_)));

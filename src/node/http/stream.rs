@@ -59,7 +59,7 @@ impl Stream {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         let step = handshake.step(&wire[..read], &mut self.reply);
-        // After a mistake, the reply is the alert.
+        // If the TLS handshake has failed, the reply to send is its alert.
         let (sent, done) = (self.send_reply(), step?);
         let Some((session, _)) = done else { return sent.and(Err(ErrorKind::WouldBlock.into())) };
         self.session = Some(session);

@@ -1,5 +1,6 @@
-//! Collects the pulse of every node, for the web UI. This node's shards are asked through their
-//! mailboxes, and those of other nodes over the peer protocol.
+//! Collects the *pulse* of every node: a few numbers about its load and health, for the web UI.
+//! This node's shards are asked through their mailboxes, and those of other nodes over the peer
+//! protocol.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,9 +18,10 @@ use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::pulse::Surroundings;
 use hutong_tls::dialer::Dialer;
 
-/// How long a result is reused. So many browsers cost the shards no more than two do.
+/// How long the collected numbers are reused, so that any number of browsers cost the shards no
+/// more than two do.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long a shard may take, here or elsewhere.
+/// How long a shard of this node or of another one may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sum of all shards of a node.
@@ -29,7 +31,7 @@ pub struct NodePulse {
     pub pulse: Pulse,
     /// When the node was asked.
     pub at: Instant,
-    /// A warning about the data that the loss of one rack would make unavailable. Only the node
+    /// A warning about the Raft groups that would stop after the loss of one rack. Only the node
     /// that collects the pulses fills it in.
     pub rack_warning: Option<String>,
 }
@@ -116,7 +118,7 @@ fn of_node(
     node: &NodeAddress,
     shards: &mut Vec<NodeConnection>,
 ) -> Result<NodePulse> {
-    // The first shard tells how many there are.
+    // A node's first shard tells how many shards the node has.
     while shards.first().is_none_or(|first| shards.len() < usize::from(first.hello.shards)) {
         let port = node.port.saturating_add(shards.len() as u16);
         let shard = NodeConnection::open_by(dialer, &node.host, port, "", TIMEOUT)?;

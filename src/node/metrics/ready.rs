@@ -3,11 +3,12 @@
 use crate::http::Response;
 use hutong_core::shard::report::readiness::Readiness;
 
-/// How many replicas are named. The others are only counted.
+/// How many replicas that aren't ready are named in the answer to `/ready`. The others are only
+/// counted.
 const NAMED_MAX: usize = 8;
 
-/// Says whether all shards serve and accept records, and whether all replicas count. A shard that
-/// hasn't answered is `None`.
+/// Says whether all shards serve and accept records, and whether all of the node's replicas count
+/// toward their majorities. A shard that hasn't answered is `None`.
 pub(super) fn answer(shards: &[Option<Readiness>]) -> Response {
     let there = || shards.iter().flatten();
     let serving = there().filter(|shard| shard.serving).count();

@@ -11,7 +11,7 @@ use crate::mail::Question;
 use hutong_core::shard::report::topics::{TopicSize, TopicsFrom};
 use hutong_protocol::limits::METRICS_TOPICS_MAX;
 
-/// The last result, and when it was made.
+/// The sizes of the topics as the shards last reported them, and when that was.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     largest: Vec<(String, TopicSize)>,
@@ -23,7 +23,8 @@ impl Topics {
     /// Asks the shards again, unless they were asked a moment ago.
     pub(super) fn refresh(&mut self, shards: &[Shard<'_>]) {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
-            // Without one shard, topics would seem to have lost records. A gap is more honest.
+            // If one shard doesn't answer, no topic is reported, since the topics would seem to
+            // have lost records.
             *self = Topics::of(sizes(shards).unwrap_or_default());
         }
     }

@@ -11,9 +11,10 @@ use bytes::Bytes;
 
 use hutong_protocol::limits::SPARE_BUFFERS_BYTES_MAX;
 
-/// The size of the smallest class. Smaller requests get a buffer of this size.
+/// The size of the smallest pooled buffer. A request for less gets a buffer of this size.
 const CLASS_BYTES_MIN: usize = 64 << 10;
-/// The size doubles from class to class, from 64 KiB to 4 MiB. Larger buffers aren't kept.
+/// The number of buffer sizes in the pool. They double from 64 KiB to 4 MiB, and larger buffers
+/// aren't pooled.
 const CLASSES: usize = 7;
 
 #[derive(Default)]

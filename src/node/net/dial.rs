@@ -40,7 +40,8 @@ pub fn dial(io: &Rc<ShardIo>, connection: ConnectionId, host: String, port: u16)
             Err(error) => {
                 let reason = format!("can't connect to port {port} of {host}: {error}");
                 if is_mistake(&error) {
-                    // The core logs only the first failure, and that is often another one.
+                    // The core only logs the first failure to connect, which often has another
+                    // cause. So this one is logged here.
                     io.warnings.say(|| reason.clone());
                 }
                 io.inbox.push(Input::DialFailed { connection, reason });

@@ -59,7 +59,8 @@ struct Waiter {
     waker: Waker,
 }
 
-/// The budgets of a shard.
+/// A shard's memory budgets for incomplete frames: small ones, large ones, and large ones of other
+/// nodes.
 #[derive(Debug)]
 pub struct Budgets {
     carried: Rc<Budget>,
@@ -68,7 +69,7 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    /// Budgets of which nothing is taken.
+    /// Makes a shard's memory budgets for frames, with nothing reserved yet.
     pub fn new(memory: &MemorySizes) -> Budgets {
         Budgets {
             carried: Budget::new(memory.small_frames),
@@ -100,7 +101,8 @@ pub struct Reservation {
 }
 
 impl Budget {
-    /// A budget of this many bytes, or of something else for which connections wait in that way.
+    /// Makes a budget of `all` units. The units are bytes, or anything else for which connections
+    /// queue.
     pub fn new(all: usize) -> Rc<Budget> {
         Rc::new(Budget {
             all,
@@ -210,8 +212,8 @@ impl Partial {
         self.large.is_some() || !self.carried.is_empty()
     }
 
-    /// The place for the next read. It is in the large frame, or in `scratch` behind the bytes of
-    /// the small one.
+    /// The buffer for the next read from the socket: the rest of a large frame, or else `scratch`
+    /// behind the bytes of the incomplete small frame.
     pub fn space<'a>(&'a mut self, scratch: &'a mut ReadBuffer, contended: bool) -> &'a mut [u8] {
         if let Some(LargeFrame { buffer, have, total }) = &mut self.large {
             return &mut buffer.memory()[*have..*total];

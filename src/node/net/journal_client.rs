@@ -103,8 +103,8 @@ impl JournalClient {
         wire::layout(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
-    /// The checksums of the entries that follow a place. `None` if the node has no replica of the
-    /// group.
+    /// The checksums of the journal entries that follow a position. `None` if the node has no
+    /// replica of the Raft group.
     ///
     /// # Errors
     /// A message, if the node can't be asked.
@@ -122,9 +122,9 @@ impl JournalClient {
         bail!("{} has had too much to do to answer: try again later", self.address)
     }
 
-    /// The entry that follows a place, byte for byte, if the node knows it to be committed. If the
-    /// node leads the group in this term or a later one, any entry that follows. `None` if there is
-    /// none.
+    /// The journal entry that follows a position, if the node knows it to be committed. A node that
+    /// leads the Raft group in this term or a later one also gives an uncommitted entry. `None` if
+    /// there is none.
     ///
     /// # Errors
     /// A message, if the node can't be asked.
@@ -134,7 +134,7 @@ impl JournalClient {
         Ok(Some(answer).filter(|answer| !answer.is_empty()))
     }
 
-    /// The entry that follows a place, whether or not it is known to be committed.
+    /// The journal entry that follows a position, whether or not it is known to be committed.
     ///
     /// # Errors
     /// A message, if the node can't be asked.
@@ -145,7 +145,8 @@ impl JournalClient {
         repair_wire::held(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
-    /// The places of a group where entries are damaged on that node and no running node has them.
+    /// The positions at which the other node's journal of a Raft group is damaged, and for which no
+    /// running node has the entry.
     ///
     /// # Errors
     /// A message, if the node can't be asked.
@@ -155,7 +156,8 @@ impl JournalClient {
         repair_wire::damaged(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
-    /// Gives the node the entry that follows such a place on `node`, committed or not.
+    /// Sends the other node an entry that is damaged in its journal, committed or not. `node` is
+    /// the sender.
     ///
     /// # Errors
     /// A message, if it can't be given.

@@ -32,8 +32,8 @@ const ON_TRIAL_MAX: u16 = 64;
 const ACCEPTS_IN_A_ROW: usize = 64;
 /// How long to wait if the system has no file descriptor or memory for another client.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often a listener that has stopped accepting checks whether fewer connections are waiting to
-/// log in.
+/// How often a listener that holds new connections back checks whether the burst of handshakes and
+/// logins is over.
 const BURST_PAUSE: Duration = Duration::from_millis(5);
 /// How often to try again to bind a port that is in use. `IN_USE_PAUSE` is the time in between.
 const IN_USE_TRIES: u32 = 10;
@@ -171,8 +171,8 @@ impl fmt::Display for Refused {
     }
 }
 
-/// Tries again for a second. The sockets of a killed process live a little longer than the process,
-/// in its ring.
+/// Binds a socket, and retries for a second if the port is in use. io_uring keeps the sockets of a
+/// killed process open a little longer than the process.
 fn bind_patiently(at: SocketAddr) -> nix::Result<(OwnedFd, SocketAddr)> {
     for _ in 0..IN_USE_TRIES {
         match bind_one(at) {
@@ -190,9 +190,9 @@ fn bind_one(at: SocketAddr) -> nix::Result<(OwnedFd, SocketAddr)> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let fd = socket(family, SockType::Stream, flags, None)?;
     setsockopt(&fd, sockopt::ReuseAddr, &true)?;
-    // Accepted sockets inherit this.
+    // Accepted sockets inherit TCP_NODELAY from the listening socket.
     setsockopt(&fd, sockopt::TcpNoDelay, &true)?;
-    // The kernel then notices clients that have vanished, as with Kafka.
+    // With TCP keepalive, the kernel notices clients that have vanished. Kafka turns it on too.
     setsockopt(&fd, sockopt::KeepAlive, &true)?;
     bind(fd.as_raw_fd(), &SockaddrStorage::from(at))?;
     listen(&fd, Backlog::new(BACKLOG)?)?;
@@ -225,7 +225,7 @@ pub(super) async fn accept_from(
         if io.unauthenticated.borrow().are_many() {
             hold_back(&io, id).await;
         }
-        // Stays false if the client was already there.
+        // `waited` stays false if a client was already in the backlog.
         let mut waited = false;
         let accepted = poll_fn(|context| {
             if io.is_stopping(context.waker()) {
@@ -256,8 +256,8 @@ pub(super) async fn accept_from(
     }
 }
 
-/// Leaves the rest of a burst in the backlog. Accepted, it would push out clients that only wait
-/// for this shard, or that are about to become known.
+/// Leaves the rest of a burst of connections in the kernel's backlog. Accepting them would push out
+/// unauthenticated clients that only wait for this shard, or that are about to finish their login.
 pub(super) async fn hold_back(io: &ShardIo, listener: ListenerId) {
     if io.tls.borrow().node.listener(listener).1 == Protocol::Plaintext {
         return;

@@ -1,7 +1,8 @@
 //! A connection to a node from outside its cluster, with one question at a time. It blocks, and is
 //! for tools, for nodes that haven't joined or aren't open yet, and for metrics.
 //!
-//! Each connection begins with the hello of a visitor. The node's answer tells which node and shard
+//! Each connection begins with the hello of a *visitor*, which is no member of the cluster. The
+//! node's answer tells which node and shard
 //! it is, and which version of the protocol it speaks. Nodes answer a [`Visit`] without a hello as
 //! well, because tools of release 0.1.0 send none.
 

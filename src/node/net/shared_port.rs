@@ -25,8 +25,9 @@ use hutong_core::shard::boundary::endpoints::SHARD_IN_HOST;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_tls::server::{Asked, NameReader};
 
-/// How many sockets may wait for a shard. Further ones stay strangers of the shard that has
-/// accepted them, so a shard that hangs can't make them pile up.
+/// How many sockets may wait to be taken by the shard that their clients name. Further ones count
+/// as unauthenticated connections of the shard that has accepted them, so a shard that hangs can't
+/// make them pile up.
 const ON_THEIR_WAY_MAX: usize = 64;
 /// How many addresses are logged whose clients send no name.
 const NAMELESS_MAX: usize = 256;
@@ -46,7 +47,7 @@ pub(crate) struct SharedPort {
 
 /// The routing table of a shared port, which all shards use.
 struct Names {
-    /// The way to each shard, by its name in lower case.
+    /// The queue of each shard, by the shard's host name in lower case.
     shards: BTreeMap<String, flume::Sender<Arrival>>,
     nameless: Mutex<BTreeSet<IpAddr>>,
 }
@@ -108,7 +109,8 @@ impl SharedPort {
 }
 
 impl Names {
-    /// Routes a client, within the limits for strangers.
+    /// Passes a client to the shard that it names, within the limits for unauthenticated
+    /// connections.
     async fn admit(
         &self,
         io: &Rc<ShardIo>,

@@ -7,8 +7,8 @@ use crate::os::socket::Stream;
 use hutong_tls::sender::Sender;
 use hutong_tls::session::Session;
 
-/// After this many bytes of records without a wait, other tasks get their turn. Records may be
-/// mostly padding, so the limits on frames don't bound them.
+/// After this many bytes of TLS records without a wait, other tasks get their turn. TLS records may
+/// be mostly padding, so the limits on frames don't bound them.
 const RECEIVED_IN_A_ROW_BYTES: usize = 1 << 20;
 
 /// The socket of a connection, with its TLS session if it has one.
@@ -20,7 +20,7 @@ pub struct Transport {
 
 struct Tls {
     session: Session,
-    /// How many plain bytes are sealed, but haven't all left.
+    /// How many bytes of plain text are already encrypted, but not yet completely sent.
     sealed: usize,
     received_in_a_row: usize,
 }
@@ -64,7 +64,7 @@ impl Transport {
         }
     }
 
-    /// Sends the last record of TLS, or the alert after a mistake, if the socket has room.
+    /// Sends TLS's closing alert, or the alert for a protocol error, if the socket has room.
     pub(crate) fn say_goodbye(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.session.close();
@@ -103,7 +103,8 @@ impl Tls {
     }
 }
 
-/// A stream as a session writes to it. After `WouldBlock`, the task is woken when there is room.
+/// The adapter through which a TLS session writes to a socket. After `WouldBlock`, the task is
+/// woken when the socket has room.
 struct Waiting<'a, 'b> {
     stream: &'a mut Stream,
     context: &'a mut Context<'b>,

@@ -1,10 +1,12 @@
 //! The connections of a shard that are in their TLS handshake or their first login.
 //!
-//! Their number is limited. If a new one found no room, whoever fills the list would lock everybody
-//! out. So an old one has to go, from the address that has the most.
+//! The number of such connections is limited. If new ones were refused at the limit, a single
+//! client could lock all others out. So an old connection is closed instead, from the address that
+//! has the most.
 //!
-//! A machine that opens thousands of connections may be slower than the shard. It would always lose
-//! the connection that it is about to finish. So while it makes progress, none are accepted.
+//! A machine that opens thousands of connections in a *burst* may be slower than the shard. It
+//! would always lose the connection whose login it is about to finish. So while its logins make
+//! progress, no new connections are accepted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +17,8 @@ use hutong_protocol::limits::UNAUTHENTICATED_MAX;
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 
-/// How long each sign of progress in a burst keeps new connections waiting.
-const BURST_PATIENCE: Duration = Duration::from_millis(250);
+/// During a burst of connections, each completed login holds new connections back for this long.
+const BURST_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The unauthenticated connections of one shard. An older connection has a lower id.
 #[derive(Debug, Default)]
@@ -49,24 +51,25 @@ impl Unauthenticated {
         }
     }
 
-    /// Removes a connection that has become known.
+    /// Removes a connection that has finished its handshake and its login.
     pub fn admit(&mut self, address: IpAddr, id: ConnectionId, now: Time) {
-        // A quick client amid a silent crowd is one of the newest, and is no sign of a burst.
+        // A client that logs in quickly among many silent connections is one of the newest, and is
+        // no sign of a burst.
         if let Some(ids) = self.by_origin.get(&origin(address))
             && ids.len() >= UNAUTHENTICATED_MAX / 4
             && ids.range(..id).count() < ids.len() / 2
         {
-            self.burst_until = Some(now + BURST_PATIENCE);
+            self.burst_until = Some(now + BURST_TIMEOUT);
         }
         self.remove(address, id);
     }
 
-    /// Whether new connections should wait, because many old ones are becoming known.
+    /// Whether new connections should wait, because many older ones are finishing their logins.
     pub(crate) fn is_in_burst(&self, now: Time) -> bool {
         self.are_many() && self.burst_until.is_some_and(|until| now < until)
     }
 
-    /// Whether half of the room is taken.
+    /// Whether the unauthenticated connections have reached half of their limit.
     pub(crate) fn are_many(&self) -> bool {
         self.count >= UNAUTHENTICATED_MAX / 2
     }
@@ -98,7 +101,7 @@ mod tests {
         assert!(!unauthenticated.is_in_burst(now));
         unauthenticated.admit(address, ConnectionId(2), now);
         assert!(
-            unauthenticated.is_in_burst(now) && !unauthenticated.is_in_burst(now + BURST_PATIENCE)
+            unauthenticated.is_in_burst(now) && !unauthenticated.is_in_burst(now + BURST_TIMEOUT)
         );
     }
 

@@ -15,12 +15,12 @@ pub enum Risk {
     NoLogin,
     /// Clients log in, but anybody on the way can listen.
     LoginWithoutTls,
-    /// A stranger can act as a node.
+    /// Any client can act as a node of the cluster.
     PeerProtocol,
 }
 
 impl Risk {
-    /// All of them.
+    /// All risks that a listener can have.
     pub const ALL: [Risk; 3] = [Risk::NoLogin, Risk::LoginWithoutTls, Risk::PeerProtocol];
 
     /// The value of the metric's label.

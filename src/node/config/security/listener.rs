@@ -115,7 +115,8 @@ fn secure(options: &SecurityOptions, listener: &Listener) -> Result<ListenerSecu
     let (name, protocol) = (listener.name.clone(), listener.protocol);
     let mut shared = options.all_listeners.clone();
     if protocol.has_sasl() {
-        // As in Kafka (KIP-684), only its own setting makes such a listener ask for certificates.
+        // As in Kafka (KIP-684), a SASL listener only asks for client certificates if its own
+        // setting says so.
         shared.ssl_client_auth = None;
     }
     let own = options.by_listener.get(&name).cloned().unwrap_or_default().over(shared);

@@ -44,7 +44,7 @@ pub struct Security {
     /// Principals, such as `User:admin`.
     pub super_users: Vec<String>,
     pub bootstrap_user: Option<BootstrapUser>,
-    /// For each shard.
+    /// The most connections from one address to each shard.
     pub connections_per_address_max: Option<u32>,
     pub insecure: bool,
     pub audit_log: Option<AuditTarget>,
@@ -54,7 +54,7 @@ pub struct Security {
 #[derive(Clone, Debug)]
 pub struct BootstrapUser {
     pub name: String,
-    /// Never empty.
+    /// The first user's password, which is never empty.
     pub password: Secret,
 }
 
@@ -71,7 +71,7 @@ impl Security {
         ListenerId(self.listeners.len() as u8)
     }
 
-    /// The part that is about TLS.
+    /// The settings about TLS, for all listeners, the web UI and the other nodes.
     pub fn tls(&self) -> settings::Settings {
         let listeners = self.listeners.iter().map(|listener| settings::Listener {
             name: listener.name.clone(),
@@ -168,7 +168,8 @@ fn between_nodes(
 
 fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
     let checked = |principal: &str| {
-        // A subject has commas, so a list with commas would pass for a single name.
+        // A certificate's subject has commas, so a list of principals with commas would be mistaken
+        // for a single name.
         let is_list = principal.split(',').skip(1).any(|part| part.trim().starts_with(USER_PREFIX));
         let is_user = principal.strip_prefix(USER_PREFIX).is_some_and(is_user_name);
         if principal == ANONYMOUS || is_user && !is_list {

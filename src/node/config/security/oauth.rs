@@ -17,7 +17,7 @@ const AUDIENCE: &str = "--sasl-oauthbearer-expected-audience";
 const CLAIM: &str = "--sasl-oauthbearer-sub-claim-name";
 const SKEW: &str = "--sasl-oauthbearer-clock-skew-seconds";
 
-/// As in Kafka.
+/// The default tolerance for clock skew when a token's times are checked, in seconds, as in Kafka.
 const SKEW_SECONDS_DEFAULT: u64 = 30;
 const SKEW_SECONDS_MAX: u64 = 3600;
 

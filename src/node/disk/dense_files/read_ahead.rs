@@ -9,8 +9,8 @@ use crate::disk::segment_source::read_all;
 use crate::os::aligned::{AlignedMemory, open_direct};
 
 const PIECE_BYTES: usize = 2 << 20;
-/// Two pieces are ahead of the job, and one is in use. The one before stays, because the reads of
-/// neighbouring blocks overlap.
+/// The buffers of a read-ahead: two are ahead of the job, and one is in use. The previous one is
+/// kept too, because the reads of neighbouring blocks overlap.
 const PIECES: usize = 4;
 /// A job that has read this much of a file in a row will probably go on.
 const ROW_BYTES: u64 = 4 << 20;

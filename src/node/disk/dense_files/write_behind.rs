@@ -37,7 +37,7 @@ impl WriteBehind {
         let (written, empty) = flume::bounded(2);
         let thread =
             std::thread::Builder::new().name("dense-write".to_string()).spawn(move || {
-                // Nobody takes the pieces back if the file was given up.
+                // Returning a buffer fails if the file was given up, which is harmless.
                 let _ = written.send(AlignedMemory::huge(PIECE_BYTES));
                 for Piece { memory, length } in pieces {
                     file.write_all_at(&memory.bytes()[..length], at)?;
@@ -50,7 +50,7 @@ impl WriteBehind {
         Ok(WriteBehind { filled, empty, open, thread })
     }
 
-    /// Adds bytes. The error may be that of earlier bytes.
+    /// Appends bytes to the file. An error may stem from the write of earlier bytes.
     pub fn append(mut self, mut bytes: &[u8]) -> io::Result<WriteBehind> {
         while !bytes.is_empty() {
             let open = self

@@ -1,5 +1,5 @@
-//! How an accepted connection becomes known: its TLS handshake, its time before a login, and
-//! whether it counts as a client or as a node.
+//! The beginning of an accepted connection: its TLS handshake, its time before a login, and the
+//! decision whether it is a client or another node.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
@@ -91,7 +91,8 @@ impl Connection {
         .await
     }
 
-    /// Does the handshake, and returns who is there. `None` means that plain text follows.
+    /// Does the TLS handshake, and returns the identity of the other side. `None` means that the
+    /// connection uses plain text.
     async fn secure(
         &self,
         io: &ShardIo,
@@ -147,8 +148,8 @@ impl Connection {
         let mut handshake = Box::new(io.tls.borrow_mut().begin(self.listener));
         loop {
             let is_cheap = handshake.is_nearly_done();
-            // A place is only taken when bytes are there, and is never held while the other side
-            // is waited for.
+            // A slot for computing the handshake is only taken once bytes have arrived. It is never
+            // held while the other side is waited for.
             let place = if is_cheap { None } else { Some(io.handshakes.reserve(1).await) };
             let wire = match std::mem::take(&mut first) {
                 none if none.is_empty() => self.receive(io, <[u8]>::to_vec).await?,

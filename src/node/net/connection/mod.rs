@@ -36,14 +36,15 @@ const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most pieces of responses in one write.
 const WRITE_PIECES_MAX: usize = 256;
-/// The core is told about smaller writes only at its next turn, if they left nothing in the queue.
+/// A write to the socket that is smaller than this, and empties the queue, doesn't wake the core.
+/// The core learns of it at its next turn.
 const QUIET_BYTES_MAX: usize = 64 << 10;
 
 /// The time that a connection over the limit of clients gets to prove that it is from another node.
 #[derive(Clone, Copy)]
 struct Trial {
     until: Time,
-    /// The limit that was reached.
+    /// The limit on clients that this connection exceeds.
     lack: Lack,
 }
 
@@ -55,12 +56,12 @@ pub struct Connection {
     address: IpAddr,
     /// Whether this node has opened the connection, to another node.
     dialed: bool,
-    /// Whether it connects to another node. That is so if this node has opened it, or the other
-    /// side has shown a node's certificate. Where none is needed, a hello will do.
+    /// Whether the other side is a node: this node has opened the connection, or the other side has
+    /// shown a node's certificate. Where nodes need no certificate, a node's hello is enough.
     to_node: Cell<bool>,
     /// Set for a connection over the limit of clients, which only stays if it is from another node.
     on_trial: Cell<Option<Trial>>,
-    /// Whether it is in its TLS handshake or its first login.
+    /// Whether the connection is still in its TLS handshake or its first login.
     is_unauthenticated: Cell<bool>,
     handshake_by: Cell<Option<Time>>,
     transport: RefCell<Transport>,
@@ -86,7 +87,8 @@ pub struct Connection {
     close_by: Cell<Option<Time>>,
 }
 
-/// The reason why a task ends. Nobody needs to know more.
+/// The error with which a connection's reader or writer ends. It has no details, since nothing
+/// depends on them.
 struct Ended;
 
 impl Connection {
@@ -189,7 +191,7 @@ impl Connection {
         self.paused.set(true);
     }
 
-    /// Reads again.
+    /// Reads from the socket again after `pause`.
     pub(crate) fn resume(&self) {
         self.paused.set(false);
         wake(&self.reader);
@@ -295,7 +297,8 @@ impl Connection {
                 partial.rest();
             }
             if let Some(total) = cut.reserve {
-                // The client isn't to blame for this wait, so it doesn't count.
+                // The wait for memory isn't the client's fault, so it doesn't count toward the
+                // timeout of an incomplete frame.
                 self.half_frame_since.set(None);
                 let reservation = io.budgets.reserve(total, self.to_node.get()).await;
                 partial.grant(total, reservation);
@@ -391,8 +394,8 @@ impl Connection {
             })
             .await?;
             if self.handed_at.get().is_none() {
-                // The last turn has queued this. If it had been queued earlier, this task would
-                // have run before.
+                // The last turn has queued this response. Had an earlier turn queued it, the writer
+                // would have run before.
                 self.handed_at.set(Some(io.turn_end()));
             }
             let sent = poll_fn(|context| self.poll_write(context, io)).await?;
@@ -417,7 +420,7 @@ impl Connection {
         transport.poll_write(context, &pieces[..used]).map_err(|error| self.broken(io, &error))
     }
 
-    /// Logs an error of TLS. Those of the socket are everyday events.
+    /// Logs an error of TLS. Errors of the socket are everyday events, and aren't logged.
     #[cold]
     fn broken(&self, io: &ShardIo, error: &std::io::Error) -> Ended {
         if is_mistake(error) {
