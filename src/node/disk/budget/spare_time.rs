@@ -9,7 +9,8 @@
 //! - The *speed* sets the length of the work's rests and the size of its pieces. It falls while
 //!   journal writes take a fifth longer than the baseline, and otherwise rises.
 //!
-//! The work between two rests stays short (`kernel-notes/011-*`).
+//! The work between two rests stays short (`kernel-notes/011-*`). This baseline differs from the
+//! window's on purpose: with only one, replays were slower (`docs/dev/decisions.md`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
