@@ -19,7 +19,7 @@ use super::source::{self, OpenFile};
 use super::target::Room;
 use crate::bucket::claims::{Part, StoredFile};
 use crate::data_dir::dense_path;
-use crate::disk::budget::{Claim, DiskBudget, DiskUser};
+use crate::disk::budget::{DiskBudget, DiskShare, DiskUser};
 use crate::os::aligned::AlignedMemory;
 use hutong_bucket::Bucket;
 use hutong_core::dense::block::bytes_of;
@@ -128,7 +128,7 @@ impl<'a> Uploader<'a> {
         for at in (0..used).step_by(self.part_bytes) {
             let length = self.part_bytes.min((used - at) as usize);
             let mut bytes = Vec::with_capacity(align_up(length));
-            let read = Claim::new(&self.budget, DiskUser::Backups).in_pieces(
+            let read = DiskShare::new(&self.budget, DiskUser::Backups).in_pieces(
                 align_up(length),
                 PIECE_BYTES,
                 std::thread::sleep,

@@ -12,7 +12,7 @@ use nix::libc;
 use crate::data_dir::{
     dense_of_name, dense_path, group_dir, names_in, segment_of_name, segment_path, unless_gone,
 };
-use crate::disk::budget::Claim;
+use crate::disk::budget::DiskShare;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::page::align_up;
 use hutong_core::replica::vote::VoteFile;
@@ -166,7 +166,7 @@ pub(crate) fn answer(
     data_dir: &Path,
     group: RaftGroupId,
     question: FileQuestion,
-    mut claim: Claim,
+    mut claim: DiskShare,
 ) -> Result<Vec<u8>> {
     let FileQuestion::Read { file, at, bytes } = question else {
         return Ok(encode_listing(&list(data_dir, group)?));

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::backup::source::answer;
 use crate::bucket::requests::tell;
-use crate::disk::budget::{Claim, DiskUser};
+use crate::disk::budget::{DiskShare, DiskUser};
 use crate::mail::{Question, ShardMail};
 use crate::metrics::NodeFacts;
 use hutong_core::shard::boundary::bucket::BucketEvent;
@@ -42,7 +42,7 @@ impl OwnShard {
                 &self.node.data_dir,
                 group,
                 question,
-                Claim::new(&self.node.disk, DiskUser::Backups),
+                DiskShare::new(&self.node.disk, DiskUser::Backups),
             );
         }
         // A question is answered after the turn that takes the mail before it.

@@ -26,7 +26,6 @@ pub(crate) use control::Control;
 pub use hutong_core::shard::boundary::disk_user::DiskUser;
 pub(crate) use read_queue::ReadQueue;
 pub use share::DiskShare;
-pub use share::DiskShare as Claim;
 
 use crate::config::DiskLimits;
 
