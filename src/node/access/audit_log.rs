@@ -27,14 +27,14 @@ use hutong_protocol::security::audit::AuditEvent;
 /// How long a node that stops waits for its audit log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The way to the thread.
+/// The handle of the thread that writes the audit log.
 #[derive(Clone, Debug)]
 pub(super) struct AuditLog {
     jobs: flume::Sender<Job>,
     shared: Arc<Shared>,
 }
 
-/// What must reach the thread even while its queue is full.
+/// The signals that must reach the audit log's thread even while its queue is full.
 #[derive(Debug, Default)]
 struct Shared {
     lost: AtomicU64,
@@ -60,7 +60,7 @@ impl AuditLog {
         let (sender, jobs) = flume::bounded(AUDIT_EVENTS_MAX);
         let (shared, clock) = (Arc::<Shared>::default(), Clock::start());
         let log = AuditLog { jobs: sender, shared: shared.clone() };
-        let complaints = Complaints::new(clock);
+        let warnings = Complaints::new(clock);
         Ok((
             log,
             Writer {
@@ -70,7 +70,7 @@ impl AuditLog {
                 file,
                 node,
                 clock,
-                complaints,
+                warnings,
                 told_lost: 0,
                 is_torn: false,
             },
@@ -103,7 +103,7 @@ impl AuditLog {
     }
 }
 
-/// The state of the thread.
+/// The state of the thread that writes the audit log.
 struct Writer {
     jobs: flume::Receiver<Job>,
     shared: Arc<Shared>,
@@ -111,7 +111,7 @@ struct Writer {
     file: File,
     node: NodeId,
     clock: Clock,
-    complaints: Complaints,
+    warnings: Complaints,
     /// How many of the lost lines the audit log has told of.
     told_lost: u64,
     /// Whether a failed write may have left half a line.
@@ -132,7 +132,7 @@ impl Writer {
                 Job::Write(event) => {
                     if let Err(error) = self.write(&event) {
                         self.shared.lost.fetch_add(1, Ordering::Relaxed);
-                        self.complaints.say(|| format!("can't write the audit log: {error}"));
+                        self.warnings.say(|| format!("can't write the audit log: {error}"));
                     }
                 }
                 Job::Wake => {}
@@ -162,7 +162,7 @@ impl Writer {
         };
         if self.write(&event).is_ok() {
             self.told_lost += count;
-            self.complaints.say(|| format!("the audit log has lost {count} lines"));
+            self.warnings.say(|| format!("the audit log has lost {count} lines"));
         }
     }
 
@@ -220,7 +220,8 @@ fn json(event: &AuditEvent, node: NodeId) -> String {
     let mut text = String::new();
     for c in serde_json::to_string(&line).expect("texts and numbers are JSON").chars() {
         match c {
-            // JSON allows these, but they steer terminals, end lines, or turn the text around.
+            // JSON allows these characters, but they control terminals, end lines, or reverse the
+            // direction of text. So they are escaped.
             '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
                 text.push_str(&format!("\\u{:04x}", u32::from(c)));
             }
@@ -273,7 +274,7 @@ mod tests {
     fn the_text_of_a_client_stays_text() {
         let name = "a\"}\n{\u{1b}[2J\u{9b}\u{2028}\u{202e}";
         let line = json(&login(name), NodeId(3));
-        assert!(line.chars().all(|c| c.is_ascii_graphic()), "{line}");
+        assert!(line.chars().all(|letter| letter.is_ascii_graphic()), "{line}");
         assert!(line.starts_with(r#"{"time":"2024-02-29T01:02:03.045Z","audit":"login","node":3"#));
         assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["principal"], name);
     }
@@ -284,7 +285,7 @@ mod tests {
             (0..AUDIT_EVENTS_MAX + 5).for_each(|_| log.write(login("User:a")));
             assert_eq!(log.lost(), 5);
         });
-        let (lost, kept): (Vec<_>, Vec<_>) = lines.iter().partition(|it| it["audit"] == "lost");
+        let (lost, kept): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line["audit"] == "lost");
         assert_eq!((lost.len(), kept.len()), (1, AUDIT_EVENTS_MAX));
         assert_eq!(lost[0]["count"], 5);
     }

@@ -22,7 +22,7 @@ impl Typed<'_> {
     }
 }
 
-/// The addresses of a listener. See the module.
+/// Where a listener listens, and which address its clients are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     /// The addresses of shard 0, all with the same port. IPv4 comes first.
@@ -43,7 +43,7 @@ impl Reach {
         self.has_one_port().then(|| self.advertise_host.replace(SHARD_IN_HOST, &shard.to_string()))
     }
 
-    /// How many ports it needs for this many shards.
+    /// How many ports the listener needs for this many shards.
     pub(crate) fn ports(&self, shards: u16) -> u16 {
         if self.has_one_port() { 1 } else { shards }
     }
@@ -52,7 +52,7 @@ impl Reach {
     /// is this node in `--peers`.
     ///
     /// # Errors
-    /// One sentence that says what is invalid.
+    /// A message that names the invalid address.
     pub fn new(
         listen: Option<String>,
         advertise: Option<&str>,
@@ -91,7 +91,7 @@ impl Reach {
     /// The addresses of one of several listeners.
     ///
     /// # Errors
-    /// One sentence that says what is invalid.
+    /// A message that names the invalid address.
     pub(super) fn of_listener(
         typed: Typed<'_>,
         listen: &str,
@@ -99,8 +99,11 @@ impl Reach {
         shards: u16,
     ) -> Result<Reach, ConfigError> {
         let found = addresses(typed, listen)?;
-        let shards =
-            if advertise.is_some_and(|it| it.contains(SHARD_IN_HOST)) { 1 } else { shards };
+        let shards = if advertise.is_some_and(|address| address.contains(SHARD_IN_HOST)) {
+            1
+        } else {
+            shards
+        };
         check_last(typed.listen, found[0].port(), shards)?;
         let (advertise_host, advertise_port) = match advertise {
             Some(told) => advertised(typed, told, shards)?,

@@ -1,5 +1,6 @@
-//! Collects the pulse of every node, for the page. This node's shards are asked through their
-//! mailboxes, and those of other nodes over the peer protocol.
+//! Collects the *pulse* of every node: a few numbers about its load and health, for the web UI.
+//! This node's shards are asked through their mailboxes, and those of other nodes over the peer
+//! protocol.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,9 +18,10 @@ use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::pulse::Surroundings;
 use hutong_tls::dialer::Dialer;
 
-/// How long a result is reused. So many browsers cost the shards no more than two do.
+/// How long the collected numbers are reused, so that any number of browsers cost the shards no
+/// more than two do.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long a shard may take, here or elsewhere.
+/// How long a shard of this node or of another one may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sum of all shards of a node.
@@ -29,7 +31,8 @@ pub struct NodePulse {
     pub pulse: Pulse,
     /// When the node was asked.
     pub at: Instant,
-    /// What the loss of one rack would stop. Only the node that collects the pulses says so.
+    /// A warning about the Raft groups that would stop after the loss of one rack. Only the node
+    /// that collects the pulses fills it in.
     pub rack_warning: Option<String>,
 }
 
@@ -47,7 +50,7 @@ pub struct Pulses {
 }
 
 impl NodeFacts {
-    /// What the first shard knows of the cluster.
+    /// Asks the first shard for its view of the cluster.
     ///
     /// # Errors
     /// If it knows nothing yet, or doesn't answer.
@@ -104,7 +107,7 @@ fn of_this_node(facts: &NodeFacts) -> Result<NodePulse> {
     let (at, mut pulse) = (Instant::now(), Pulse::ZERO);
     let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, Question::Pulse)).collect();
     for (shard, answer) in asked.into_iter().enumerate() {
-        let answer = answer.and_then(|it| it.recv_deadline(at + TIMEOUT).ok());
+        let answer = answer.and_then(|receiver| receiver.recv_deadline(at + TIMEOUT).ok());
         pulse.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
     }
     Ok(NodePulse { release: program::name().to_owned(), pulse, at, rack_warning: None })
@@ -115,7 +118,7 @@ fn of_node(
     node: &NodeAddress,
     shards: &mut Vec<NodeConnection>,
 ) -> Result<NodePulse> {
-    // The first shard tells how many there are.
+    // A node's first shard tells how many shards the node has.
     while shards.first().is_none_or(|first| shards.len() < usize::from(first.hello.shards)) {
         let port = node.port.saturating_add(shards.len() as u16);
         let shard = NodeConnection::open_by(dialer, &node.host, port, "", TIMEOUT)?;

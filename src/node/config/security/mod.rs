@@ -34,7 +34,7 @@ pub use settings::{ClientAuth, ListenerTls, PeerFiles};
 pub struct Security {
     /// In the order of `Config::listeners`.
     pub listeners: Vec<ListenerSecurity>,
-    /// The TLS of the page, if it has any.
+    /// The TLS of the web UI, if it has any.
     pub page: Option<ListenerTls>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
@@ -44,7 +44,7 @@ pub struct Security {
     /// Principals, such as `User:admin`.
     pub super_users: Vec<String>,
     pub bootstrap_user: Option<BootstrapUser>,
-    /// For each shard.
+    /// The most connections from one address to each shard.
     pub connections_per_address_max: Option<u32>,
     pub insecure: bool,
     pub audit_log: Option<AuditTarget>,
@@ -54,7 +54,7 @@ pub struct Security {
 #[derive(Clone, Debug)]
 pub struct BootstrapUser {
     pub name: String,
-    /// Never empty.
+    /// The first user's password, which is never empty.
     pub password: Secret,
 }
 
@@ -66,17 +66,17 @@ pub enum AuditTarget {
 }
 
 impl Security {
-    /// The id under which [`Security::tls`] has the page's certificate.
+    /// The id under which [`Security::tls`] has the web UI's certificate.
     pub fn page_id(&self) -> ListenerId {
         ListenerId(self.listeners.len() as u8)
     }
 
-    /// The part that is about TLS.
+    /// The settings about TLS, for all listeners, the web UI and the other nodes.
     pub fn tls(&self) -> settings::Settings {
-        let listeners = self.listeners.iter().map(|it| settings::Listener {
-            name: it.name.clone(),
-            protocol: it.protocol,
-            tls: it.tls.clone(),
+        let listeners = self.listeners.iter().map(|listener| settings::Listener {
+            name: listener.name.clone(),
+            protocol: listener.protocol,
+            tls: listener.tls.clone(),
         });
         let page = self.page.clone().map(|tls| settings::Listener {
             name: "page".into(),
@@ -95,7 +95,8 @@ impl Security {
         is_alone: bool,
     ) -> Result<Security, ConfigError> {
         let secured = listener::secure_all(options, listeners)?;
-        let takes_tokens = secured.iter().any(|it| it.mechanisms.contains(&Mechanism::OauthBearer));
+        let takes_tokens =
+            secured.iter().any(|listener| listener.mechanisms.contains(&Mechanism::OauthBearer));
         let (peers, peer_files) = between_nodes(options)?;
         let first = &listeners[0];
         if !is_alone && peers == PeerSecurity::Off && first.protocol != Protocol::Plaintext {
@@ -167,8 +168,9 @@ fn between_nodes(
 
 fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
     let checked = |principal: &str| {
-        // A subject has commas, so a list with commas would pass for a single name.
-        let is_list = principal.split(',').skip(1).any(|it| it.trim().starts_with(USER_PREFIX));
+        // A certificate's subject has commas, so a list of principals with commas would be mistaken
+        // for a single name.
+        let is_list = principal.split(',').skip(1).any(|part| part.trim().starts_with(USER_PREFIX));
         let is_user = principal.strip_prefix(USER_PREFIX).is_some_and(is_user_name);
         if principal == ANONYMOUS || is_user && !is_list {
             return Ok(principal.to_string());

@@ -17,7 +17,7 @@ const AUDIENCE: &str = "--sasl-oauthbearer-expected-audience";
 const CLAIM: &str = "--sasl-oauthbearer-sub-claim-name";
 const SKEW: &str = "--sasl-oauthbearer-clock-skew-seconds";
 
-/// As in Kafka.
+/// The default tolerance for clock skew when a token's times are checked, in seconds, as in Kafka.
 const SKEW_SECONDS_DEFAULT: u64 = 30;
 const SKEW_SECONDS_MAX: u64 = 3600;
 
@@ -32,7 +32,8 @@ pub struct Oauth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),
-    /// It is https, unless the host is a loopback address.
+    /// A URL of the identity provider's keys. Its scheme is https, unless the host is a loopback
+    /// address.
     Url {
         url: String,
         is_loopback: bool,
@@ -91,7 +92,8 @@ fn key_source(typed: &str) -> Result<KeySource, &'static str> {
         Some(_) => {}
     }
     let url: Uri = typed.parse().map_err(|_| "is not a URL")?;
-    let authority = url.authority().filter(|it| !it.host().is_empty()).ok_or("has no host")?;
+    let authority =
+        url.authority().filter(|authority| !authority.host().is_empty()).ok_or("has no host")?;
     if authority.as_str().contains('@') {
         return Err("has a user in it, though the keys are public");
     }

@@ -1,5 +1,5 @@
-//! How an accepted connection becomes known: its TLS handshake, its time before a login, and
-//! whether it counts as a client or as a node.
+//! The beginning of an accepted connection: its TLS handshake, its time before a login, and the
+//! decision whether it is a client or another node.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
@@ -71,7 +71,7 @@ impl Connection {
                 "more than {UNAUTHENTICATED_MAX} connections are in their handshake or login, and \
                  this address has the most of them"
             );
-            other.complain(io, &why);
+            other.warn(io, &why);
             other.kill();
         }
     }
@@ -91,7 +91,8 @@ impl Connection {
         .await
     }
 
-    /// Does the handshake, and returns who is there. `None` means that plain text follows.
+    /// Does the TLS handshake, and returns the identity of the other side. `None` means that the
+    /// connection uses plain text.
     async fn secure(
         &self,
         io: &ShardIo,
@@ -130,7 +131,7 @@ impl Connection {
                     io.inbox.push(Input::CertificateRefused { connection, why });
                 }
                 if is_mistake(&error) {
-                    self.complain(io, &error);
+                    self.warn(io, &error);
                     or(self.linger(io), sleep(LINGER_TIMEOUT)).await;
                 }
                 Err(Ended)
@@ -147,8 +148,8 @@ impl Connection {
         let mut handshake = Box::new(io.tls.borrow_mut().begin(self.listener));
         loop {
             let is_cheap = handshake.is_nearly_done();
-            // A place is only taken when bytes are there, and is never held while the other side
-            // is waited for.
+            // A slot for computing the handshake is only taken once bytes have arrived. It is never
+            // held while the other side is waited for.
             let place = if is_cheap { None } else { Some(io.handshakes.reserve(1).await) };
             let wire = match std::mem::take(&mut first) {
                 none if none.is_empty() => self.receive(io, <[u8]>::to_vec).await?,
@@ -236,26 +237,26 @@ impl Connection {
     }
 
     /// Logs bytes that can't be frames. Most often they are TLS.
-    pub(super) fn complain_of_frame(&self, io: &ShardIo, bad: FrameError) {
+    pub(super) fn warn_of_frame(&self, io: &ShardIo, bad: FrameError) {
         let is_tls = matches!(bad, FrameError::TooLong { bytes, .. }
             if is_tls_record(&(bytes as u32).to_be_bytes()));
         if is_tls && self.dialed {
-            self.complain(io, &"it expects TLS: give this node --peer-certificate");
+            self.warn(io, &"it expects TLS: give this node --peer-certificate");
         } else if is_tls {
-            self.complain(io, &TLS_ON_PLAIN);
+            self.warn(io, &TLS_ON_PLAIN);
         } else if self.is_unauthenticated.get() {
-            self.complain(io, &format_args!("before its login, {bad}"));
+            self.warn(io, &format_args!("before its login, {bad}"));
         } else {
-            io.complaints.say(|| format!("closed a connection: {bad}"));
+            io.warnings.say(|| format!("closed a connection: {bad}"));
         }
     }
 
     /// Logs why this connection ends.
-    pub(super) fn complain(&self, io: &ShardIo, why: &dyn std::fmt::Display) {
+    pub(super) fn warn(&self, io: &ShardIo, why: &dyn std::fmt::Display) {
         let (tls, address) = (io.tls.borrow(), self.address);
         let (name, protocol) = tls.node.listener(self.listener);
         let protocol = protocol.name();
-        io.complaints.say(|| match self.dialed {
+        io.warnings.say(|| match self.dialed {
             true => format!("lost the connection to the node at {address}: {why}"),
             false => {
                 format!("listener {name} ({protocol}) closed a connection of {address}: {why}")
