@@ -1,4 +1,4 @@
-//! Reads the topics and the settings of a cluster, in the form of the file.
+//! Reads the topics and the settings of a cluster into the types of the file of `hutong apply`.
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU8, NonZeroU32};
@@ -13,8 +13,8 @@ use hutong_client::topic::metadata;
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::model::MIRROR_SOURCE;
 
-/// Whether a mirror, a restore or a first start makes a setting. It is neither exported nor
-/// deleted.
+/// Whether a setting holds state that a mirror, a restore or a node's first start has stored. Such
+/// a setting is neither exported nor deleted.
 pub fn is_state(setting: &str) -> bool {
     [MIRROR_SOURCE, "hutong.retention.hold", "hutong.journals.per.node"].contains(&setting)
 }
@@ -24,25 +24,27 @@ pub fn cluster(cluster: &mut Cluster) -> Result<Settings> {
     Ok(Settings(own(cluster, &[Of::Cluster])?.into_values().flatten().collect()))
 }
 
-/// The wanted topics, as far as they exist.
+/// The existing topics whose names `is_wanted` accepts, with their own settings.
 pub fn topics(
     cluster: &mut Cluster,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<BTreeMap<String, Topic>> {
-    let told = cluster.metadata(None)?.topics.into_iter().map(|topic| {
+    let existing = cluster.metadata(None)?.topics.into_iter().map(|topic| {
         let partitions = NonZeroU32::new(topic.partitions.len() as u32);
         let replication_factor = NonZeroU8::new(metadata::replicas(&topic) as u8);
         (metadata::name(&topic), Topic { partitions, replication_factor, ..Topic::default() })
     });
-    let mut topics = BTreeMap::from_iter(told.filter(|(name, _)| is_wanted(name)));
-    for (name, values) in own(cluster, &Vec::from_iter(topics.keys().map(|it| Of::Topic(it))))? {
+    let mut topics = BTreeMap::from_iter(existing.filter(|(name, _)| is_wanted(name)));
+    let resources = Vec::from_iter(topics.keys().map(|name| Of::Topic(name)));
+    for (name, values) in own(cluster, &resources)? {
         topics.entry(name).and_modify(|topic| topic.settings = Settings(values));
     }
     Ok(topics)
 }
 
-/// How many replicas a topic like this one would get with a factor. A cluster takes a factor up to
-/// its number of brokers, but keeps only one replica on each node. For two, it may give three.
+/// How many replicas the cluster would give a new topic with this replication factor. That can
+/// differ from the factor: a cluster accepts a factor up to its number of brokers, but keeps only
+/// one replica on each node, and it may give three replicas when two are asked for.
 pub fn replicas_for(cluster: &mut Cluster, like: &str, factor: NonZeroU8) -> Option<i16> {
     let topic = NewTopic {
         name: &format!("{like:.200}-never-created"),
@@ -56,22 +58,23 @@ pub fn replicas_for(cluster: &mut Cluster, like: &str, factor: NonZeroU8) -> Opt
 
 /// Whether a topic has records. It fails unless the leaders of all partitions answer.
 pub fn has_records(cluster: &mut Cluster, name: &str) -> Result<bool> {
-    let told = cluster.metadata(Some(&[name.to_owned()]))?.topics;
-    let found = offsets(cluster, &told);
-    let partitions: usize = told.iter().map(|topic| topic.partitions.len()).sum();
+    let topics = cluster.metadata(Some(&[name.to_owned()]))?.topics;
+    let found = offsets(cluster, &topics);
+    let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     ensure!(found.len() == partitions.max(1), "a partition of topic {name} has no leader");
-    found.into_values().try_fold(false, |has, ends| {
+    found.into_values().try_fold(false, |has_records, ends| {
         let ends =
             ends.map_err(|why| anyhow!("can't tell whether topic {name} is empty: {why}"))?;
-        Ok(has || ends.earliest < ends.latest)
+        Ok(has_records || ends.earliest < ends.latest)
     })
 }
 
-/// Those of these groups that have settings.
+/// The settings of the given groups. A group without settings of its own is left out.
 pub fn groups<'a>(
     cluster: &mut Cluster,
     ids: impl Iterator<Item = &'a String>,
 ) -> Result<BTreeMap<String, Settings>> {
     let found = own(cluster, &Vec::from_iter(ids.map(|id| Of::Group(id))))?.into_iter();
-    Ok(found.filter(|(_, it)| !it.is_empty()).map(|(id, it)| (id, Settings(it))).collect())
+    let with_settings = found.filter(|(_, values)| !values.is_empty());
+    Ok(with_settings.map(|(id, values)| (id, Settings(values))).collect())
 }

@@ -1,4 +1,5 @@
-//! The form of the file. docs/operate/apply.md has an example.
+//! The TOML file that `hutong apply` reads and `hutong export` writes. docs/operate/apply.md has an
+//! example.
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU8, NonZeroU32};
@@ -46,13 +47,13 @@ pub struct User {
     pub password: Option<Secret>,
 }
 
-/// Values as a broker takes them, by their whole names.
+/// Settings by their full, dotted names. The values are as a broker takes them, without units.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "Table", into = "Table")]
 pub struct Settings(pub BTreeMap<String, String>);
 
 impl File {
-    /// Reads the file and its passwords. An error names the file.
+    /// Reads the TOML file, and the password files that it names. An error names the faulty file.
     pub fn read(path: &Path) -> Result<File, String> {
         let text = text_file::read(path)?;
         let mut file: File = toml::from_str(&text).map_err(|error| {
@@ -66,19 +67,20 @@ impl File {
         })?;
         file.check().map_err(|why| format!("{}: {why}", path.display()))?;
         for user in file.users.values_mut() {
-            let beside = user.password_file.as_ref().map(|it| path.with_file_name(it));
+            let beside = user.password_file.as_ref().map(|name| path.with_file_name(name));
             user.password = beside.as_deref().map(read_password).transpose()?;
         }
         Ok(file)
     }
 
-    /// Whether it names nothing.
+    /// Whether the file has no setting, topic, group, user, ACL or quota.
     pub fn is_empty(&self) -> bool {
         let File { cluster, topics, groups, users, acls, quotas } = self;
         cluster.0.len() + topics.len() + groups.len() + users.len() + acls.len() + quotas.len() == 0
     }
 
-    /// Finds the mistakes that a cluster would only find after some changes.
+    /// Finds the mistakes in the file that a cluster would only refuse after `apply` has made some
+    /// of the changes.
     fn check(&self) -> Result<(), String> {
         let mut topics = BTreeMap::new();
         for name in self.topics.keys() {
@@ -102,7 +104,8 @@ impl File {
 }
 
 impl Settings {
-    /// TOML makes nested tables of a name with dots.
+    /// Adds the settings of a TOML table, with `prefix` before their names. TOML turns a name with
+    /// dots into nested tables, which are flattened again here.
     fn add(&mut self, prefix: &str, table: Table) -> Result<(), String> {
         for (key, value) in table {
             let name = format!("{prefix}{key}");
@@ -111,8 +114,8 @@ impl Settings {
                 continue;
             }
             let value = text_of(&value).and_then(|text| units::setting(&name, &text));
-            if self.0.insert(name.clone(), value.map_err(|why| format!("{name}: {why}"))?).is_some()
-            {
+            let value = value.map_err(|why| format!("{name}: {why}"))?;
+            if self.0.insert(name.clone(), value).is_some() {
                 return Err(format!("{name} is given twice"));
             }
         }
@@ -136,12 +139,13 @@ impl From<Settings> for Table {
     }
 }
 
-/// A setting's value as people read it.
+/// A setting's value with its unit, such as `7d`, or unchanged if the setting has no unit.
 pub fn with_unit(name: &str, value: &str) -> String {
     units::setting_with_unit(name, value).unwrap_or_else(|| value.to_owned())
 }
 
-/// A single value as text. Templates write 604800000 as `6.048e+08`, which is whole again here.
+/// A single TOML value as text. Template engines write 604800000 as `6.048e+08`, so a float without
+/// a fraction becomes an integer again.
 pub fn text_of(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
@@ -151,7 +155,7 @@ pub fn text_of(value: &Value) -> Result<String, String> {
     }
 }
 
-/// Such a value is left out of a file.
+/// Whether a value is its type's default. `hutong export` leaves such values out of the file.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

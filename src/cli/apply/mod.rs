@@ -1,12 +1,15 @@
 //! `hutong apply` and `hutong export`: the topics, settings, users, ACLs and quotas of a cluster as
 //! a file. Both are ordinary Kafka clients.
 //!
-//! - `file`: the form of the file
-//! - `rules`: its ACLs and quotas
+//! A *plan* is the list of *steps* that bring a cluster to what the file says. A step is a group of
+//! changes that are made together.
+//!
+//! - `file`: the types of the TOML file
+//! - `rules`: the file's ACLs and quotas
 //! - `current`: reads topics and settings from a cluster
-//! - `plan`: the steps from a cluster to a file
-//! - `plan_rights`: those for users and ACLs
-//! - `order`: the order in which they are safe
+//! - `plan`: plans the steps for topics, settings and quotas
+//! - `plan_rights`: plans the steps for users and ACLs
+//! - `order`: orders the changes so that a run may stop after any of them
 
 mod current;
 mod file;
@@ -32,7 +35,7 @@ use hutong_client::settings;
 use hutong_protocol::model::text::printable;
 use plan::{Purpose, Step};
 
-/// The pause before a cluster is read back again.
+/// The pause before `apply` checks again whether the cluster shows all changes.
 const READ_BACK_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
@@ -80,11 +83,13 @@ pub struct ExportArgs {
     connect: ConnectArgs,
 }
 
-/// Checks all steps, takes them, and reads the cluster back.
+/// Plans the changes, lets the cluster validate them, makes them, and checks that the cluster then
+/// matches the file.
 pub fn run(args: &ApplyArgs) -> Result<()> {
     const UNCHANGED: &str = "nothing was changed";
     let wanted = File::read(&args.file).map_err(UsageError)?;
-    // A template or an export that has failed leaves an empty file.
+    // A template or an export that has failed leaves an empty file, which must not empty the
+    // cluster.
     ensure!(
         args.delete.is_empty() || !wanted.is_empty(),
         "the file is empty, so all would be deleted"
@@ -92,19 +97,21 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
     let cluster = &mut args.connect.connect()?;
     let steps = plan::steps(cluster, &wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
     for step in &steps {
-        (step.take)(cluster, true)
-            .with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
+        step.validate(cluster).with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
     }
-    let (count, mut made) = (plural(steps.iter().map(|step| step.titles.len()).sum(), "change"), 0);
+    let count = plural(steps.iter().map(|step| step.titles.len()).sum(), "change");
+    let mut made = 0;
     for step in &steps {
         if !args.dry_run {
-            (step.take)(cluster, false).with_context(|| {
+            step.make(cluster).with_context(|| {
                 format!("stopped after {made} of {count}: can't {}", title(step))
             })?;
         }
         made += step.titles.len();
-        // A reader that has gone, as `head` does, must not leave the work half done.
-        step.titles.iter().for_each(|title| _ = print(&format!("{}\n", printable(title))));
+        for title in &step.titles {
+            // A closed standard output, as after `| head`, must not leave the changes half made.
+            let _ = print(&format!("{}\n", printable(title)));
+        }
     }
     if !args.dry_run && !steps.is_empty() {
         read_back(cluster, &wanted, args).with_context(|| {
@@ -123,7 +130,8 @@ fn title(step: &Step<'_>) -> String {
     format!("{}{}", step.titles[0], others.unwrap_or_default())
 }
 
-/// Fails unless nothing is left to do. Kafka's brokers learn of a change a little later.
+/// Fails unless the cluster comes to match the file within the timeout. The check is repeated,
+/// because Kafka's brokers learn of a change a little later.
 fn read_back(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
     let began = Instant::now();
     while let Some(left) = plan::steps(cluster, wanted, &args.delete, Purpose::ReadBack)?.first() {
@@ -137,7 +145,7 @@ fn read_back(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<(
     Ok(())
 }
 
-/// Prints all that the user may see of a cluster.
+/// Prints the topics, settings, users, ACLs and quotas that this login may read, as TOML.
 pub fn export(args: &ExportArgs) -> Result<()> {
     let cluster = &mut args.connect.connect()?;
     if let Err(why) = cluster.turn_to_up_to_date() {
@@ -155,7 +163,10 @@ pub fn export(args: &ExportArgs) -> Result<()> {
         cluster: current::cluster(cluster)?,
         topics: current::topics(cluster, |name| !name.starts_with("__"))?,
         groups: current::groups(cluster, groups.iter())?,
-        users: access::users(cluster, None)?.into_keys().map(|it| (it, User::default())).collect(),
+        users: access::users(cluster, None)?
+            .into_keys()
+            .map(|name| (name, User::default()))
+            .collect(),
         acls: rules::of_acls(acls),
         quotas: access::quotas(cluster)?.into_iter().map(rules::Quota::from).collect(),
     };

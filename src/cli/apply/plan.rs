@@ -1,7 +1,7 @@
-//! The steps that lead a cluster to what a file says.
+//! Plans the steps that bring a cluster to what the file of `hutong apply` says.
 //!
-//! Only the kinds that the file has, or that are deleted, are read. So a file of topics needs no
-//! rights on the cluster.
+//! A kind of resource, such as users or quotas, is only read from the cluster if the file or
+//! `--delete` names that kind. So a file that only has topics needs no rights on the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,33 +14,57 @@ use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::cli::complain;
 use crate::cli::output::plural;
 use crate::cli::settings::{Setting, changes, warn_of_idle};
-use hutong_client::access;
+use hutong_client::access::{self, Entity};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{self, Of};
 use hutong_client::topic::change::{self, NewTopic};
 
-/// A cluster takes these settings only apart from others. They are never deleted, because that
-/// would open the cluster, or lock its administrators out.
+/// The settings that control access. A cluster doesn't accept them in one request with other
+/// settings. `apply` never deletes them, because that would open the cluster, or lock its
+/// administrators out.
 const OF_ACCESS: [&str; 3] = [ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS];
 
-/// A topic with this setting gets more partitions by itself.
+/// The setting that lets a topic take dead letters. The cluster adds partitions to such a topic by
+/// itself, so it may have more than the file says.
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
-/// Makes a change. With `true`, it only fails if the cluster would refuse.
+/// A function that makes a step's changes. If its second argument is `true`, it changes nothing,
+/// and only fails if the cluster would refuse the changes.
 type Take<'a> = Box<dyn Fn(&mut Cluster, bool) -> Result<()> + 'a>;
 
-/// Changes that are made together.
+/// Changes to a cluster that are made together.
 pub struct Step<'a> {
-    /// One for each change. It begins with a verb.
+    /// One line of output for each change. Each line begins with a verb, such as "create".
     pub titles: Vec<String>,
-    pub take: Take<'a>,
+    take: Take<'a>,
 }
 
-/// Why a plan is made.
+impl Step<'_> {
+    /// Fails if the cluster says that it would refuse the step. Nothing is changed.
+    pub fn validate(&self, cluster: &mut Cluster) -> Result<()> {
+        (self.take)(cluster, true)
+    }
+
+    /// Makes the step's changes.
+    pub fn make(&self, cluster: &mut Cluster) -> Result<()> {
+        (self.take)(cluster, false)
+    }
+}
+
+/// A quota to set or to delete.
+struct QuotaChange {
+    entity: Entity,
+    key: String,
+    /// `None` deletes the quota.
+    rate: Option<f64>,
+}
+
+/// Whether a plan is made to change a cluster, or to check the cluster afterwards.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Purpose {
     Change,
-    /// To see that nothing is left. It leaves out what no cluster tells, such as passwords.
+    /// The plan checks that no change is left after a run. It leaves out values that no cluster
+    /// reveals, such as passwords.
     ReadBack,
 }
 
@@ -51,7 +75,7 @@ pub(super) struct Plan<'a> {
     pub steps: Vec<Step<'a>>,
 }
 
-/// All steps in their order, from the state that an up-to-date node has.
+/// Plans all steps, in their order. The cluster's state is read from a node that is up to date.
 pub(super) fn steps<'a>(
     cluster: &mut Cluster,
     file: &'a File,
@@ -60,11 +84,13 @@ pub(super) fn steps<'a>(
 ) -> Result<Vec<Step<'a>>> {
     cluster.turn_to_up_to_date()?;
     let mut plan = Plan { file, delete, purpose, steps: Vec::new() };
-    let is_used = !file.cluster.0.is_empty() || plan.deletes(Kind::Settings);
-    let old = if is_used { current::cluster(cluster)? } else { Settings::default() };
+    let needs_cluster_settings = !file.cluster.0.is_empty() || plan.deletes(Kind::Settings);
+    let old = if needs_cluster_settings { current::cluster(cluster)? } else { Settings::default() };
     let topics = current::topics(cluster, |name| file.topics.contains_key(name))?;
     for (name, new) in &file.topics {
-        topics.get(name).map_or(Ok(()), |old| plan.partitions(cluster, name, old, new))?;
+        if let Some(old) = topics.get(name) {
+            plan.partitions(cluster, name, old, new)?;
+        }
     }
     plan.cluster_and_topic_settings(cluster, &old, &topics)?;
     for (name, new) in file.topics.iter().filter(|(name, _)| !topics.contains_key(*name)) {
@@ -92,7 +118,7 @@ impl<'a> Plan<'a> {
         self.steps.push(Step { titles: vec![title], take: Box::new(take) });
     }
 
-    /// For a request that a cluster can't check beforehand.
+    /// Adds a step whose request a cluster can't validate beforehand.
     pub fn add_unchecked(
         &mut self,
         titles: Vec<String>,
@@ -103,7 +129,8 @@ impl<'a> Plan<'a> {
         self.steps.push(Step { titles, take: Box::new(take) });
     }
 
-    /// The settings that something has in the end, if the file names these.
+    /// The settings that the cluster, a topic or a group has after the run. `old` are its present
+    /// settings, and `named` are those in the file.
     fn target(
         &self,
         cluster: &mut Cluster,
@@ -111,23 +138,24 @@ impl<'a> Plan<'a> {
         old: &Settings,
         named: &Settings,
     ) -> Result<Settings> {
-        let is_apart = |key: &str| of == Of::Cluster && OF_ACCESS.contains(&key);
-        let (mut target, mut changed) = (old.clone(), named.clone());
-        target.0.retain(|key, _| {
-            !self.deletes(Kind::Settings)
-                || named.0.contains_key(key)
-                || current::is_state(key)
-                || is_apart(key)
-        });
+        // The settings that control access are planned together with the ACLs.
+        let controls_access = |key: &str| of == Of::Cluster && OF_ACCESS.contains(&key);
+        let mut target = old.clone();
+        if self.deletes(Kind::Settings) {
+            target.0.retain(|key, _| {
+                named.0.contains_key(key) || current::is_state(key) || controls_access(key)
+            });
+        }
+        let mut changed = named.clone();
         changed.0.retain(|key, new| {
-            !is_apart(key) && !old.0.get(key).is_some_and(|it| is_same(it, new))
+            let is_unchanged = old.0.get(key).is_some_and(|value| is_same(value, new));
+            !controls_access(key) && !is_unchanged
         });
         if self.purpose == Purpose::ReadBack {
-            // A cluster may not store a setting that has no effect.
-            let unstored = named
-                .0
-                .keys()
-                .filter(|key| changed.0.contains_key(*key) && !old.0.contains_key(*key));
+            // A cluster may accept a setting that has no effect without storing it.
+            let is_unstored =
+                |key: &&String| changed.0.contains_key(*key) && !old.0.contains_key(*key);
+            let unstored = named.0.keys().filter(is_unstored);
             for (key, _) in settings::without_effect(cluster, of, unstored.map(String::as_str))? {
                 changed.0.remove(key);
             }
@@ -151,24 +179,30 @@ impl<'a> Plan<'a> {
         }
         for step in between(&before, &after) {
             match step.topic {
-                Some(name) => self.settings(|it| Of::Topic(it), &name, &step.old, &step.new),
+                Some(name) => self.settings(|topic| Of::Topic(topic), &name, &step.old, &step.new),
                 None => self.settings(|_| Of::Cluster, "", &step.old, &step.new),
             }
         }
         Ok(())
     }
 
-    /// Replaces the old settings by exactly the new ones.
+    /// Adds a step that replaces the old settings of a resource by exactly the new ones, unless
+    /// they are equal.
     pub fn settings(&mut self, of: fn(&str) -> Of<'_>, name: &str, old: &Settings, new: &Settings) {
         let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
         let set = Vec::from_iter(
             set.map(|(key, value)| Setting { key: key.into(), value: value.into() }),
         );
         let unset = old.0.keys().filter(|key| !new.0.contains_key(*key));
-        let (unset, name) = (Vec::from_iter(unset.cloned()), name.to_owned());
-        let words = Vec::from_iter(changes(&set, &unset).map(|(key, new)| {
-            let shown = |it: Option<&str>| it.map_or("the default".into(), |it| with_unit(key, it));
-            format!("{key} from {} to {}", shown(old.0.get(key).map(|it| &**it)), shown(new))
+        let unset = Vec::from_iter(unset.cloned());
+        let name = name.to_owned();
+        let words = Vec::from_iter(changes(&set, &unset).map(|(key, new_value)| {
+            let shown = |value: Option<&str>| match value {
+                Some(value) => with_unit(key, value),
+                None => "the default".into(),
+            };
+            let old_value = old.0.get(key).map(String::as_str);
+            format!("{key} from {} to {}", shown(old_value), shown(new_value))
         }));
         let whose = match of(&name) {
             _ if words.is_empty() => return,
@@ -185,7 +219,8 @@ impl<'a> Plan<'a> {
         });
     }
 
-    /// Checks the replicas of a topic, and adds partitions to it.
+    /// Checks an existing topic's replication factor against the file, and adds a step if the topic
+    /// needs more partitions.
     fn partitions(
         &mut self,
         cluster: &mut Cluster,
@@ -201,15 +236,16 @@ impl<'a> Plan<'a> {
                 has > wanted || is_as_created,
                 "topic {name} has replication-factor {has}, which can't change"
             );
-            // A third replica for two that were asked for is what the file means.
+            // A cluster may give three replicas when two are asked for. That deserves no warning.
             if has < wanted || !is_as_created {
                 self.warn(&format!("topic {name} keeps its replication-factor {has}"));
             }
         }
         if let (Some(has), Some(wanted)) = (old.partitions, new.partitions) {
+            let takes_letters =
+                old.settings.0.get(TAKES_LETTERS).is_some_and(|value| is_same(value, "true"));
             ensure!(
-                has <= wanted
-                    || old.settings.0.get(TAKES_LETTERS).is_some_and(|it| is_same(it, "true")),
+                has <= wanted || takes_letters,
                 "topic {name} has {has} partitions, and can't have fewer"
             );
             if has < wanted {
@@ -228,9 +264,10 @@ impl<'a> Plan<'a> {
             return Ok(());
         }
         ensure!(!self.file.topics.is_empty(), "the file has no topic, so all would be deleted");
-        // Such names belong to brokers and tools, as `_schemas` does.
-        let goes = |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
-        for name in current::topics(cluster, goes)?.into_keys() {
+        // Topics whose names begin with `_`, such as `_schemas`, belong to brokers and tools.
+        let is_unwanted =
+            |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
+        for name in current::topics(cluster, is_unwanted)?.into_keys() {
             if spares_records && current::has_records(cluster, &name)? {
                 self.warn(&format!(
                     "topic {name} stays although the file lacks it, since it has records"
@@ -245,7 +282,7 @@ impl<'a> Plan<'a> {
                 );
                 change::delete(cluster, std::slice::from_ref(&name))?
                     .into_iter()
-                    .try_for_each(|it| it.1)
+                    .try_for_each(|(_, outcome)| outcome)
             });
         }
         Ok(())
@@ -253,15 +290,16 @@ impl<'a> Plan<'a> {
 
     fn create(&mut self, name: &'a str, new: &'a Topic) {
         let mut words = vec![format!("create topic {name}")];
-        words.extend(new.partitions.map(|it| plural(it.get() as usize, "partition")));
-        words.extend(new.replication_factor.map(|it| plural(it.get().into(), "replica")));
-        words
-            .extend(new.settings.0.iter().map(|(key, it)| format!("{key}={}", with_unit(key, it))));
+        words.extend(new.partitions.map(|count| plural(count.get() as usize, "partition")));
+        words.extend(new.replication_factor.map(|count| plural(count.get().into(), "replica")));
+        words.extend(
+            new.settings.0.iter().map(|(key, value)| format!("{key}={}", with_unit(key, value))),
+        );
         self.add(words.join(", "), move |cluster, validate_only| {
             let topic = NewTopic {
                 name,
-                partitions: new.partitions.map(|it| it.get().try_into()).transpose()?,
-                replication_factor: new.replication_factor.map(|it| it.get().into()),
+                partitions: new.partitions.map(|count| count.get().try_into()).transpose()?,
+                replication_factor: new.replication_factor.map(|count| count.get().into()),
                 settings: new.settings.0.iter().map(|(key, value)| (&**key, &**value)).collect(),
                 validate_only,
             };
@@ -276,7 +314,8 @@ impl<'a> Plan<'a> {
     }
 
     fn groups(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let (new, none) = (&self.file.groups, &Settings::default());
+        let new = &self.file.groups;
+        let none = &Settings::default();
         let mut ids = BTreeSet::from_iter(new.keys().cloned());
         if self.deletes(Kind::Settings) {
             ids.extend(settings::groups(cluster)?);
@@ -285,7 +324,7 @@ impl<'a> Plan<'a> {
         for id in &ids {
             let old = old.get(id).unwrap_or(none);
             let new = self.target(cluster, Of::Group(id), old, new.get(id).unwrap_or(none))?;
-            self.settings(|it| Of::Group(it), id, old, &new);
+            self.settings(|group| Of::Group(group), id, old, &new);
         }
         Ok(())
     }
@@ -294,20 +333,31 @@ impl<'a> Plan<'a> {
         if self.file.quotas.is_empty() && !self.deletes(Kind::Quotas) {
             return Ok(());
         }
-        let (mut old, mut all) = (access::quotas(cluster)?, Vec::new());
+        // The file's quotas are taken out of `old`, so only those that the file lacks remain.
+        let mut old = access::quotas(cluster)?;
+        let mut changes = Vec::new();
         for quota in &self.file.quotas {
             for (key, &rate) in &quota.rates {
-                if old.get_mut(&quota.entity).and_then(|it| it.remove(key)) != Some(rate) {
-                    all.push((quota.entity.clone(), key.clone(), Some(rate)));
+                let old_rate = old.get_mut(&quota.entity).and_then(|rates| rates.remove(key));
+                if old_rate != Some(rate) {
+                    let entity = quota.entity.clone();
+                    changes.push(QuotaChange { entity, key: key.clone(), rate: Some(rate) });
                 }
             }
         }
-        for (entity, rates) in old.into_iter().filter(|_| self.deletes(Kind::Quotas)) {
-            all.extend(rates.into_keys().map(|key| (entity.clone(), key, None)));
+        if self.deletes(Kind::Quotas) {
+            for (entity, rates) in old {
+                for key in rates.into_keys() {
+                    changes.push(QuotaChange { entity: entity.clone(), key, rate: None });
+                }
+            }
         }
-        for (entity, key, rate) in all {
+        for QuotaChange { entity, key, rate } in changes {
             let quota = format!("quota {key} of {}", access::shown(&entity));
-            let title = rate.map_or(format!("delete {quota}"), |it| format!("set {quota} to {it}"));
+            let title = match rate {
+                Some(rate) => format!("set {quota} to {rate}"),
+                None => format!("delete {quota}"),
+            };
             self.add(title, move |cluster, only_check| {
                 access::alter_quotas(cluster, &entity, &[(&key, rate)], only_check)
             });
@@ -316,14 +366,15 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Whether two values mean the same. A broker may write numbers and lists in its own way.
-pub(super) fn is_same(a: &str, b: &str) -> bool {
+/// Whether two values of a setting mean the same. A broker may write numbers, booleans and lists in
+/// its own way.
+pub(super) fn is_same(left: &str, right: &str) -> bool {
     let plain = |item: &str| match (item.parse::<i64>(), item.parse::<f64>()) {
         (Ok(whole), _) => whole.to_string(),
         (_, Ok(number)) => number.to_string(),
-        _ => item.to_lowercase().parse::<bool>().map_or(item.to_owned(), |it| it.to_string()),
+        _ => item.to_lowercase().parse::<bool>().map_or(item.to_owned(), |flag| flag.to_string()),
     };
     let items = |text: &str| BTreeSet::from_iter(text.split(',').map(str::trim).map(plain));
-    // A filter and a certificate's name count letter for letter.
-    if a.contains('=') { a == b } else { items(a) == items(b) }
+    // A value with `=` is a filter or a certificate's name, and must match exactly.
+    if left.contains('=') { left == right } else { items(left) == items(right) }
 }

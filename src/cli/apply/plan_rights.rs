@@ -1,4 +1,4 @@
-//! The steps of a plan that change users, ACLs, and the settings that make ACLs count.
+//! Plans the steps of `hutong apply` that change users, ACLs, and the settings that turn ACLs on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use hutong_protocol::security::secret::Secret;
 
 type Users = BTreeMap<String, Mechanisms>;
 
-/// `None` if ACLs are off.
+/// Turns the error that ACLs are off into `None`, and passes on any other result of reading ACLs.
 fn unless_off(read: Result<BTreeSet<Acl>>) -> Result<Option<BTreeSet<Acl>>> {
     match read {
         Err(error) if error.is::<AclsOff>() => Ok(None),
@@ -31,29 +31,44 @@ fn unless_off(read: Result<BTreeSet<Acl>>) -> Result<Option<BTreeSet<Acl>>> {
 }
 
 impl<'a> Plan<'a> {
-    /// `old` are the cluster's settings.
+    /// Adds the steps for users and ACLs. `old` are the cluster's present settings.
     pub fn rights(&mut self, cluster: &mut Cluster, old: &Settings) -> Result<()> {
-        let (file, mut before, mut after) = (self.file, Rights::default(), Rights::default());
-        // A value that is no boolean counts as a change, which the cluster then refuses.
-        let switch = |name: &str| {
-            let was = old.0.get(name).is_some_and(|value| is_same(value, "true"));
+        let file = self.file;
+        let is_true_before =
+            |name: &str| old.0.get(name).is_some_and(|value| is_same(value, "true"));
+        // A value in the file that is no boolean is taken as a change, which the cluster refuses.
+        let is_true_after = |name: &str| {
+            let was = is_true_before(name);
             let changes =
                 file.cluster.0.get(name).is_some_and(|new| !is_same(new, &was.to_string()));
-            (was, was != changes)
+            if changes { !was } else { was }
         };
-        (before.is_on, after.is_on) = switch(AUTHORIZER);
-        (before.is_open, after.is_open) = switch(ALLOW_EVERYONE);
+        let mut before = Rights {
+            is_on: is_true_before(AUTHORIZER),
+            is_open: is_true_before(ALLOW_EVERYONE),
+            ..Rights::default()
+        };
+        let mut after = Rights {
+            is_on: is_true_after(AUTHORIZER),
+            is_open: is_true_after(ALLOW_EVERYONE),
+            ..Rights::default()
+        };
         self.read_acls(cluster, &mut before, &mut after)?;
         let users = self.read_users(cluster, &mut before, &mut after)?;
-        // An old password must get no new right. But the command needs its own until the end.
+        // Passwords change first, so that an old password never gets a new right. The user who runs
+        // the command is changed or deleted last, since the command needs that login until its end.
         let own = cluster.user().map(str::to_owned).filter(|name| users.contains_key(name));
         for name in users.keys().filter(|name| Some(*name) != own.as_ref()) {
             self.password(cluster, name, &users[name])?;
         }
         self.super_users(old.0.get(SUPER_USERS).map_or("", String::as_str))?;
         let mut changes = between(&before, &after);
-        changes
-            .sort_by_key(|it| matches!(it, Change::DeleteUser(name) if Some(name) == own.as_ref()));
+        let deletes_own_user = |change: &Change| match change {
+            Change::DeleteUser(name) => Some(name) == own.as_ref(),
+            _ => false,
+        };
+        // The sort is stable, so it only moves that one deletion to the end.
+        changes.sort_by_key(deletes_own_user);
         let count = before.acls.union(&after.acls).count();
         for change in changes {
             match change {
@@ -69,7 +84,10 @@ impl<'a> Plan<'a> {
                 }
             }
         }
-        own.map_or(Ok(()), |name| self.password(cluster, &name, &users[&name]))
+        if let Some(name) = own {
+            self.password(cluster, &name, &users[&name])?;
+        }
+        Ok(())
     }
 
     fn switch(&mut self, name: &str, was: bool) {
@@ -84,13 +102,13 @@ impl<'a> Plan<'a> {
         before: &mut Rights,
         after: &mut Rights,
     ) -> Result<()> {
-        after.acls.extend(self.file.acls.iter().flat_map(|it| it.0.clone()));
+        after.acls.extend(self.file.acls.iter().flat_map(|table| table.0.clone()));
         if after.acls.is_empty() && !self.deletes(Kind::Acls) {
             return Ok(());
         }
         let mut old = unless_off(access::acls(cluster, None, None))?;
-        let turned = self.file.cluster.0.get(AUTHORIZER).map(|it| is_same(it, "true"));
-        if !turned.unwrap_or(old.is_some()) {
+        let wanted_on = self.file.cluster.0.get(AUTHORIZER).map(|value| is_same(value, "true"));
+        if !wanted_on.unwrap_or(old.is_some()) {
             ensure!(
                 after.acls.is_empty(),
                 "the file has ACLs, so write {AUTHORIZER} = true in [cluster]"
@@ -104,49 +122,54 @@ impl<'a> Plan<'a> {
             self.switch(AUTHORIZER, std::mem::replace(&mut before.is_on, true));
         }
         before.acls = old.unwrap_or_default();
-        after.acls.extend(before.acls.iter().filter(|_| !self.deletes(Kind::Acls)).cloned());
+        if !self.deletes(Kind::Acls) {
+            after.acls.extend(before.acls.iter().cloned());
+        }
         Ok(())
     }
 
     fn add_acls(&mut self, acls: &[Acl]) {
-        for some in acls.chunks(ACLS_PER_CHANGE_MAX).map(<[Acl]>::to_vec) {
-            let titles = some.iter().map(|acl| format!("add ACL '{acl}'")).collect();
+        for chunk in acls.chunks(ACLS_PER_CHANGE_MAX).map(<[Acl]>::to_vec) {
+            let titles = chunk.iter().map(|acl| format!("add ACL '{acl}'")).collect();
             self.add_unchecked(titles, move |cluster| {
-                access::store_acls(cluster, &some)?.into_iter().collect()
+                access::store_acls(cluster, &chunk)?.into_iter().collect()
             });
         }
     }
 
-    /// The cluster may compare each with all `count` that it has.
+    /// Adds the steps that delete ACLs. The cluster may compare each deleted ACL with all `count`
+    /// ACLs that it has, and limits the comparisons of one request, so a request may hold only a
+    /// few.
     fn remove_acls(&mut self, acls: &[Acl], count: usize) {
         let at_once = (ACL_COMPARISONS_MAX / count).clamp(1, ACLS_PER_CHANGE_MAX);
-        for some in acls.chunks(at_once).map(<[Acl]>::to_vec) {
-            let titles = some.iter().map(|acl| format!("delete ACL '{acl}'")).collect();
+        for chunk in acls.chunks(at_once).map(<[Acl]>::to_vec) {
+            let titles = chunk.iter().map(|acl| format!("delete ACL '{acl}'")).collect();
             self.add_unchecked(titles, move |cluster| {
-                remove_acls(cluster, &Vec::from_iter(&some))?.into_iter().collect()
+                remove_acls(cluster, &Vec::from_iter(&chunk))?.into_iter().collect()
             });
         }
     }
 
-    /// Only adds super users, so that no slip locks the administrators out.
+    /// Adds a step for the file's new super users. No super user is removed, so that a mistake in
+    /// the file can't lock the administrators out.
     fn super_users(&mut self, old: &str) -> Result<()> {
         let Some(new) = self.file.cluster.0.get(SUPER_USERS) else { return Ok(()) };
         ensure!(
             !new.replace(' ', "").contains(",User:"),
             "{SUPER_USERS} needs semicolons between its principals"
         );
-        let of = |list: &str| {
+        let as_settings = |list: &str| {
             let all =
-                BTreeSet::from_iter(list.split(';').map(str::trim).filter(|it| !it.is_empty()));
+                BTreeSet::from_iter(list.split(';').map(str::trim).filter(|name| !name.is_empty()));
             Settings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
         };
-        let both = of(&format!("{old};{new}"));
-        if both != of(new) {
+        let both = as_settings(&format!("{old};{new}"));
+        if both != as_settings(new) {
             self.warn(
                 "super users that the file lacks stay, until 'hutong user super NAME --undo'",
             );
         }
-        self.settings(|_| Of::Cluster, "", &of(old), &both);
+        self.settings(|_| Of::Cluster, "", &as_settings(old), &both);
         Ok(())
     }
 
@@ -167,14 +190,15 @@ impl<'a> Plan<'a> {
             let promoted = self.file.cluster.0.get(SUPER_USERS).cloned();
             let promoted = AccessSettings([(SUPER_USERS.into(), promoted)].into());
             after.users.retain(|name| {
-                [&access, &promoted].iter().any(|it| it.is_super(&principal_of(name)))
+                [&access, &promoted].iter().any(|settings| settings.is_super(&principal_of(name)))
             });
         }
         after.users.extend(self.file.users.keys().cloned());
         Ok(users)
     }
 
-    /// Sets the file's password, unless a login shows that the user has it for both mechanisms.
+    /// Adds a step that sets a user's password, unless a login shows that the user already has the
+    /// file's password for both SCRAM mechanisms.
     fn password(&mut self, cluster: &Cluster, name: &str, has: &Mechanisms) -> Result<()> {
         let password = self.file.users.get(name).and_then(|user| user.password.as_ref());
         let Some(password) = password else { return Ok(()) };
@@ -187,11 +211,13 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Gives a user this password, or deletes it.
+    /// Adds a step that gives a user this password, or that deletes the user if `password` is
+    /// `None`.
     fn user(&mut self, verb: &str, name: &str, before: Mechanisms, password: Option<&'a Secret>) {
         let iterations = before.values().copied().max().unwrap_or(ITERATIONS_DEFAULT);
         let after = password.map(|_| Mechanisms::from(Hash::ALL.map(|hash| (hash, iterations))));
-        let (name, after) = (name.to_owned(), after.unwrap_or_default());
+        let after = after.unwrap_or_default();
+        let name = name.to_owned();
         self.add_unchecked(vec![format!("{verb} user {name}")], move |cluster| {
             credentials::replace(
                 cluster,

@@ -1,4 +1,5 @@
-//! The ACLs and the quotas of the file, in the words of `hutong acl` and `hutong quota`.
+//! The ACLs and the quotas in the file of `hutong apply`. Their keys are named like the options of
+//! `hutong acl` and `hutong quota`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,12 +16,12 @@ use hutong_protocol::security::acl::{
     Acl, CLUSTER_NAME, Pattern, Permission, ResourceKind, WILDCARD,
 };
 
-/// The ACLs of one table. There is at least one.
+/// The ACLs that one `[[acls]]` table of the file stands for. There is at least one.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(try_from = "Rule", into = "Rule")]
 pub struct Acls(pub Vec<Acl>);
 
-/// That table.
+/// An `[[acls]]` table as the file has it.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct Rule {
@@ -50,17 +51,24 @@ impl TryFrom<Rule> for Acls {
             (ResourceKind::TransactionalId, rule.transactional_id),
             (ResourceKind::Cluster, rule.cluster.then(|| CLUSTER_NAME.into())),
         ];
-        let (host, mut acls) = (rule.from.unwrap_or(WILDCARD.into()), Vec::new());
+        let host = rule.from.unwrap_or(WILDCARD.into());
+        let mut acls = Vec::new();
         for (kind, name) in resources.into_iter().filter_map(|(kind, name)| Some((kind, name?))) {
             let pattern = pattern(kind, &name, rule.prefixed)?;
-            let allowed = rule.allow.iter().map(|it| (Permission::Allow, it));
-            for (permission, word) in
-                allowed.chain(rule.deny.iter().map(|it| (Permission::Deny, it)))
-            {
+            let allowed = rule.allow.iter().map(|word| (Permission::Allow, word));
+            let denied = rule.deny.iter().map(|word| (Permission::Deny, word));
+            for (permission, word) in allowed.chain(denied) {
                 let operation = operation(word).map_err(Error::msg)?;
                 check_operation(operation, kind)?;
-                let (principal, name, host) = (principal.clone(), name.clone(), host.clone());
-                acls.push(Acl { principal, kind, pattern, name, host, operation, permission });
+                acls.push(Acl {
+                    principal: principal.clone(),
+                    kind,
+                    pattern,
+                    name: name.clone(),
+                    host: host.clone(),
+                    operation,
+                    permission,
+                });
             }
         }
         acls.iter().try_for_each(Acl::check).map_err(Error::msg)?;
@@ -73,7 +81,7 @@ impl TryFrom<Rule> for Acls {
 }
 
 impl From<Acls> for Rule {
-    /// The ACLs may differ only in their operations and permissions.
+    /// Writes ACLs as one table. They may differ only in their operations and permissions.
     fn from(Acls(acls): Acls) -> Rule {
         let Acl { principal, kind, pattern, name, host, .. } = acls[0].clone();
         let name_of = |wanted| (kind == wanted).then(|| name.clone());
@@ -95,21 +103,23 @@ impl From<Acls> for Rule {
     }
 }
 
-/// The tables for these ACLs. It names those that only other tools can make.
+/// Groups ACLs into the tables of the file. An ACL that no table can express, which only other
+/// tools can create, is left out with a warning.
 pub fn of_acls(all: BTreeSet<Acl>) -> Vec<Acls> {
     let (kept, odd): (Vec<Acl>, Vec<Acl>) = all.into_iter().partition(|acl| {
         let own = vec![acl.clone()];
         Acls::try_from(Rule::from(Acls(own.clone()))).is_ok_and(|read| read.0 == own)
     });
-    odd.iter()
-        .for_each(|acl| complain(&format!("the ACL '{acl}' is left out: a file can't have it")));
-    let tables = kept.chunk_by(|a, b| {
-        *a == Acl { operation: a.operation, permission: a.permission, ..b.clone() }
+    for acl in &odd {
+        complain(&format!("the ACL '{acl}' is left out: a file can't have it"));
+    }
+    let tables = kept.chunk_by(|first, second| {
+        *first == Acl { operation: first.operation, permission: first.permission, ..second.clone() }
     });
     tables.map(|acls| Acls(acls.to_vec())).collect()
 }
 
-/// The quotas of one entity.
+/// The quotas of one entity: a user, a client id, both together, or an IP address.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(try_from = "Table", into = "Table")]
 pub struct Quota {
@@ -127,10 +137,12 @@ impl TryFrom<Table> for Quota {
     type Error = Error;
 
     fn try_from(table: Table) -> Result<Quota> {
-        let (mut entity, mut rates) = (Entity::new(), Quotas::new());
+        let mut entity = Entity::new();
+        let mut rates = Quotas::new();
         for (key, value) in table {
             let wrong = |why: String| Error::msg(format!("{key}: {why}"));
-            let (key, text) = (key.replace('_', "-"), text_of(&value).map_err(wrong)?);
+            let text = text_of(&value).map_err(wrong)?;
+            let key = key.replace('_', "-");
             let name = match key.as_str() {
                 "user" => Some(user::bare(&text).to_owned()),
                 "client-id" => Some(text),

@@ -1,8 +1,9 @@
-//! The order of changes. No state on the way deletes a record, or grants or refuses a right, unless
-//! the first state or the last one does so too. So a run may stop anywhere.
+//! Orders the changes of `hutong apply`, so that a run may stop after any request. No intermediate
+//! state deletes a record, or grants or refuses a right, unless the old or the new state does so
+//! too.
 //!
-//! - `settings`: those of the cluster and of its topics
-//! - `rights`: users, ACLs, and the settings that make ACLs count
+//! - `settings`: orders the settings of the cluster and of its topics
+//! - `rights`: orders users, ACLs, and the settings that turn ACLs on
 
 pub mod rights;
 pub mod settings;

@@ -1,8 +1,9 @@
 //! Orders the changes of settings, so that no mix of old and new ones deletes records.
 //!
-//! The cluster's defaults that keep more come first, and those that keep less come last. In between
-//! each topic changes at once. Only the default cleanup policy has no safe side, so a topic that
-//! follows it may change in two parts.
+//! The cluster's defaults that keep more records change first, and those that keep fewer change
+//! last. In between, each topic gets its new settings in one request. The default cleanup policy is
+//! the exception, since each policy deletes records that the other keeps. A topic that uses the
+//! default policy may therefore change in two requests, one before that policy and one after it.
 
 use std::collections::BTreeMap;
 
@@ -19,27 +20,31 @@ pub struct AllSettings {
     pub topics: BTreeMap<String, Settings>,
 }
 
-/// One request, for a topic or for the cluster.
+/// One request that replaces the settings of a topic, or those of the cluster if `topic` is `None`.
 pub struct Alteration {
     pub topic: Option<String>,
     pub old: Settings,
     pub new: Settings,
 }
 
-/// The way between two states that have the same topics.
+/// The requests that lead from the settings `before` to the settings `after`, in a safe order. Both
+/// must have the same topics.
 pub fn between(before: &AllSettings, after: &AllSettings) -> Vec<Alteration> {
     let (old, new) = (&before.cluster, &after.cluster);
-    let keeps_more = |key: &str| keeps(new, key) > keeps(old, key);
-    let raised = mixed(old, new, keeps_more);
-    let turned = mixed(&raised, new, |key| key == DEFAULT_POLICY);
+    let keeps_more = |key: &str| retention_rank(new, key) > retention_rank(old, key);
+    let keeping_more = mixed(old, new, keeps_more);
+    let with_new_policy = mixed(&keeping_more, new, |key| key == DEFAULT_POLICY);
     let policy = new.0.get(DEFAULT_POLICY).map_or("delete", String::as_str);
-    let (mut early, mut late) = (Vec::new(), Vec::new());
+    let policy_stays = keeping_more == with_new_policy;
+    // The changes of topics that come before the new default policy, and those that come after it.
+    let mut early = Vec::new();
+    let mut late = Vec::new();
     for (name, old) in &before.topics {
         let new = &after.topics[name];
+        let gets_own_policy = new.0.contains_key(POLICY);
+        let had_own_policy = old.0.contains_key(POLICY);
         let halfway = mixed(old, new, |key| {
-            raised == turned
-                || new.0.contains_key(POLICY)
-                || !old.0.contains_key(POLICY) && counts_under(policy, key)
+            policy_stays || gets_own_policy || (!had_own_policy && has_effect_under(policy, key))
         });
         early.push(Alteration {
             topic: Some(name.clone()),
@@ -52,11 +57,11 @@ pub fn between(before: &AllSettings, after: &AllSettings) -> Vec<Alteration> {
         vec![Alteration { topic: None, old: old.clone(), new: new.clone() }]
     };
     let stages = [
-        of_cluster(old, &raised),
+        of_cluster(old, &keeping_more),
         early,
-        of_cluster(&raised, &turned),
+        of_cluster(&keeping_more, &with_new_policy),
         late,
-        of_cluster(&turned, new),
+        of_cluster(&with_new_policy, new),
     ];
     let mut steps = Vec::<Alteration>::new();
     for step in stages.into_iter().flatten().filter(|step| step.old != step.new) {
@@ -68,14 +73,16 @@ pub fn between(before: &AllSettings, after: &AllSettings) -> Vec<Alteration> {
     steps
 }
 
-/// The old settings, in which some keys are already as in the new ones.
+/// A mix of two sets of settings: the keys that `is_new` accepts come from `new`, and all other
+/// keys from `old`.
 fn mixed(old: &Settings, new: &Settings, is_new: impl Fn(&str) -> bool) -> Settings {
     let kept = old.0.clone().into_iter().filter(|(key, _)| !is_new(key));
     Settings(kept.chain(new.0.clone().into_iter().filter(|(key, _)| is_new(key))).collect())
 }
 
-/// For a setting of the cluster that decides about records: a number that is higher if more stay.
-fn keeps(cluster: &Settings, key: &str) -> Option<i64> {
+/// Ranks the value of a cluster's setting: the higher the rank, the more records stay. `None` for a
+/// setting that deletes no records.
+fn retention_rank(cluster: &Settings, key: &str) -> Option<i64> {
     let value = cluster.0.get(key).map(|value| value.trim());
     let default = match key {
         "hutong.retention.hold" | "hutong.remote.storage.enable" => {
@@ -92,9 +99,10 @@ fn keeps(cluster: &Settings, key: &str) -> Option<i64> {
     Some(if number < 0 { i64::MAX } else { number })
 }
 
-/// Whether a topic's setting can delete records under a policy. Its new value must then come before
-/// that policy. Otherwise it must wait for it, since it may count under the old one.
-fn counts_under(policy: &str, key: &str) -> bool {
+/// Whether a topic's setting can delete records under a cleanup policy. If so, the setting must
+/// change before the topic gets that policy. If not, it must change afterwards, since it may have
+/// an effect under the old policy.
+fn has_effect_under(policy: &str, key: &str) -> bool {
     if key == "delete.retention.ms" || key.contains(".compaction.") {
         policy.contains("compact")
     } else if key.starts_with("remote.") || key.starts_with("local.") {

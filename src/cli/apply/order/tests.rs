@@ -1,4 +1,5 @@
-//! Goes from random states to random others, and lets the broker's own code judge each step.
+//! Tests the order of changes between random states. After each step, the broker's own code says
+//! which records would be deleted and which rights are granted.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -43,13 +44,15 @@ fn any_settings() -> impl Strategy<Value = AllSettings> {
     let defaults =
         OF_TOPICS.into_iter().filter_map(|(key, values)| Some((default_of_all(key)?, values)));
     let cluster = some_of(defaults.chain([("hutong.retention.hold", BOOLEANS)]).collect());
-    (cluster, some_of(OF_TOPICS.into()), some_of(OF_TOPICS.into())).prop_map(|(cluster, a, b)| {
-        let topics = [("a", a), ("b", b), ("not in the file", Settings::default())];
-        AllSettings { cluster, topics: topics.map(|(name, own)| (name.into(), own)).into() }
-    })
+    (cluster, some_of(OF_TOPICS.into()), some_of(OF_TOPICS.into())).prop_map(
+        |(cluster, first, second)| {
+            let topics = [("a", first), ("b", second), ("not in the file", Settings::default())];
+            AllSettings { cluster, topics: topics.map(|(name, own)| (name.into(), own)).into() }
+        },
+    )
 }
 
-/// For each way in which a topic deletes records, the age or size up to which it keeps them.
+/// For each way in which a topic deletes records, the age or size up to which the topic keeps them.
 fn kept(state: &AllSettings, topic: &str) -> [i64; 8] {
     let changes = |settings: &Settings| {
         Vec::from_iter(
@@ -60,17 +63,18 @@ fn kept(state: &AllSettings, topic: &str) -> [i64; 8] {
     let cluster = BrokerConfig::default().changed(&changes(&state.cluster), true, level).unwrap();
     let all = ForAllTopics { level, defaults: &cluster.topic_defaults };
     let topic = TopicConfig::default().changed(&changes(&state.topics[topic]), true, all).unwrap();
-    let unless_held = |bound: Option<i64>| bound.filter(|_| !cluster.holds_retention);
-    let given_up = Some(topic.tiering).filter(|it| it.deletes_on_disable && !it.is_on);
+    let unless_held = |bound: Option<i64>| if cluster.holds_retention { None } else { bound };
+    let given_up =
+        Some(topic.tiering).filter(|tiering| tiering.deletes_on_disable && !tiering.is_on);
     let bounds = [
         unless_held(topic.retention_ms),
-        unless_held(topic.retention_ms.filter(|_| !topic.keeps_unfinished)),
+        unless_held(if topic.keeps_unfinished { None } else { topic.retention_ms }),
         unless_held(topic.retention_bytes.map(|bytes| bytes as i64)),
         unless_held(topic.drops_finished.then_some(0)),
-        unless_held(given_up.and_then(|it| it.local_ms)),
-        unless_held(given_up.and_then(|it| it.local_bytes).map(|bytes| bytes as i64)),
-        topic.compaction.map(|it| it.min_lag_ms),
-        topic.compaction.map(|it| it.min_lag_ms + it.delete_retention_ms),
+        unless_held(given_up.and_then(|tiering| tiering.local_ms)),
+        unless_held(given_up.and_then(|tiering| tiering.local_bytes).map(|bytes| bytes as i64)),
+        topic.compaction.map(|compaction| compaction.min_lag_ms),
+        topic.compaction.map(|compaction| compaction.min_lag_ms + compaction.delete_retention_ms),
     ];
     bounds.map(|bound| bound.unwrap_or(i64::MAX))
 }
@@ -83,9 +87,14 @@ fn any_rights() -> impl Strategy<Value = Rights> {
         select(&[Operation::Read, Operation::Write, Operation::Describe, Operation::All][..]),
         select(&[Permission::Allow, Permission::Allow, Permission::Deny][..]),
     );
-    let acl = acl.prop_map(|(principal, pattern, name, operation, permission)| {
-        let (principal, name, host) = (principal.into(), name.into(), "*".into());
-        Acl { principal, kind: ResourceKind::Topic, pattern, name, host, operation, permission }
+    let acl = acl.prop_map(|(principal, pattern, name, operation, permission)| Acl {
+        principal: principal.into(),
+        kind: ResourceKind::Topic,
+        pattern,
+        name: name.into(),
+        host: "*".into(),
+        operation,
+        permission,
     });
     let (acls, users) =
         (prop::collection::btree_set(acl, 0..6), prop::collection::btree_set("[ab]", 0..3));
@@ -93,7 +102,7 @@ fn any_rights() -> impl Strategy<Value = Rights> {
         .prop_map(|(is_on, is_open, acls, users)| Rights { is_on, is_open, acls, users })
 }
 
-/// The bits of the operations that a user may do on a topic.
+/// The operations that a user may do on a topic, as a bit mask.
 fn granted(state: &Rights, user: &str, topic: &str) -> u16 {
     let mut acls = AclSet::default();
     state.acls.iter().for_each(|acl| acls.insert(acl));
@@ -117,7 +126,8 @@ proptest! {
             let replaced = std::mem::replace(of_topic.unwrap_or(&mut state.cluster), step.new);
             prop_assert_eq!(replaced, step.old);
             for topic in state.topics.keys() {
-                let [old, now, new] = [&before, &state, &after].map(|it| kept(it, topic));
+                let states = [&before, &state, &after];
+                let [old, now, new] = states.map(|settings| kept(settings, topic));
                 let is_safe = (0..now.len()).all(|way| now[way] >= old[way].min(new[way]));
                 prop_assert!(is_safe, "{topic} keeps {now:?} in {state:?}");
             }
@@ -138,7 +148,8 @@ proptest! {
                 Change::CreateUser(name) => _ = state.users.insert(name),
             }
             for (user, topic) in [("a", "x"), ("a", "xy"), ("a", "z"), ("b", "xy"), ("b", "xyz")] {
-                let [old, now, new] = [&before, &state, &after].map(|it| granted(it, user, topic));
+                let states = [&before, &state, &after];
+                let [old, now, new] = states.map(|rights| granted(rights, user, topic));
                 prop_assert!((now ^ old) & (now ^ new) == 0, "{user} on {topic} in {state:?}");
             }
         }
