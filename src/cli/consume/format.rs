@@ -10,7 +10,7 @@ use time::{Duration, OffsetDateTime};
 use crate::cli::escapes::{put_harmless, put_unescaped};
 use hutong_client::records::Record;
 
-/// What is printed of each record.
+/// A parsed `--format`: the parts of each record to print, and the text between them.
 #[derive(Clone, Debug)]
 pub struct Format(Vec<Part>);
 
@@ -37,11 +37,11 @@ enum Encoding {
     Base64,
 }
 
-/// What is the same for all records.
+/// The options of the output that apply to all records.
 pub struct Style {
-    /// What stands for null.
+    /// The text that is printed for a null key or value.
     pub null: String,
-    /// Whether the output is a terminal, which records must not control.
+    /// Whether the output is a terminal. Control characters in records are then made harmless.
     pub is_terminal: bool,
 }
 
@@ -52,7 +52,8 @@ impl FromStr for Format {
         if text == "json" {
             return Err("JSON is printed with --json".into());
         }
-        let (mut rest, mut parts) = (text.chars(), Vec::new());
+        let mut rest = text.chars();
+        let mut parts = Vec::new();
         while let Some(first) = rest.next() {
             if first == '%' {
                 parts.push(field(&mut rest)?);
@@ -101,7 +102,7 @@ fn braced<'a>(rest: &mut Chars<'a>) -> Result<Option<&'a str>, &'static str> {
 }
 
 impl Format {
-    /// Appends one record.
+    /// Appends one record to `out` in this format.
     pub fn put(
         &self,
         out: &mut Vec<u8>,
@@ -117,7 +118,9 @@ impl Format {
             Part::KeySize => write!(out, "{}", size(record.key)),
             Part::ValueSize => write!(out, "{}", size(record.value)),
             Part::Headers => record.headers.enumerate().try_for_each(|(at, (name, value))| {
-                out.extend((at > 0).then_some(b','));
+                if at > 0 {
+                    out.push(b',');
+                }
                 style.put(out, Some(name), Encoding::Plain)?;
                 out.push(b'=');
                 style.put(out, value, Encoding::Plain)
@@ -151,7 +154,10 @@ impl Style {
 /// Appends a time as in RFC 3339. A timestamp that is no date stays a number.
 fn put_time(out: &mut Vec<u8>, ms: i64) -> io::Result<()> {
     let at = OffsetDateTime::UNIX_EPOCH.checked_add(Duration::milliseconds(ms));
-    let Some(at) = at.filter(|_| ms >= 0) else { return write!(out, "{ms}") };
+    let at = match at {
+        Some(at) if ms >= 0 => at,
+        _ => return write!(out, "{ms}"),
+    };
     let (hour, minute, second, milli) = at.to_hms_milli();
     write!(out, "{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", at.date())
 }

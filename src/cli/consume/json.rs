@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::format::Style;
 use hutong_client::records::Record;
 
-/// Appends one record.
+/// Appends one record to `out` as a line of JSON.
 pub fn put(
     out: &mut Vec<u8>,
     style: &Style,
@@ -42,7 +42,8 @@ fn put_pair(
 
 fn put_field(out: &mut Vec<u8>, style: &Style, name: &str, field: Option<&[u8]>) -> io::Result<()> {
     let Some(bytes) = field else { return write!(out, r#""{name}":null"#) };
-    // Binary numbers are often valid UTF-8, but their zero bytes give them away.
+    // A field with a zero byte is written in Base64 even if it is valid UTF-8, since it is most
+    // likely a binary number.
     let Some(text) = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')) else {
         return write!(out, r#""{name}_base64":"{}""#, Base64Display::new(bytes, &STANDARD));
     };

@@ -1,9 +1,9 @@
 //! The `hutong consume` command: prints the records of topics of any Kafka.
 //!
 //! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
-//! (`session`) and talks to the group. It never writes records, so a slow pipe delays neither
-//! heartbeats nor Ctrl-C. The threads meet in `progress`. `topics` finds the topics, and
-//! `printer` writes records as `format` or `json` shape them.
+//! (`session`) and talks to the group. The main thread never writes records, so a slow pipe delays
+//! neither heartbeats nor Ctrl-C. The threads share the state in `progress`. `topics` finds the
+//! topics, and `printer` writes records in the form that `format` or `json` gives them.
 //!
 //! `queue` consumes as a member of a share group instead.
 
@@ -136,12 +136,18 @@ pub struct ConsumeArgs {
 }
 
 fn content_type(text: &str) -> Result<HeaderValue, &'static str> {
-    let header = HeaderValue::from_str(text).ok().filter(|_| text.is_ascii() && text.contains('/'));
-    header.ok_or("write a type such as application/json")
+    match HeaderValue::from_str(text) {
+        Ok(header) if text.is_ascii() && text.contains('/') => Ok(header),
+        _ => Err("write a type such as application/json"),
+    }
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    Some(duration(text)?).filter(|it| !it.is_zero()).ok_or("leave it out for no timeout".into())
+    let timeout = duration(text)?;
+    if timeout.is_zero() {
+        return Err("leave it out for no timeout".into());
+    }
+    Ok(timeout)
 }
 
 impl ConsumeArgs {
@@ -150,18 +156,19 @@ impl ConsumeArgs {
         self.exec.is_some() || self.post.is_some()
     }
 
-    /// Where to stop. `None` if new records are waited for.
+    /// The position at which the consumer stops. `None` if it waits for new records.
     fn stop(&self) -> Option<Position> {
         self.until.or(self.until_end.then_some(Position::END))
     }
 }
 
-/// Prints records until the options or a signal end it.
+/// Prints records until the options or a signal end the command.
 pub fn run(args: &ConsumeArgs) -> Result<()> {
     if args.queue.is_some() && args.topics.len() > 1 {
         bail!(UsageError("--queue reads one topic: start a consumer for each".into()));
     }
-    // clap drops a requirement that conflicts with another option, such as --group.
+    // clap doesn't enforce that `--exec` and `--post` need `--queue` if an option that conflicts
+    // with `--queue` is given, such as `--group`.
     if args.runs_jobs() && args.queue.is_none() {
         bail!(UsageError("--exec and --post need --queue GROUP".into()));
     }

@@ -12,22 +12,22 @@ use super::{ConsumeArgs, json};
 use crate::cli::output::{StdoutClosed, write_failure};
 use hutong_client::records::Record;
 
-/// How much is gathered for one write.
+/// How many bytes of formatted records are collected for one write to standard output.
 const WRITE_BYTES: usize = 32 << 10;
 
 /// Standard output, with the records that are not yet written to it.
 pub struct Printer {
-    /// It has no buffer of its own, so what is written has left this process.
+    /// Standard output without a buffer, so that written bytes have left this process.
     output: File,
     gathered: Vec<u8>,
-    /// `None` for JSON.
+    /// The format of `--format`. `None` if records are printed as JSON.
     format: Option<Format>,
     style: Style,
     records_left: u64,
 }
 
 impl Printer {
-    /// Prints as the options say.
+    /// A printer with the format and the limit of records that the options give.
     pub fn new(args: &ConsumeArgs) -> Result<Printer> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let null = args.null.clone().unwrap_or_default();
@@ -54,7 +54,8 @@ impl Printer {
         self.records_left == 0
     }
 
-    /// Adds a record. Returns whether it is written out already, with all before it.
+    /// Adds a record to the output. Returns whether this record and all earlier ones are already
+    /// written to standard output.
     pub fn print(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<bool> {
         self.gather(topic, partition, record)?;
         if self.gathered.len() < WRITE_BYTES {
@@ -63,7 +64,7 @@ impl Printer {
         self.flush().map(|()| true)
     }
 
-    /// Returns a record as it would be printed, and counts it.
+    /// Returns the bytes that would be printed for a record, and counts the record for `--count`.
     pub fn shape(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<Vec<u8>> {
         self.gather(topic, partition, record).map(|()| std::mem::take(&mut self.gathered))
     }
@@ -90,7 +91,7 @@ impl Printer {
 /// Fails if the reader of standard output has gone. On a quiet topic, no write would find that out.
 pub fn check_reader() -> Result<()> {
     let stdout = io::stdout();
-    // Errors and hang-ups are reported without being asked for.
+    // `poll` reports errors and hang-ups even if no event is asked for.
     let events = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::ZERO);
     if events == Ok(1) { Err(StdoutClosed.into()) } else { Ok(()) }
 }

@@ -1,7 +1,8 @@
-//! What the threads of a consumer share: how far each partition is printed, and who reads it.
+//! The state that the threads of a consumer share: how far each partition is printed, and from
+//! which broker it is fetched.
 //!
-//! An offset moves only after the records before it are written out, so it can be committed at any
-//! time. Who needs both locks takes the printer's first.
+//! A partition's offset moves only after the records before it are written out, so it can be
+//! committed at any time. A thread that needs both locks takes the printer's lock first.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -18,27 +19,30 @@ use hutong_client::group::member::Offsets;
 use hutong_client::records::Fetched;
 use hutong_protocol::model::ids::TopicId;
 
-/// How long a write to a full pipe may delay a rebalance or the end, and how often it is looked at.
+/// How long a write to a full pipe may delay a rebalance or the end of the command.
 const WRITE_GRACE: Duration = Duration::from_secs(2);
+/// How often the main thread checks whether a write to a full pipe has ended.
 const WRITE_POLL: Duration = Duration::from_millis(2);
 
 /// The state of a partition that this consumer reads.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
-    /// The first offset that isn't written out.
+pub struct PartitionCursor {
+    /// The offset of the first record that isn't yet written to standard output.
     pub next: i64,
-    /// The first offset that isn't wanted.
+    /// The offset before which the consumer stops. It is `i64::MAX` if the consumer waits for new
+    /// records.
     pub stop: i64,
     /// The broker to fetch from. `None` until the main thread has found it (again).
     pub leader: Option<i32>,
-    /// The topic that the offsets belong to. It is set with the leader, unless the broker is old.
+    /// The id of the topic that the offsets belong to. It is set together with the leader, unless
+    /// the broker is too old for topic ids.
     pub topic_id: Option<TopicId>,
     /// Whether the last fetch has failed.
     pub is_failing: bool,
 }
 
-impl Place {
-    /// Whether all that is wanted is printed.
+impl PartitionCursor {
+    /// Whether the partition is printed up to the offset at which the consumer stops.
     pub fn is_done(&self) -> bool {
         self.next >= self.stop
     }
@@ -47,21 +51,26 @@ impl Place {
 /// The output, and the partitions that are printed to it.
 pub struct Progress {
     printer: Mutex<Printer>,
-    places: Mutex<BTreeMap<Key, Place>>,
+    cursors: Mutex<BTreeMap<Key, PartitionCursor>>,
     is_releasing: AtomicBool,
     has_enough: AtomicBool,
 }
 
 impl Progress {
-    /// Begins without partitions.
+    /// The progress of a consumer that reads no partition yet.
     pub fn new(printer: Printer) -> Progress {
-        let (places, is_releasing, has_enough) = Default::default();
-        Progress { printer: Mutex::new(printer), places, is_releasing, has_enough }
+        Progress {
+            printer: Mutex::new(printer),
+            cursors: Mutex::default(),
+            is_releasing: AtomicBool::new(false),
+            has_enough: AtomicBool::new(false),
+        }
     }
 
-    /// The partitions. Nobody does I/O while holding them.
-    pub fn places(&self) -> MutexGuard<'_, BTreeMap<Key, Place>> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the state of all partitions that are read. No thread does I/O while it holds this
+    /// lock.
+    pub fn cursors(&self) -> MutexGuard<'_, BTreeMap<Key, PartitionCursor>> {
+        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether as many records are written out as `--count` asks for.
@@ -71,7 +80,7 @@ impl Progress {
 
     /// How far each partition is written out.
     pub fn offsets(&self) -> Offsets {
-        self.places().iter().map(|(partition, place)| (partition.clone(), place.next)).collect()
+        self.cursors().iter().map(|(partition, cursor)| (partition.clone(), cursor.next)).collect()
     }
 
     /// Stops reading all partitions, and returns how far each is written out.
@@ -82,7 +91,7 @@ impl Progress {
             std::thread::sleep(WRITE_POLL);
         }
         let offsets = self.offsets();
-        self.places().clear();
+        self.cursors().clear();
         self.is_releasing.store(false, Ordering::SeqCst);
         offsets
     }
@@ -96,19 +105,23 @@ impl Progress {
         if must_stop(&printer) {
             return Ok(());
         }
-        let (partition, mut written) = (&fetched.key(), fetched.from);
-        let place =
-            self.places().get(partition).copied().filter(|place| place.topic_id == topic_id);
-        let Some(Place { stop, .. }) = place.filter(|it| it.next == written && !it.is_done())
-        else {
+        let partition = &fetched.key();
+        let (topic, number) = partition;
+        let mut written = fetched.from;
+        let is_current = |cursor: &PartitionCursor| {
+            cursor.topic_id == topic_id && cursor.next == written && !cursor.is_done()
+        };
+        let cursor = self.cursors().get(partition).copied();
+        let Some(PartitionCursor { stop, .. }) = cursor.filter(is_current) else {
             return Ok(());
         };
-        let (mut bytes_left, mut printed) = (CONSOLE_DECOMPRESSED_BYTES_MAX, Ok(false));
+        let mut bytes_left = CONSOLE_DECOMPRESSED_BYTES_MAX;
+        let mut printed = Ok(false);
         let next = fetched.read(&mut bytes_left, |record| {
             if record.offset >= stop {
                 return ControlFlow::Break(());
             }
-            printed = printer.print(&partition.0, partition.1, record);
+            printed = printer.print(topic, *number, record);
             let goes_on = match printed {
                 Ok(true) => self.advance(partition, topic_id, &mut written, record.offset + 1),
                 Ok(false) => true,
@@ -127,7 +140,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Moves a partition from `written` to `next`. False if it is no longer at `written`.
+    /// Moves a partition's offset from `written` to `next`. Returns false if another thread has
+    /// moved or released the partition meanwhile.
     fn advance(
         &self,
         partition: &Key,
@@ -135,12 +149,14 @@ impl Progress {
         written: &mut i64,
         next: i64,
     ) -> bool {
-        let mut places = self.places();
-        let place = places.get_mut(partition).filter(|place| place.topic_id == topic_id);
-        let Some(place) = place.filter(|place| place.next == *written) else {
+        let mut cursors = self.cursors();
+        let cursor = cursors.get_mut(partition).filter(|cursor| cursor.topic_id == topic_id);
+        let Some(cursor) = cursor.filter(|cursor| cursor.next == *written) else {
             return false;
         };
-        (place.next, place.is_failing, *written) = (next, false, next);
+        cursor.next = next;
+        cursor.is_failing = false;
+        *written = next;
         true
     }
 }

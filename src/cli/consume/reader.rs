@@ -18,15 +18,15 @@ use hutong_client::records::retry::is_final;
 use hutong_client::records::{FetchOptions, Fetched, fetch_by_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// How long a broker waits for records. It is less than the least `--timeout`.
+/// How long a fetch waits at the broker for records. It is shorter than the shortest `--timeout`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a broker may send none of the records that it has, before the user hears of it.
+/// The user is warned when a broker has records for this consumer, but sends none for this long.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// What a reader tells the main thread.
+/// A message from a broker's reader thread to the main thread.
 pub enum Event {
-    /// It has nothing more to read, so the command may be done.
+    /// The reader has nothing more to read, so the command may be done.
     Idle,
     /// These partitions lack the offsets at which they were fetched.
     OutOfRange(Vec<Key>),
@@ -43,7 +43,8 @@ struct Reader {
     events: SyncSender<Event>,
 }
 
-/// Starts the reader of a broker. It must be unparked whenever it is given partitions.
+/// Starts the thread that reads from a broker. The thread must be unparked whenever it is given
+/// partitions.
 pub fn start(
     args: &ConsumeArgs,
     broker: i32,
@@ -73,8 +74,11 @@ pub fn start(
 impl Reader {
     /// Reads until the broker or the output fails. Only the broker's error is returned.
     fn run(&self, mut connection: Connection) -> Result<()> {
-        // A broker fills its response from the first partition on, so they take turns at that.
-        let (mut last_served, mut served_at, mut has_warned) = (None, Instant::now(), false);
+        // A broker fills its response from the first partition on, so the partitions take turns at
+        // being first in the request.
+        let mut last_served = None;
+        let mut served_at = Instant::now();
+        let mut has_warned = false;
         loop {
             let (mut wanted, ids) = self.wanted();
             if wanted.is_empty() || self.progress.has_enough() {
@@ -85,10 +89,13 @@ impl Reader {
             }
             wanted.sort_by_key(|(partition, _)| Some(partition) <= last_served.as_ref());
             let answers = fetch_by_id(&mut connection, &wanted, &ids, self.options)?;
-            let (good, bad): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.code.is_none());
+            let (good, bad): (Vec<_>, Vec<_>) =
+                answers.iter().partition(|fetched| fetched.code.is_none());
             let first = good.iter().find(|fetched| fetched.end > fetched.from);
-            last_served = first.map(|it| it.key()).or(last_served);
-            match first.filter(|_| good.iter().all(|it| it.is_empty())) {
+            last_served = first.map(|fetched| fetched.key()).or(last_served);
+            let has_no_records = good.iter().all(|fetched| fetched.is_empty());
+            let withheld = if has_no_records { first } else { None };
+            match withheld {
                 None => served_at = Instant::now(),
                 Some(_) if has_warned || served_at.elapsed() < SILENCE => {}
                 Some(Fetched { topic, partition, from, .. }) => {
@@ -112,21 +119,26 @@ impl Reader {
     }
 
     fn wanted(&self) -> (Vec<(Key, i64)>, TopicIds) {
-        let places = self.progress.places();
-        let own = places.iter().filter(|(_, it)| it.leader == Some(self.broker) && !it.is_done());
-        let ids = own.clone().filter_map(|(key, place)| Some((key.0.clone(), place.topic_id?)));
-        (own.map(|(partition, place)| (partition.clone(), place.next)).collect(), ids.collect())
+        let cursors = self.progress.cursors();
+        let own = cursors
+            .iter()
+            .filter(|(_, cursor)| cursor.leader == Some(self.broker) && !cursor.is_done());
+        let ids =
+            own.clone().filter_map(|((topic, _), cursor)| Some((topic.clone(), cursor.topic_id?)));
+        (own.map(|(partition, cursor)| (partition.clone(), cursor.next)).collect(), ids.collect())
     }
 
     fn take_refusals(&self, refused: &[&Fetched]) -> Result<()> {
-        for other in refused.iter().filter(|it| it.code != ErrorCode::OFFSET_OUT_OF_RANGE) {
+        for other in refused.iter().filter(|fetched| fetched.code != ErrorCode::OFFSET_OUT_OF_RANGE)
+        {
             let which =
                 || format!("partition {} of topic {}", other.partition, other.topic.as_str());
             check(other.code.0, None).with_context(which)?;
         }
         if !refused.is_empty() {
-            self.tell(Event::OutOfRange(refused.iter().map(|it| it.key()).collect()));
-            // The main thread moves the offsets meanwhile.
+            self.tell(Event::OutOfRange(refused.iter().map(|fetched| fetched.key()).collect()));
+            // The reader pauses while the main thread moves the offsets into the partitions'
+            // ranges.
             std::thread::sleep(FETCH_WAIT);
         }
         Ok(())

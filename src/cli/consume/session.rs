@@ -12,7 +12,7 @@ use kafka_protocol::messages::TopicName;
 
 use super::ConsumeArgs;
 use super::printer::{Printer, check_reader};
-use super::progress::{Place, Progress};
+use super::progress::{PartitionCursor, Progress};
 use super::reader::{self, Event};
 use super::topics::Topics;
 use crate::cli::complain;
@@ -28,11 +28,11 @@ struct Session<'a> {
     cluster: Cluster,
     patience: Patience,
     topics: Topics<'a>,
-    /// Where `--from` and `--until` were when the command began. Partitions that came later are
-    /// missing, and all their records are behind both.
+    /// The offsets of `--from` and of `--until` when the command began. Partitions that were
+    /// created later have no entry, since all their records come after both positions.
     starts: Offsets,
     stops: Offsets,
-    /// The topics that were made anew, and that aren't begun again yet.
+    /// The topics that were deleted and created again, and that the consumer hasn't restarted yet.
     replaced: Vec<TopicName>,
     member: Option<Member<'a>>,
     progress: Arc<Progress>,
@@ -40,7 +40,7 @@ struct Session<'a> {
     events: SyncSender<Event>,
 }
 
-/// Reads the topics. However that ends, a member of a group commits and leaves.
+/// Reads and prints the topics. A member of a group then commits and leaves, even after an error.
 pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Result<()> {
     let (topics, is_new) = Topics::wait_for(args, &mut cluster, &patience)?;
     for leaders in topics.found.values() {
@@ -76,12 +76,16 @@ impl Session<'_> {
     /// The partitions that the options ask for.
     fn chosen(&self) -> Vec<Key> {
         let named = &self.args.partitions;
-        let all =
-            self.topics.found.iter().flat_map(|(name, it)| repeat(name.clone()).zip(0..it.count()));
+        let all = self
+            .topics
+            .found
+            .iter()
+            .flat_map(|(name, leaders)| repeat(name.clone()).zip(0..leaders.count()));
         all.filter(|(_, number)| named.is_empty() || named.contains(number)).collect()
     }
 
-    /// The offsets of a position in these partitions, of which those of a topic are together.
+    /// The offsets of a position in these partitions. The partitions of a topic must be adjacent in
+    /// the list.
     fn find(
         &mut self,
         position: Position,
@@ -89,8 +93,9 @@ impl Session<'_> {
         committed_only: bool,
     ) -> Result<Offsets> {
         let mut all = Offsets::new();
-        for own in partitions.chunk_by(|a, b| a.0 == b.0) {
-            let (topic, numbers) = (&own[0].0, Vec::from_iter(own.iter().map(|key| key.1)));
+        for own in partitions.chunk_by(|(topic, _), (next_topic, _)| topic == next_topic) {
+            let (topic, _) = &own[0];
+            let numbers = Vec::from_iter(own.iter().map(|(_, number)| *number));
             let find = || position.find(&mut self.cluster, topic, &numbers, committed_only);
             let found = self.patience.retry(find)?.into_iter();
             all.extend(found.map(|(number, offset)| ((topic.clone(), number), offset)));
@@ -104,7 +109,8 @@ impl Session<'_> {
 
     fn find_range(&mut self) -> Result<()> {
         let (partitions, committed_only) = (self.chosen(), !self.args.uncommitted);
-        // An offset or a time may lie behind the start of an open transaction.
+        // Only a start that is counted from the end respects open transactions. An explicit offset
+        // or time may lie after the start of an open transaction.
         let from_end = matches!(self.args.from, Position::BeforeEnd(_));
         self.starts = self.find(self.args.from, &partitions, committed_only && from_end)?;
         if let Some(stop) = self.args.stop() {
@@ -117,18 +123,18 @@ impl Session<'_> {
             && let Some((partition, start)) = self.starts.iter().find(|(_, at)| **at != wanted)
         {
             let is_time = looks_like_seconds(wanted) || looks_like_seconds(wanted / 1000);
-            let (partition, cure) =
-                (self.name(partition), if is_time { "; a time has @ in front" } else { "" });
+            let partition = self.name(partition);
+            let cure = if is_time { "; a time has @ in front" } else { "" };
             complain(&format!("{partition} has no offset {wanted}; beginning at {start}{cure}"));
         }
         Ok(())
     }
 
-    /// Moves the stops before open transactions. The user is told, since even records of other
-    /// producers are missing then.
+    /// Moves each partition's stop offset back to the start of its first open transaction. The user
+    /// is warned, since the later records of other producers are then missing too.
     fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[Key]) -> Result<()> {
         let stable = self.find(stop, partitions, true)?;
-        if let Some((partition, at)) = stable.iter().find(|(it, at)| **at < self.stops[*it]) {
+        if let Some((partition, at)) = stable.iter().find(|(key, at)| **at < self.stops[*key]) {
             let partition = self.name(partition);
             complain(&format!(
                 "{partition} is read up to offset {at}, as a transaction is open; --uncommitted \
@@ -148,13 +154,13 @@ impl Session<'_> {
             if self.is_done() {
                 break;
             }
-            let mut trouble = self.find_leaders().err();
+            let mut retriable_error = self.find_leaders().err();
             for event in inbox.recv_timeout(TICK).into_iter().chain(inbox.try_iter()) {
-                trouble = self.take_event(event)?.or(trouble);
+                retriable_error = self.take_event(event)?.or(retriable_error);
             }
-            match trouble {
+            match retriable_error {
                 Some(error) => self.patience.bear(error)?,
-                None if self.progress.places().values().any(|place| place.is_failing) => {}
+                None if self.progress.cursors().values().any(|cursor| cursor.is_failing) => {}
                 None => self.patience.reset(),
             }
         }
@@ -162,10 +168,12 @@ impl Session<'_> {
     }
 
     fn is_done(&self) -> bool {
-        let places = self.progress.places();
+        let cursors = self.progress.cursors();
         let may_get_more =
-            places.len() < self.stops.len() && self.member.as_ref().is_some_and(Member::is_new);
-        self.args.stop().is_some() && places.values().all(Place::is_done) && !may_get_more
+            cursors.len() < self.stops.len() && self.member.as_ref().is_some_and(Member::is_new);
+        self.args.stop().is_some()
+            && cursors.values().all(PartitionCursor::is_done)
+            && !may_get_more
     }
 
     /// Takes up the partitions that are new in the topic, or that the group assigns.
@@ -175,14 +183,15 @@ impl Session<'_> {
             Some(member) => {
                 member.topics = self.topics.subscription();
                 member.topic_ids = self.topics.ids();
-                let (offsets, release) = (|| self.progress.offsets(), || self.progress.release());
+                let offsets = || self.progress.offsets();
+                let release = || self.progress.release();
                 member.keep_up(&mut self.cluster, offsets, release)?
             }
         };
         let late_stop = if self.args.stop().is_some() { 0 } else { i64::MAX };
-        let mut places = self.progress.places();
+        let mut cursors = self.progress.cursors();
         for (partition, committed) in taken {
-            places.entry(partition.clone()).or_insert_with(|| Place {
+            cursors.entry(partition.clone()).or_insert_with(|| PartitionCursor {
                 next: committed.or(self.starts.get(&partition).copied()).unwrap_or(0),
                 stop: self.stops.get(&partition).copied().unwrap_or(late_stop),
                 leader: None,
@@ -193,24 +202,26 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Asks for the topics again, and forgets all offsets in those that are gone or made anew.
+    /// Asks for the topics again, and forgets all offsets in topics that were deleted or created
+    /// again.
     fn refresh(&mut self) -> Result<()> {
         let old = self.topics.ids();
         self.topics.refresh(&mut self.cluster)?;
         let is_replaced = |(name, id): &(TopicName, _)| old.get(name).is_some_and(|old| old != id);
         self.replaced
             .extend(self.topics.ids().into_iter().filter(is_replaced).map(|(name, _)| name));
-        // A topic that has matched a pattern may be gone.
+        // A topic that matched a pattern of `--regex` earlier may have been deleted since.
         let stays = |(topic, _): &Key| {
             self.topics.found.contains_key(topic) && !self.replaced.contains(topic)
         };
-        self.progress.places().retain(|partition, _| stays(partition));
+        self.progress.cursors().retain(|partition, _| stays(partition));
         self.starts.retain(|partition, _| stays(partition));
         self.stops.retain(|partition, _| stays(partition));
         Ok(())
     }
 
-    /// Tells of the topics that were made anew. Their partitions are then taken up as new ones.
+    /// Tells the user of the topics that were deleted and created again. Their partitions are then
+    /// read as new partitions.
     fn begin_replaced(&mut self) -> Result<()> {
         for topic in self.replaced.drain(..) {
             let topic = topic.as_str();
@@ -219,23 +230,30 @@ impl Session<'_> {
                 "topic {topic} was made anew while it was read: run the command again"
             );
             complain(&format!("topic {topic} was made anew; going on at its beginning"));
-            self.member.iter_mut().for_each(Member::join_again);
+            if let Some(member) = &mut self.member {
+                member.join_again();
+            }
         }
         Ok(())
     }
 
-    /// Hands each partition to the reader of its leader. One without a leader holds up no other.
+    /// Hands each partition to the reader thread of its leader. A partition without a leader
+    /// doesn't hold up the others.
     fn find_leaders(&mut self) -> Result<()> {
-        let is_unread = |place: &Place| place.leader.is_none() && !place.is_done();
-        if !self.topics.is_old() && !self.progress.places().values().any(is_unread) {
+        let is_unread = |cursor: &PartitionCursor| cursor.leader.is_none() && !cursor.is_done();
+        if !self.topics.is_old() && !self.progress.cursors().values().any(is_unread) {
             return Ok(());
         }
         self.refresh()?;
-        let (progress, mut outcome) = (Arc::clone(&self.progress), Ok(()));
-        for (partition, place) in progress.places().iter_mut().filter(|(_, it)| !it.is_done()) {
-            place.topic_id = self.topics.found[&partition.0].id;
+        let progress = Arc::clone(&self.progress);
+        let mut outcome = Ok(());
+        for (partition, cursor) in
+            progress.cursors().iter_mut().filter(|(_, cursor)| !cursor.is_done())
+        {
+            let (topic, _) = partition;
+            cursor.topic_id = self.topics.found[topic].id;
             match self.wake_reader(partition) {
-                Ok(broker) => place.leader = Some(broker),
+                Ok(broker) => cursor.leader = Some(broker),
                 Err(error) => outcome = Err(error),
             }
         }
@@ -248,7 +266,8 @@ impl Session<'_> {
         match self.readers.entry(broker) {
             Entry::Occupied(reader) => reader.get().unpark(),
             Entry::Vacant(room) => {
-                let (dialer, progress) = (self.cluster.dialer(broker)?, Arc::clone(&self.progress));
+                let dialer = self.cluster.dialer(broker)?;
+                let progress = Arc::clone(&self.progress);
                 let events = self.events.clone();
                 room.insert(reader::start(self.args, broker, dialer, progress, events)?);
             }
@@ -256,16 +275,17 @@ impl Session<'_> {
         Ok(broker)
     }
 
-    /// Returns trouble that may pass as `Some`.
+    /// Handles a message from a reader thread. A retriable error is returned as `Ok(Some(..))`.
     fn take_event(&mut self, event: Event) -> Result<Option<Error>> {
         match event {
             Event::Idle => Ok(None),
             Event::OutOfRange(partitions) => self.move_inside(&partitions).map(|()| None),
             Event::Lost(broker, error) => {
                 self.readers.remove(&broker);
-                for place in self.progress.places().values_mut() {
-                    if place.leader == Some(broker) && !place.is_done() {
-                        (place.leader, place.is_failing) = (None, true);
+                for cursor in self.progress.cursors().values_mut() {
+                    if cursor.leader == Some(broker) && !cursor.is_done() {
+                        cursor.leader = None;
+                        cursor.is_failing = true;
                     }
                 }
                 Ok(Some(error))
@@ -274,19 +294,22 @@ impl Session<'_> {
         }
     }
 
-    /// Goes on at the beginning where records were deleted, or where a topic without an id was
-    /// made anew.
+    /// Moves partitions whose offsets are out of range to their first records. That happens when
+    /// records were deleted, or when a topic without an id was created again.
     fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
-        // Some brokers tell ids, but fetch by name.
+        // The topic may have been created again: some brokers report topic ids, but serve fetches
+        // by name.
         self.patience.clone().retry(|| self.refresh())?;
         let offsets = self.progress.offsets();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;
         for ((partition, first), end) in firsts.into_iter().zip(ends.into_values()) {
-            if let Some(next) = offsets.get(&partition).filter(|it| !(first..=end).contains(it)) {
+            if let Some(next) =
+                offsets.get(&partition).filter(|offset| !(first..=end).contains(offset))
+            {
                 let name = self.name(&partition);
                 complain(&format!("{name} has no offset {next}; going on at {first}"));
-                self.progress.places().entry(partition).and_modify(|place| place.next = first);
+                self.progress.cursors().entry(partition).and_modify(|cursor| cursor.next = first);
             }
         }
         Ok(())

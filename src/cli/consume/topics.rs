@@ -28,7 +28,8 @@ pub struct Topics<'a> {
 }
 
 impl<'a> Topics<'a> {
-    /// Returns when at least one of them exists, and says whether it had to wait for that.
+    /// Waits until at least one wanted topic exists. Returns the topics, and whether it had to
+    /// wait.
     pub fn wait_for(
         args: &'a ConsumeArgs,
         cluster: &mut Cluster,
@@ -37,7 +38,7 @@ impl<'a> Topics<'a> {
         let (names, patterns) = (&args.topics[..], patterns(args)?);
         let mut topics = Topics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
         patience.retry(|| topics.refresh(cluster))?;
-        let is_missing = |name: &&String| topics.found.keys().all(|it| it.as_str() != *name);
+        let is_missing = |name: &&String| topics.found.keys().all(|found| found.as_str() != *name);
         let missing = match args.regex {
             true => topics.found.is_empty().then(|| ("no topic matches".to_owned(), String::new())),
             false => names.iter().find(is_missing).map(|name| {
@@ -73,16 +74,17 @@ impl<'a> Topics<'a> {
                 found.insert(name, Leaders::new(topic)?);
             }
         }
-        (self.found, self.asked) = (found, Instant::now());
+        self.found = found;
+        self.asked = Instant::now();
         Ok(())
     }
 
-    /// The ids that they had at the last look.
+    /// The ids that the topics had when the cluster was last asked.
     pub fn ids(&self) -> TopicIds {
         self.found.iter().filter_map(|(name, topic)| Some((name.clone(), topic.id?))).collect()
     }
 
-    /// Whether it is time to ask again.
+    /// Whether it is time to ask the cluster for the topics again.
     pub fn is_old(&self) -> bool {
         self.asked.elapsed() >= REFRESH
     }
@@ -95,7 +97,8 @@ impl<'a> Topics<'a> {
         }
     }
 
-    /// A partition as a message names it.
+    /// The words for a partition in a message. They include the topic if several topics may be
+    /// read.
     pub fn name(&self, topic: &str, partition: i32) -> String {
         match self.patterns.is_some() || self.names.len() > 1 {
             true => format!("partition {partition} of topic {topic}"),
@@ -106,7 +109,7 @@ impl<'a> Topics<'a> {
 
 fn patterns(args: &ConsumeArgs) -> Result<Option<RegexSet>> {
     if !args.regex {
-        if let Some(name) = args.topics.iter().find(|it| it.contains(['*', '^', '|', '['])) {
+        if let Some(name) = args.topics.iter().find(|name| name.contains(['*', '^', '|', '['])) {
             bail!(UsageError(format!("{name} is no name of a topic: give --regex for a pattern")));
         }
         return Ok(None);

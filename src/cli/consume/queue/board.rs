@@ -1,4 +1,5 @@
-//! The state that the threads of a worker share. Nobody does I/O while it is locked.
+//! The state that the threads of a queue's worker share, called the *board*. No thread does I/O
+//! while it holds the board's lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -16,32 +17,34 @@ use hutong_client::records::retry::{TICK, is_final};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::ids::TopicId;
 
-/// Locks are renewed this often, however long they last. So the connection is never idle, and a
-/// lost lock or a new leader is noticed at once.
+/// Record locks are renewed at least this often, however long they last. So the connection to the
+/// broker is never idle, and a lost lock or a new leader is noticed at once.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The default of `--outage-timeout` for a worker that is expected to end.
+/// The default of `--outage-timeout` for a worker with `--until-end`.
 const OUTAGE_UNTIL_END: Duration = Duration::from_secs(600);
 
-/// A record from its fetch until its verdict is stored. When records are printed, a job has all
-/// that one fetch got from a partition.
+/// A record that the worker holds, from its fetch until the broker has stored its acknowledgement.
+/// When records are only printed, one job has all records that a fetch got from a partition.
 pub struct Job {
     pub partition: i32,
     pub lease: Lease,
     pub fetched: Instant,
     pub renewed: Instant,
-    /// Renewals while the job runs, and then its verdicts.
+    /// The acknowledgements for the broker: lock renewals while the job runs, and its final
+    /// verdicts (accept, release or reject) when it is done.
     pub to_send: Vec<Acknowledgement>,
     pub is_done: bool,
 }
 
 impl Job {
-    /// The first renewal on a connection is due at once. It brings back the locks of a lost
-    /// connection, and tells the broker to keep them when this one is lost.
+    /// Whether the job's lock must be renewed now. The first renewal on a connection is due at
+    /// once: it takes over the locks of a lost connection, and tells the broker to keep the locks
+    /// if the new connection is lost too.
     pub fn needs_renewal(&self, is_first: bool) -> bool {
-        !self.is_done
-            && (is_first || self.renewed.elapsed() >= RENEWAL_INTERVAL.min(self.lease.length / 3))
-            && !self.lease.is_lost()
+        let interval = RENEWAL_INTERVAL.min(self.lease.length / 3);
+        let is_due = is_first || self.renewed.elapsed() >= interval;
+        !self.is_done && is_due && !self.lease.is_lost()
     }
 }
 
@@ -50,42 +53,51 @@ impl Job {
 pub struct Broker {
     pub dialer: Option<Arc<Dialer>>,
     pub partitions: Vec<i32>,
-    /// How many records its fetch under way may get.
+    /// How many records the fetch in progress at this broker may return.
     pub reserved: u64,
     pub last_fetch: Option<Instant>,
-    /// The fetches without records since the last record or verdict.
+    /// How many fetches from this broker were empty since it last sent a record or stored a
+    /// verdict.
     pub empty_fetches: u64,
-    /// Whether its thread waits for a turn to fetch.
+    /// Whether the thread for this broker waits for its turn to fetch.
     pub is_waiting: bool,
     pub is_failing: bool,
 }
 
+/// A fetched job that no runner thread has taken yet.
+struct PendingJob {
+    id: u64,
+    records: Acquired,
+    lease: Lease,
+}
 pub struct State {
-    /// `None` until the group has assigned the topic.
+    /// The id of the worker's topic. `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
-    /// The last topic that the cluster has said to be deleted.
+    /// The id of the last topic that the cluster has reported as deleted.
     pub deleted_topic: Option<TopicId>,
-    /// Whether the queues that haven't begun should begin at their first records.
+    /// Whether the partitions that the group has never read should begin at their first records.
     pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
     pub jobs: BTreeMap<u64, Job>,
-    /// The jobs that no thread has begun.
-    unbegun: VecDeque<(u64, Acquired, Lease)>,
+    /// The jobs that wait for a runner thread, oldest first.
+    pending: VecDeque<PendingJob>,
     idle_runners: usize,
     last_job: u64,
-    /// How many more records `--count` allows, with those of the running jobs.
+    /// How many more records `--count` allows, including those of the running jobs.
     pub records_left: u64,
     pub lacks_leader: bool,
     pub breaker: Breaker,
     pub policy: Policy,
     outage_timeout: Option<Duration>,
-    /// The last error that may pass, and the last refusal of a verdict. The main thread tells them.
-    pub trouble: Option<Error>,
+    /// The last retriable error. The main thread takes and handles it.
+    pub retriable_error: Option<Error>,
+    /// The broker's reason for the last verdict that it refused. The main thread prints it.
     pub refusal: Option<String>,
     /// The error that ends the worker.
     pub failure: Option<Error>,
-    /// Whether fetching has ended, and whether the threads must end, too.
+    /// Whether the worker fetches no more, and only finishes the jobs that it has.
     pub is_stopping: bool,
+    /// Whether all threads must end.
     pub is_over: bool,
 }
 
@@ -106,19 +118,21 @@ impl State {
         self.lacks_leader || self.leaders().any(|broker| broker.is_failing)
     }
 
-    /// Forgets all jobs if the topic was made anew: their offsets name other records there.
-    /// Returns whether it was.
+    /// Notes the id of the worker's topic, and returns whether the topic was deleted and created
+    /// again. All jobs are then dropped, since their offsets name other records in the new topic.
     pub fn set_topic(&mut self, id: TopicId) -> bool {
         let is_anew = self.topic.replace(id).is_some_and(|old| old != id);
         if is_anew {
             self.end_jobs();
-            // All its records are younger than the worker, whatever `--from` says.
+            // All records of the new topic are younger than the worker, so it reads them whatever
+            // `--from` says.
             self.from_start = true;
         }
         is_anew
     }
 
-    /// Ends all jobs if they are of this topic, whose locks are gone with it.
+    /// Notes that a topic is deleted. If it is the worker's topic, all jobs end, since their locks
+    /// are gone.
     pub fn note_deletion(&mut self, id: TopicId) {
         self.deleted_topic = Some(id);
         if self.topic == Some(id) {
@@ -127,11 +141,14 @@ impl State {
     }
 
     fn end_jobs(&mut self) {
-        std::mem::take(&mut self.jobs).values().for_each(|job| job.lease.lose());
+        for job in std::mem::take(&mut self.jobs).values() {
+            job.lease.lose();
+        }
         self.breaker.forget_records();
     }
 
-    /// Ends the worker if jobs have waited too long for the endpoint, which has just failed again.
+    /// Ends the worker if jobs have waited for the endpoint for `--outage-timeout`. `why` is the
+    /// endpoint's latest failure.
     pub fn check_outage(&mut self, why: &str) {
         let outage = self.breaker.outage(Instant::now());
         if self.outage_timeout.is_some_and(|timeout| outage >= timeout) {
@@ -144,7 +161,7 @@ impl State {
     }
 
     pub fn note(&mut self, error: Error) {
-        if is_final(&error) { self.fail(error) } else { self.trouble = Some(error) }
+        if is_final(&error) { self.fail(error) } else { self.retriable_error = Some(error) }
     }
 
     pub fn fail(&mut self, error: Error) {
@@ -153,19 +170,19 @@ impl State {
     }
 }
 
-/// The state, and the means to wait for its changes.
+/// The shared state of a worker's threads, with the condition variables on which they wait.
 pub struct Board {
     state: Mutex<State>,
     changed: Condvar,
     has_job: Condvar,
 }
 
-/// A job for a runner.
+/// A job as it is handed to the thread that runs it.
 pub struct Work {
     pub id: u64,
     pub records: Acquired,
     pub lease: Lease,
-    /// Whether no other runner is left for the next job.
+    /// Whether this job takes the last idle runner thread, so that the next job needs a new thread.
     pub takes_last_runner: bool,
 }
 
@@ -177,7 +194,7 @@ impl Board {
             from_start: false,
             brokers: BTreeMap::new(),
             jobs: BTreeMap::new(),
-            unbegun: VecDeque::new(),
+            pending: VecDeque::new(),
             idle_runners: 0,
             last_job: 0,
             records_left: args.count.unwrap_or(u64::MAX),
@@ -185,7 +202,7 @@ impl Board {
             breaker: Breaker::new(args.jobs),
             policy: Policy::Unknown,
             outage_timeout: args.outage_timeout.or(args.until_end.then_some(OUTAGE_UNTIL_END)),
-            trouble: None,
+            retriable_error: None,
             refusal: None,
             failure: None,
             is_stopping: false,
@@ -198,7 +215,7 @@ impl Board {
         self.state.lock().expect("nothing panics")
     }
 
-    /// Changes the state, and wakes the threads of the brokers.
+    /// Changes the worker's shared state, and wakes the threads that talk to the brokers.
     pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut self.lock());
         self.wake();
@@ -209,23 +226,28 @@ impl Board {
         self.changed.notify_all();
     }
 
-    /// Waits for a change, or for a few milliseconds.
+    /// Releases the state's lock until the state changes, or for a few milliseconds.
     pub fn wait<'a>(&self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
-        self.changed.wait_timeout(state, TICK).expect("nothing panics").0
+        let (state, _) = self.changed.wait_timeout(state, TICK).expect("nothing panics");
+        state
     }
 
-    /// Adds a job whose fetch was sent at this time.
+    /// Adds a job for fetched records. `lock` is how long they are locked, and `sent` is when the
+    /// fetch was sent.
     pub fn add(&self, state: &mut State, records: Acquired, lock: Duration, sent: Instant) {
-        let (partition, to_send) = (records.partition, records.all(Verdict::Renew));
-        // A new leader may deliver a record that still runs here.
+        let partition = records.partition;
+        let to_send = records.all(Verdict::Renew);
+        // A new leader may deliver a record again whose job still runs in this worker.
         if let Some(job) = state.running().find(|job| job.to_send == to_send) {
             return job.lease.extend(sent);
         }
-        let (lease, fetched) = (Lease::new(lock), Instant::now());
         state.last_job += 1;
-        state.unbegun.push_back((state.last_job, records, lease.clone()));
+        let id = state.last_job;
+        let lease = Lease::new(lock);
+        let fetched = Instant::now();
+        state.pending.push_back(PendingJob { id, records, lease: lease.clone() });
         let job = Job { partition, lease, fetched, renewed: sent, to_send, is_done: false };
-        state.jobs.insert(state.last_job, job);
+        state.jobs.insert(id, job);
         self.has_job.notify_one();
     }
 
@@ -233,27 +255,32 @@ impl Board {
     pub fn next_job(&self) -> Option<Work> {
         let mut state = self.lock();
         state.idle_runners += 1;
-        let has_none = |state: &mut State| state.unbegun.is_empty() && !state.is_over;
+        let has_none = |state: &mut State| state.pending.is_empty() && !state.is_over;
         let mut state = self.has_job.wait_while(state, has_none).expect("nothing panics");
         state.idle_runners -= 1;
-        let (id, records, lease) = state.unbegun.pop_front()?;
+        let PendingJob { id, records, lease } = state.pending.pop_front()?;
         Some(Work { id, records, lease, takes_last_runner: state.idle_runners == 0 })
     }
 
-    /// Takes the verdicts of a job that has had so many records.
+    /// Marks a job as done, with the verdicts to send to the broker. `records` is how many records
+    /// it has used up of `--count`.
     pub fn finish(&self, id: u64, verdicts: Vec<Acknowledgement>, records: u64) {
         self.change(|state| {
             state.records_left -= records;
             state.breaker.remove(id);
             if let Some(job) = state.jobs.get_mut(&id) {
-                (job.to_send, job.is_done) = (verdicts, true);
+                job.to_send = verdicts;
+                job.is_done = true;
             }
         });
     }
 
-    /// Lets all threads end.
+    /// Tells all threads of the worker to end.
     pub fn close(&self) {
-        self.change(|state| (state.is_stopping, state.is_over) = (true, true));
+        self.change(|state| {
+            state.is_stopping = true;
+            state.is_over = true;
+        });
         self.has_job.notify_all();
     }
 }

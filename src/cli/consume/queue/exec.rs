@@ -1,4 +1,5 @@
-//! Runs the command of `--exec` for one record. The record only reaches it as data.
+//! Runs the command of `--exec` for one record. The record reaches the command through standard
+//! input and environment variables, and never as part of the shell's command line.
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -18,7 +19,7 @@ use super::lease::{LOST, Lease, TIMED_OUT};
 use super::task::{Ending, Outcome, Task};
 use hutong_client::records::retry::TICK;
 
-/// The exit code for input that is wrong, as in `sysexits.h`.
+/// The exit code with which a command rejects its record: `EX_DATAERR` of `sysexits.h`.
 const WRONG_DATA: i32 = 65;
 /// The exit codes of a shell for a command that can't be run, and for one that isn't there.
 const NOT_RUN: [i32; 2] = [126, 127];
@@ -35,26 +36,33 @@ impl Exec<'_> {
     /// Runs the command to its end.
     ///
     /// # Errors
-    /// The command can't be run at all. Going on would turn every record into a dead letter.
-    /// Or the guard is gone, without which a command could outlive its lock.
+    /// Fails if the shell can't run the command at all, since going on would turn every record into
+    /// a dead letter. Also fails if the guard process is gone, without which a command could
+    /// outlive its record's lock.
     pub fn run(&self, task: &Task, lease: &Lease) -> Result<Outcome> {
         let mut command = Command::new("sh");
         command.args(["-c", self.line]).stdin(Stdio::piped());
         for (name, value) in &task.fields {
             command.env(format!("HUTONG_{}", name.to_uppercase()), value);
         }
-        let (guard, left, mark) = (self.guard.clone(), lease.left(), new_mark());
+        let guard = self.guard.clone();
+        let left = lease.left();
+        let mark = new_mark();
         command.env(MARK_VARIABLE, mark.to_string());
-        // SAFETY: these calls are async-signal-safe, and allocate nothing.
+        // SAFETY: the calls between fork and exec are async-signal-safe, and allocate nothing.
         unsafe {
             command.pre_exec(move || {
-                // In a mere process group, a command that reads the terminal would stop for ever.
+                // The command gets a session of its own. With only a process group, a command that
+                // reads the terminal would be stopped for ever.
                 let session = setsid()?;
-                // The worker may be stopped before it could tell the guard.
+                // The child registers itself with the guard process, since the worker may be
+                // suspended before it could do that.
                 guard.send(session, mark, Some(left))?;
-                // The guard may be killed with the worker.
+                // The kernel kills the shell when the worker dies, in case the guard process is
+                // killed too.
                 set_pdeathsig(Signal::SIGKILL)?;
-                // This process blocks Ctrl-C in all threads but one, which a command inherits.
+                // The worker's threads block Ctrl-C, and the command must not inherit that signal
+                // mask.
                 Ok(SigSet::empty().thread_set_mask()?)
             });
         }
@@ -68,15 +76,16 @@ impl Exec<'_> {
         });
         let ending = outcome.as_ref().map(|outcome| outcome.ending);
         if !matches!(ending, Ok(Ending::Accepted | Ending::Rejected)) {
-            // No part of this delivery may run beside the next one.
+            // No process of a failed try may still run when the record is tried again.
             family.kill();
         }
-        // If the guard is gone, the main thread finds that out.
+        // An error means that the guard process is gone, which the main thread detects itself.
         let _ = limit(None);
         outcome
     }
 
-    /// `extend` tells the guard how long the command may still run. It fails if the guard is gone.
+    /// Feeds the command its input, and waits for its end. `extend` tells the guard process how
+    /// long the command may still run, and fails if that process is gone.
     fn wait(
         &self,
         mut child: Child,
@@ -86,7 +95,8 @@ impl Exec<'_> {
         extend: impl Fn() -> Result<()>,
     ) -> Result<Outcome> {
         let mut stdin = child.stdin.take().expect("it is a pipe");
-        // A command need not read its input, so writing may fail, or wait for ever.
+        // The input is written on a thread of its own. A command need not read its input, so the
+        // write may fail, or block for ever.
         thread::Builder::new()
             .spawn(move || stdin.write_all(&input))
             .context("can't start a thread")?;
@@ -94,7 +104,8 @@ impl Exec<'_> {
         thread::Builder::new()
             .spawn(move || ended.send(child.wait()))
             .context("can't start a thread")?;
-        let (began, mut is_late) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut is_late = false;
         let may_live = || {
             extend()?;
             anyhow::Ok(!lease.is_lost() && began.elapsed() < self.timeout.saturating_add(GRACE))
@@ -106,11 +117,12 @@ impl Exec<'_> {
             }
             if !may_live()? {
                 family.kill();
-            } else if began.elapsed() >= self.timeout && !std::mem::replace(&mut is_late, true) {
+            } else if !is_late && began.elapsed() >= self.timeout {
+                is_late = true;
                 family.signal(Some(Signal::SIGTERM));
             }
         };
-        // The shell ends at once, while the programs below it may still clean up.
+        // After SIGTERM the shell ends at once, while its child processes may still clean up.
         while is_late && family.signal(None) && may_live()? {
             thread::sleep(TICK);
         }

@@ -1,8 +1,9 @@
-//! Finds and ends all processes of a command.
+//! Finds and ends all processes of an `--exec` command, which are called its *family*.
 //!
 //! A process group isn't enough: `timeout` and shells with job control make their own, and a daemon
-//! even has its own session. So a process belongs to a command if it is in the command's session,
-//! has the command's mark in its environment, or descends from one that belongs to it.
+//! even has its own session. So each command gets a *mark*, a unique number in its environment. A
+//! process belongs to a command if it is in the command's session, has the command's mark, or
+//! descends from a process that belongs to the command.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,16 +14,17 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::Pid;
 
-/// The variable of the environment that has the mark.
+/// The environment variable whose value identifies the processes of one command.
 pub const MARK_VARIABLE: &str = "HUTONG_COMMAND_ID";
-/// The unit of the start times in `/proc`.
+/// The unit of the start times of processes in `/proc`, in nanoseconds.
 const TICK_NS: u64 = 10_000_000;
-/// How long killed processes are waited for. One that hangs in the kernel runs no more anyway.
+/// How long the worker waits for killed processes to end. A process that takes longer hangs in the
+/// kernel, and will run no more of its own code.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 const KILL_PAUSE: Duration = Duration::from_millis(5);
 
-/// The mark of a command that begins now: the nanoseconds since the machine started. So it also
-/// tells which processes are too old to be the command's.
+/// A number that identifies a command which begins now: the nanoseconds since the machine started.
+/// The number also tells which processes are too old to belong to the command.
 pub fn new_mark() -> u64 {
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("Linux has this clock");
     Duration::from(now).as_nanos() as u64
@@ -35,17 +37,31 @@ struct Process {
     started: u64,
 }
 
+/// Identifies a process. The start time tells it from a later process that gets the same id.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProcessIdentity {
+    id: i32,
+    started: u64,
+}
+
 impl Process {
-    /// `None` if it has ended.
+    fn identity(&self) -> ProcessIdentity {
+        ProcessIdentity { id: self.id, started: self.started }
+    }
+
+    /// Reads a process from `/proc`. `None` if the process has ended.
     fn read(id: i32) -> Option<Process> {
         let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
-        // The program's name comes in brackets, and may hold any bytes.
+        // In `/proc/PID/stat`, the program's name stands in brackets and may hold any bytes, so the
+        // fields are read from after the last closing bracket.
         let behind_name = stat.rsplit(|byte| *byte == b')').next()?;
         let fields = Vec::from_iter(str::from_utf8(behind_name).ok()?.split_whitespace());
         let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
-        // A process whose first thread has ended shows as a zombie, too.
+        // A process whose first thread has ended shows as a zombie while its other threads run. So
+        // the number of threads is checked too.
         let has_ended = matches!(*fields.first()?, "Z" | "X") && number(17)? <= 1;
-        let (parent, session) = (number(1)? as i32, number(3)? as i32);
+        let parent = number(1)? as i32;
+        let session = number(3)? as i32;
         (!has_ended).then_some(Process { id, parent, session, started: number(19)? })
     }
 }
@@ -54,27 +70,33 @@ impl Process {
 pub struct Family {
     session: Pid,
     mark: u64,
-    /// The ids and start times of the last search. A process stays known when its parent ends.
-    known: BTreeSet<(i32, u64)>,
+    /// The command's processes at the last search. A process stays known when its parent ends.
+    known: BTreeSet<ProcessIdentity>,
 }
 
 impl Family {
-    /// The command's shell leads `session`.
+    /// The processes of the command whose shell leads `session`, and whose environment has `mark`.
     pub fn new(session: Pid, mark: u64) -> Family {
         Family { session, mark, known: BTreeSet::new() }
     }
 
-    /// Sends a signal to all its processes. Returns whether any of them has got it.
+    /// Sends a signal to all processes of the command, and returns whether any has got it. With
+    /// `None`, it only tests whether any is alive.
     pub fn signal(&mut self, signal: Option<Signal>) -> bool {
         self.search();
-        self.known.iter().filter(|(id, _)| kill(Pid::from_raw(*id), signal).is_ok()).count() > 0
+        let mut is_delivered = false;
+        for process in &self.known {
+            is_delivered |= kill(Pid::from_raw(process.id), signal).is_ok();
+        }
+        is_delivered
     }
 
-    /// Kills all its processes, and waits for their end.
+    /// Kills all processes of the command, and waits for their end.
     pub fn kill(&mut self) {
         let until = Instant::now() + KILL_WAIT;
         self.search();
-        // No fork escapes this, and it works without a free file descriptor.
+        // Killing the process group also catches a process that is just being forked, and needs no
+        // free file descriptor, unlike the search in `/proc`.
         let _ = killpg(self.session, Signal::SIGKILL);
         while !self.known.is_empty() && self.signal(Some(Signal::SIGKILL)) && Instant::now() < until
         {
@@ -88,7 +110,7 @@ impl Family {
         let (mut own, mut others): (Vec<_>, Vec<_>) =
             ids.filter_map(Process::read).partition(|found| {
                 found.session == self.session.as_raw()
-                    || self.known.contains(&(found.id, found.started))
+                    || self.known.contains(&found.identity())
                     || self.has_mark(found)
             });
         let mut next = 0;
@@ -96,7 +118,7 @@ impl Family {
             own.extend(others.extract_if(.., |other| other.parent == parent));
             next += 1;
         }
-        self.known = own.iter().map(|process| (process.id, process.started)).collect();
+        self.known = own.iter().map(Process::identity).collect();
     }
 
     fn has_mark(&self, process: &Process) -> bool {

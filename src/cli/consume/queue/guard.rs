@@ -1,5 +1,6 @@
-//! A second process that kills the commands of a worker which can't do so itself, because it was
-//! killed or is stopped. Their records go to other workers then.
+//! The *guard*: a second process that kills a worker's `--exec` commands when the worker is killed
+//! or suspended. The records' locks then expire, and other workers get the records, so the commands
+//! must not go on.
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeWriter, Write};
@@ -16,11 +17,12 @@ use nix::unistd::{Pid, read};
 
 use super::family::Family;
 
-/// The program is a guard if it is called by this name.
+/// The `hutong` program runs as the guard process if its first argument, `argv[0]`, is this name.
 pub const NAME: &str = "hutong-guard";
 
-/// The worker's end of the pipe to its guard. A message has a command's session and mark, and the
-/// milliseconds for which the command may still run. Zero takes it off the list.
+/// The worker's end of the pipe to its guard process. Each message has three numbers: a command's
+/// session id, its mark, and the milliseconds for which it may still run. Zero milliseconds tell
+/// the guard to forget the command.
 #[derive(Clone)]
 pub struct Guard(Arc<PipeWriter>);
 
@@ -34,20 +36,22 @@ impl Guard {
         Ok(Guard(Arc::new(pipe)))
     }
 
-    /// Has a command killed after this time, or at the worker's end. `None` takes that back.
+    /// Tells the guard process to kill a command after `time`, or when the worker ends. `None`
+    /// cancels that.
     pub fn limit(&self, session: Pid, mark: u64, time: Option<Duration>) -> Result<()> {
         self.send(session, mark, time).with_context(killed)
     }
 
-    /// Fails if the guard is gone.
+    /// Fails if the guard process has ended.
     pub fn check(&self) -> Result<()> {
-        // A pipe without a reader reports an error without being asked for it.
+        // `poll` reports an error on a pipe without a reader, even if no event is asked for.
         let mut pipe = [PollFd::new(self.0.as_fd(), PollFlags::empty())];
         ensure!(poll(&mut pipe, PollTimeout::ZERO) != Ok(1), killed());
         Ok(())
     }
 
-    /// The same with nothing but a write, so that a new process can do it before its `exec`.
+    /// Sends the message of [`Guard::limit`] with a single write and no allocation, so that a
+    /// forked child can call it before `exec`.
     pub fn send(&self, session: Pid, mark: u64, time: Option<Duration>) -> io::Result<()> {
         let ms = time.map_or(0, |time| (time.as_millis() + 1).min(i32::MAX as u128) as u64);
         let message = [session.as_raw() as u64, mark, ms].map(u64::to_ne_bytes);
@@ -59,28 +63,51 @@ fn killed() -> String {
     format!("the process {NAME} was killed: start the worker again")
 }
 
-/// The guard's whole life.
+/// A command that the guard process watches.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WatchedCommand {
+    session: u64,
+    mark: u64,
+}
+
+impl WatchedCommand {
+    fn kill(&self) {
+        Family::new(Pid::from_raw(self.session as i32), self.mark).kill();
+    }
+}
+
+/// The main function of the guard process. It kills each command whose time is up, and all commands
+/// when the worker's pipe closes.
 pub fn run() -> ExitCode {
-    // A supervisor may send its signal to all processes of the service.
+    // A supervisor may send its stop signal to all processes of the service, but the guard must
+    // outlive the worker.
     let _ = SigSet::all().thread_block();
-    let (pipe, mut ends) = (io::stdin(), BTreeMap::<(u64, u64), Instant>::new());
-    let kill = |((session, mark), _)| Family::new(Pid::from_raw(session as i32), mark).kill();
+    let pipe = io::stdin();
+    let mut deadlines = BTreeMap::<WatchedCommand, Instant>::new();
     loop {
-        let left = ends.values().min().map(|end| end.saturating_duration_since(Instant::now()));
+        let left =
+            deadlines.values().min().map(|end| end.saturating_duration_since(Instant::now()));
         let left = left.and_then(|left| left.try_into().ok()).unwrap_or(PollTimeout::NONE);
         if poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::POLLIN)], left) != Ok(1) {
-            ends.extract_if(.., |_, end| *end <= Instant::now()).for_each(kill);
+            for (command, _) in deadlines.extract_if(.., |_, end| *end <= Instant::now()) {
+                command.kill();
+            }
             continue;
         }
         let mut message = [[0; 8]; 3];
-        match (read(&pipe, message.as_flattened_mut()), message.map(u64::from_ne_bytes)) {
-            (Ok(24), [session, mark, 0]) => ends.remove(&(session, mark)),
-            (Ok(24), [session, mark, ms]) if session > 1 => {
-                ends.insert((session, mark), Instant::now() + Duration::from_millis(ms))
-            }
-            _ => break,
-        };
+        if read(&pipe, message.as_flattened_mut()) != Ok(size_of_val(&message)) {
+            break;
+        }
+        let [session, mark, ms] = message.map(u64::from_ne_bytes);
+        let command = WatchedCommand { session, mark };
+        if ms == 0 {
+            deadlines.remove(&command);
+        } else if session > 1 {
+            deadlines.insert(command, Instant::now() + Duration::from_millis(ms));
+        } else {
+            break;
+        }
     }
-    ends.into_iter().for_each(kill);
+    deadlines.keys().for_each(WatchedCommand::kill);
     ExitCode::SUCCESS
 }

@@ -1,10 +1,12 @@
-//! The time until which a job may run, because its record is locked for this worker.
+//! A job's *lease*: the time until which the job may run, because its record is locked for this
+//! worker.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The reasons for which the worker ends a job.
+/// The log's words for a job that the worker has ended because its record's lock expired.
 pub const LOST: &str = "it was ended, because its lock couldn't be renewed";
+/// The log's words for a job that the worker has ended because it ran too long.
 pub const TIMED_OUT: &str = "it took longer than --job-timeout";
 
 /// A lease is shared by the thread that renews a lock and the thread that runs the job.
@@ -15,7 +17,8 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// A lease is a little shorter than its lock, which leaves time to end the job.
+    /// Starts a lease for a record that is locked for the time `lock`. The lease is a little
+    /// shorter than the lock, which leaves time to end the job.
     pub fn new(lock: Duration) -> Lease {
         let length = lock - (lock / 10).min(Duration::from_secs(1));
         Lease { until: Arc::new(Mutex::new(Instant::now() + length)), length }
@@ -29,7 +32,8 @@ impl Lease {
         self.left().is_zero()
     }
 
-    /// Notes a renewal that was sent at this time. A lost lease stays lost.
+    /// Extends the lease after the broker has confirmed a renewal that was sent at `sent`. An
+    /// expired lease stays expired.
     pub fn extend(&self, sent: Instant) {
         let mut until = self.until.lock().expect("nothing panics");
         if *until > Instant::now() {

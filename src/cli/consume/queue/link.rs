@@ -1,7 +1,8 @@
-//! The thread that keeps the session at one broker: it renews locks, sends verdicts and fetches.
+//! A worker's *link* to one broker: the thread that keeps the share session there. It renews record
+//! locks, sends verdicts (accept, release or reject), and fetches.
 //!
-//! A job belongs to its partition, and not to a session. So the thread of a new leader takes it
-//! over, even while the old leader hangs.
+//! A job belongs to its partition, and not to a session. So the thread for a new leader takes the
+//! job over, even while the old leader hangs.
 
 use std::sync::Arc;
 use std::thread;
@@ -17,20 +18,59 @@ use hutong_client::records::retry::{TICK, is_final};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::ids::TopicId;
 
-/// How long all brokers together wait for records in one round, and each of them at least.
+/// How long an idle worker waits for records in one round of fetches. The brokers share this time.
 const ROUND_WAIT: Duration = Duration::from_millis(300);
+/// The shortest time that an idle worker's fetch waits at one broker, however many brokers there
+/// are.
 const BROKER_WAIT_MIN: Duration = Duration::from_millis(20);
-/// How long a fetch waits at least and at most while it may hold up a verdict.
+/// The bounds on how long a fetch waits for records while jobs run. A waiting fetch delays the
+/// acknowledgements of those jobs, which use the same connection.
 const BUSY_WAIT_MIN: Duration = Duration::from_millis(2);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How many records are printed for one acknowledgement at most.
+/// The most records that one fetch asks for when records are printed.
 const RECORDS_PER_FETCH: u64 = 500;
 
-type Partitions = (TopicId, Vec<i32>);
-/// A job's id, and its renewals or verdicts.
-type Report = (u64, Vec<Acknowledgement>);
+/// The partitions of the worker's topic that one broker leads.
+struct LedPartitions {
+    topic: TopicId,
+    /// The partitions' numbers, in ascending order.
+    numbers: Vec<i32>,
+}
+
+impl LedPartitions {
+    /// The topic and the partitions in the form that a share session takes.
+    fn for_session(&self) -> (TopicId, Vec<i32>) {
+        (self.topic, self.numbers.clone())
+    }
+
+    fn are_open_in(&self, session: &Session) -> bool {
+        session.is_open_for(&self.for_session())
+    }
+}
+
+/// The acknowledgements to send for one job: either lock renewals, or its final verdicts.
+struct Report {
+    job: u64,
+    acknowledgements: Vec<Acknowledgement>,
+}
+
+impl Report {
+    fn partition(&self) -> Option<i32> {
+        self.acknowledgements.first().map(|&(partition, ..)| partition)
+    }
+
+    fn verdicts(&self) -> impl Iterator<Item = Verdict> {
+        self.acknowledgements.iter().map(|&(.., verdict)| verdict)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum ReportKind {
+    Renewals,
+    Verdicts,
+}
 
 #[derive(Clone, Copy)]
 pub struct Link<'a> {
@@ -39,31 +79,34 @@ pub struct Link<'a> {
     pub group: &'a str,
     pub member: &'a str,
     /// How many jobs run at a time. `None` if records are printed.
-    pub places: Option<u64>,
+    pub slots: Option<u64>,
 }
 
 impl Link<'_> {
-    /// Works until the worker ends.
+    /// Renews locks, sends verdicts and fetches at this broker, until the worker ends.
     pub fn run(self) {
         let mut session = None;
         while let Some((dialer, partitions)) = self.wait_for_work(session.as_ref()) {
             let outcome = self.turn(&mut session, &dialer, &partitions);
             self.own(&mut self.board.lock()).is_failing = outcome.is_err();
             if let Err(error) = outcome {
-                // A connection that works stays, because its end would release all its records.
+                // After an error, the connection is only closed if it is broken, because closing a
+                // share session would release all its records.
                 session.take_if(|session| session.is_broken());
                 self.board.change(|state| state.note(error));
                 thread::sleep(RETRY_PAUSE);
             }
         }
-        session.into_iter().for_each(Session::close);
+        if let Some(session) = session {
+            session.close();
+        }
     }
 
     fn own<'s>(&self, state: &'s mut State) -> &'s mut Broker {
         state.brokers.entry(self.broker).or_default()
     }
 
-    fn wait_for_work(&self, session: Option<&Session>) -> Option<(Arc<Dialer>, Partitions)> {
+    fn wait_for_work(&self, session: Option<&Session>) -> Option<(Arc<Dialer>, LedPartitions)> {
         let mut state = self.board.lock();
         self.own(&mut state).is_waiting = true;
         while !state.is_over {
@@ -71,10 +114,10 @@ impl Link<'_> {
             if let Some((dialer, topic)) = own.dialer.clone().zip(state.topic)
                 && !own.partitions.is_empty()
             {
-                let partitions = (topic, own.partitions.clone());
+                let partitions = LedPartitions { topic, numbers: own.partitions.clone() };
                 let is_first = session.is_some_and(|session| !session.has_renewed);
                 let is_due = |job: &Job| job.is_done || job.needs_renewal(is_first);
-                if !session.is_some_and(|session| session.is_open_for(&partitions))
+                if !session.is_some_and(|session| partitions.are_open_in(session))
                     || jobs_in(&state, &partitions).any(|(_, job)| is_due(job))
                     || self.room(&state) > 0
                 {
@@ -87,50 +130,55 @@ impl Link<'_> {
         None
     }
 
-    fn turn(&self, kept: &mut Option<Session>, dialer: &Dialer, of: &Partitions) -> Result<()> {
+    fn turn(&self, kept: &mut Option<Session>, dialer: &Dialer, led: &LedPartitions) -> Result<()> {
         let session = match kept {
             Some(session) => session,
             None => kept.insert(Session::new(dialer.open()?, self.group, self.member)),
         };
-        // The error of one partition holds up no other.
+        // An error in one partition must not hold up the others, so the first error is only
+        // returned at the end.
         let mut outcome = Ok(());
-        if !session.is_open_for(of) {
-            outcome = self.fetch(session, of, 0, Duration::ZERO);
+        if !led.are_open_in(session) {
+            outcome = self.fetch(session, led, 0, Duration::ZERO);
         }
-        for are_verdicts in [false, true] {
-            let reports = self.reports(session, of, are_verdicts);
-            if !reports.is_empty() && session.is_open_for(of) {
+        for kind in [ReportKind::Renewals, ReportKind::Verdicts] {
+            let reports = self.reports(session, led, kind);
+            if !reports.is_empty() && led.are_open_in(session) {
                 outcome = outcome.and(self.report(session, &reports));
             }
         }
-        if session.is_open_for(of)
-            && let Some((records, wait)) = self.reserve(of)
+        if led.are_open_in(session)
+            && let Some((records, wait)) = self.reserve(led)
         {
-            outcome = outcome.and(self.fetch(session, of, records, wait));
+            outcome = outcome.and(self.fetch(session, led, records, wait));
         }
         outcome
     }
 
-    /// All verdicts, or all renewals if one is due.
-    fn reports(&self, session: &Session, of: &Partitions, are_verdicts: bool) -> Vec<Report> {
+    /// The verdicts of all finished jobs, or the renewals of all running jobs if any renewal is
+    /// due.
+    fn reports(&self, session: &Session, led: &LedPartitions, kind: ReportKind) -> Vec<Report> {
         let state = self.board.lock();
-        let renews = jobs_in(&state, of).any(|(_, job)| job.needs_renewal(!session.has_renewed));
-        let due = jobs_in(&state, of).filter(|(_, job)| match are_verdicts {
-            true => job.is_done,
-            false => renews && !job.is_done && !job.lease.is_lost(),
+        let renews = jobs_in(&state, led).any(|(_, job)| job.needs_renewal(!session.has_renewed));
+        let due = jobs_in(&state, led).filter(|(_, job)| match kind {
+            ReportKind::Verdicts => job.is_done,
+            ReportKind::Renewals => renews && !job.is_done && !job.lease.is_lost(),
         });
-        due.map(|(id, job)| (*id, job.to_send.clone())).collect()
+        due.map(|(id, job)| Report { job: *id, acknowledgements: job.to_send.clone() }).collect()
     }
 
     fn report(&self, session: &mut Session, reports: &[Report]) -> Result<()> {
-        let mut all = Vec::from_iter(reports.iter().flat_map(|it| &it.1).copied());
-        all.sort_unstable_by_key(|it| (it.0, it.1));
+        let mut all =
+            Vec::from_iter(reports.iter().flat_map(|report| &report.acknowledgements).copied());
+        all.sort_unstable_by_key(|&(partition, first_offset, ..)| (partition, first_offset));
         let sent = Instant::now();
-        let (errors, mut outcome) = (session.acknowledge_each(&all)?, Ok(()));
+        let errors = session.acknowledge_each(&all)?;
+        let mut outcome = Ok(());
         for report in reports {
-            match report.1.first().and_then(|it| errors.get(&it.0)) {
+            match report.partition().and_then(|partition| errors.get(&partition)) {
                 Some(error) if !is_final(error) => {}
-                // One lost lock makes the broker refuse all records of its partition.
+                // One lost lock makes the broker refuse all records of its partition, so each job's
+                // report is sent again alone.
                 Some(error) if reports.len() > 1 && !forbids_renewals(error) => {
                     if session.is_open() {
                         outcome = outcome.and(self.report(session, std::slice::from_ref(report)));
@@ -142,11 +190,12 @@ impl Link<'_> {
         errors.into_values().find(|error| !is_final(error)).map_or(outcome, Err)
     }
 
-    /// Takes the broker's last word on a report.
-    fn settle(&self, (id, said): &Report, sent: Instant, refusal: Option<&Error>) {
+    /// Applies the broker's final answer to a job's renewals or verdicts. `refusal` is `None` if
+    /// the broker has accepted them.
+    fn settle(&self, report: &Report, sent: Instant, refusal: Option<&Error>) {
         let mut state = self.board.lock();
-        let Some(job) = state.jobs.get_mut(id) else { return };
-        if said.iter().any(|it| it.3 == Verdict::Renew) {
+        let Some(job) = state.jobs.get_mut(&report.job) else { return };
+        if report.verdicts().any(|verdict| verdict == Verdict::Renew) {
             job.renewed = sent;
             return match refusal {
                 None => job.lease.extend(sent),
@@ -154,46 +203,61 @@ impl Link<'_> {
                 Some(_) => job.lease.lose(),
             };
         }
-        state.jobs.remove(id);
-        // A verdict can make a record ready: the same one, or the next one of its key.
+        state.jobs.remove(&report.job);
+        // A verdict can make a record available: the released record itself, or the next record
+        // with the same key.
         self.own(&mut state).empty_fetches = 0;
-        if let Some(error) = refusal.filter(|_| said.iter().any(|it| it.3 != Verdict::Release)) {
+        if let Some(error) = refusal
+            && report.verdicts().any(|verdict| verdict != Verdict::Release)
+        {
             state.refusal = Some(format!("{error:#}"));
         }
     }
 
     /// How many records this broker may be asked for now. The worker never locks a record that it
-    /// can't begin, since another worker could have had it. So the brokers take turns.
+    /// can't start at once, since another worker could process it meanwhile. So the brokers take
+    /// turns at filling the free slots.
     fn room(&self, state: &State) -> u64 {
-        let (own, is_idle) = (&state.brokers[&self.broker], is_idle(state));
-        let is_due = |it: &Broker| {
-            is_idle || it.empty_fetches == 0 || it.last_fetch.is_none_or(|at| at.elapsed() >= TICK)
+        let own = &state.brokers[&self.broker];
+        let is_idle = is_idle(state);
+        let is_due = |broker: &Broker| {
+            is_idle
+                || broker.empty_fetches == 0
+                || broker.last_fetch.is_none_or(|at| at.elapsed() >= TICK)
         };
-        let is_before = |it: &Broker| it.is_waiting && is_due(it) && it.last_fetch < own.last_fetch;
+        let is_before = |broker: &Broker| {
+            broker.is_waiting && is_due(broker) && broker.last_fetch < own.last_fetch
+        };
         if state.is_stopping
             || !is_due(own)
             || state.leaders().any(is_before)
-            // Its record could come again before the job has ended.
+            // The record of a job with an expired lock could be fetched again while that job still
+            // runs.
             || state.running().any(|job| job.lease.is_lost())
         {
             return 0;
         }
         let taken = state.running().count() as u64 + state.reserved();
-        let Some(places) = self.places else {
+        let Some(slots) = self.slots else {
             return if taken == 0 { RECORDS_PER_FETCH.min(state.records_left) } else { 0 };
         };
         let sharers = if own.empty_fetches == 0 { 1 } else { state.leaders().count().max(1) };
         let capacity = state.breaker.capacity(Instant::now()).min(state.records_left);
-        capacity.saturating_sub(taken).min(places.div_ceil(sharers as u64))
+        capacity.saturating_sub(taken).min(slots.div_ceil(sharers as u64))
     }
 
-    /// Takes places for a fetch, and says how long that may wait.
-    fn reserve(&self, of: &Partitions) -> Option<(u64, Duration)> {
+    /// Reserves free slots for a fetch. Returns how many records the fetch may ask for, and how
+    /// long it may wait for them.
+    fn reserve(&self, led: &LedPartitions) -> Option<(u64, Duration)> {
         self.board.change(|state| {
-            let records = Some(self.room(state)).filter(|records| *records > 0)?;
-            let wait = match jobs_in(state, of).map(|(_, job)| job.fetched.elapsed()).min() {
+            let records = self.room(state);
+            if records == 0 {
+                return None;
+            }
+            let wait = match jobs_in(state, led).map(|(_, job)| job.fetched.elapsed()).min() {
                 _ if !is_idle(state) => Duration::ZERO,
-                // A verdict then only waits for a small part of the time that its job took.
+                // A waiting fetch then delays a job's verdict by at most a quarter of the time that
+                // the job has run.
                 Some(age) => (age / 4).clamp(BUSY_WAIT_MIN, BUSY_WAIT_MAX),
                 None => (ROUND_WAIT / state.leaders().count().max(1) as u32).max(BROKER_WAIT_MIN),
             };
@@ -205,51 +269,60 @@ impl Link<'_> {
     fn fetch(
         &self,
         session: &mut Session,
-        of: &Partitions,
+        led: &LedPartitions,
         most: u64,
         wait: Duration,
     ) -> Result<()> {
         session.from_start = self.board.lock().from_start;
         let sent = Instant::now();
-        let fetched = session.fetch(of.clone(), (most as i32, CONSOLE_FETCH_BYTES), wait);
+        let fetched = session.fetch(led.for_session(), (most as i32, CONSOLE_FETCH_BYTES), wait);
         let has_records = fetched.as_ref().is_ok_and(|all| !all.is_empty());
         self.board.change(|state| {
-            let (is_same_topic, own) = (state.topic == Some(of.0), self.own(state));
+            let is_same_topic = state.topic == Some(led.topic);
+            let own = self.own(state);
             if std::mem::take(&mut own.reserved) > 0 {
                 own.last_fetch = Some(Instant::now());
                 own.empty_fetches = if has_records { 0 } else { own.empty_fetches + 1 };
             }
-            for records in fetched?.into_iter().filter(|_| is_same_topic) {
+            let fetched = fetched?;
+            if !is_same_topic {
+                return Ok(());
+            }
+            for records in fetched {
                 let mut add = |job| self.board.add(state, job, session.lock, sent);
-                match self.places {
+                match self.slots {
                     Some(_) => records.singles().take(RECORDS_PER_FETCH as usize).for_each(add),
                     None => add(records),
                 }
             }
             anyhow::Ok(())
         })?;
-        // Kafka and release 0.3.0 choose a fetch's first partition by the session's epoch. If that
-        // always grew by two, every second partition would starve.
-        if has_records && of.1.len() > 1 && fastrand::u8(..4) == 0 {
+        // Kafka and Hutong 0.3.0 choose a fetch's first partition by the session's epoch. If the
+        // epoch always grew by two, for a fetch and an acknowledgement, every second partition
+        // would starve. An empty acknowledgement now and then breaks that pattern.
+        if has_records && led.numbers.len() > 1 && fastrand::u8(..4) == 0 {
             session.acknowledge(&[])?;
         }
         Ok(())
     }
 }
 
-fn jobs_in<'s>(state: &'s State, of: &Partitions) -> impl Iterator<Item = (&'s u64, &'s Job)> {
-    let is_own =
-        |job: &Job| state.topic == Some(of.0) && of.1.binary_search(&job.partition).is_ok();
+fn jobs_in<'s>(state: &'s State, led: &LedPartitions) -> impl Iterator<Item = (&'s u64, &'s Job)> {
+    let is_own = |job: &Job| {
+        state.topic == Some(led.topic) && led.numbers.binary_search(&job.partition).is_ok()
+    };
     state.jobs.iter().filter(move |(_, job)| is_own(job))
 }
 
-/// Whether no broker has records, so that a fetch may keep its places while it waits.
+/// Whether no broker has records to deliver. A fetch may then keep its slots reserved while it
+/// waits.
 fn is_idle(state: &State) -> bool {
     state.leaders().all(|broker| broker.empty_fetches > 0 || broker.is_failing)
 }
 
-/// Whether the group's `share.renew.acknowledge.enable` is false, so that the lock still holds.
-/// Only the message tells that from a lost lock, and few workers may read the group's settings.
+/// Whether a renewal was refused because the group's `share.renew.acknowledge.enable` is false. The
+/// lock then still holds. Only the error's text tells that case from a lost lock, and few workers
+/// may read the group's settings.
 fn forbids_renewals(refusal: &Error) -> bool {
     refusal.to_string().contains("enable")
 }

@@ -1,8 +1,11 @@
-//! `hutong consume --queue`: a consumer of a share group.
+//! `hutong consume --queue`: a consumer of a share group, called a *worker*. A *job* is a record
+//! that the worker has locked.
 //!
-//! Whatever can be held up has a thread of its own, so that nothing keeps locks from being renewed.
-//! The threads meet in `board`. The main thread sends heartbeats, and decides when to stop.
+//! Each activity that can block has a thread of its own, so that nothing keeps record locks from
+//! being renewed. The threads share the state in `board`. The main thread sends heartbeats, and
+//! decides when to stop.
 //!
+//! - `start` sets the offsets at which a group begins a topic
 //! - `routes` finds the leaders, and `link` talks to one of them
 //! - `runner` prints records, or makes a `task` of each, which may run as long as its `lease`
 //! - `breaker` decides when a job is tried, and whether a failure is the job's own
@@ -22,12 +25,13 @@ mod policy;
 pub mod post;
 mod routes;
 mod runner;
+mod start;
 mod task;
 
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
 use super::printer::check_reader;
@@ -36,22 +40,20 @@ use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, plural};
 use crate::cli::position::Position;
 use board::Board;
-use hutong_client::cluster::{Cluster, metadata_request, topic};
-use hutong_client::connection::{ClientError, code_of};
-use hutong_client::group::settings::settings;
-use hutong_client::queue::describe::{alter_starts, queues, sum};
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::ClientError;
+use hutong_client::queue::describe::{queues, sum};
 use hutong_client::queue::member::Member;
-use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::{Interrupted, Patience, TICK, is_final};
-use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
-use hutong_protocol::kafka::error_code::ErrorCode;
 use link::Link;
 use policy::Policy;
 use runner::Runner;
 
-/// After this many looks at a queue in which dead letters are missing, the user is told.
+/// With `--until-end`, the user is warned when this many checks of the queue have found records
+/// whose dead letters aren't written yet.
 const DYING_ROUNDS: u32 = 10;
-/// How long a worker that stops tries to send its last verdicts. An election takes less.
+/// How long a stopping worker tries to send the acknowledgements of its last jobs. The election of
+/// a new leader takes less.
 const LAST_VERDICTS: Duration = Duration::from_secs(5);
 /// How often the group's settings are read again.
 const POLICY_INTERVAL: Duration = Duration::from_secs(10);
@@ -62,13 +64,15 @@ struct Worker<'a> {
     cluster: Cluster,
     patience: Patience,
     member: Member<'a>,
-    /// The rounds of fetches without records at the last look at the queue.
+    /// How many rounds of fetches had been empty when the worker last checked whether it is
+    /// finished.
     empty_rounds: u64,
+    /// How many checks of the queue have found records that wait for their dead letters.
     dying_rounds: u32,
     policy_read: Instant,
 }
 
-/// Consumes until the options or a signal end it. The jobs that run then are finished first.
+/// Consumes until the options or a signal end the worker. Running jobs are finished first.
 pub fn run(
     args: &ConsumeArgs,
     group: &str,
@@ -77,36 +81,50 @@ pub fn run(
 ) -> Result<()> {
     let (mut topics, _) = Topics::wait_for(args, &mut cluster, &patience)?;
     let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
-    let begun = patience.retry(|| begin(args, group, &mut cluster, &leaders));
+    let begun = patience.retry(|| start::begin(args, group, &mut cluster, &leaders));
     let is_placed = begun.map_err(|error| match error.downcast_ref() {
         Some(ClientError::Unsupported { .. }) => error.context(
             "queues need level 3 of a Hutong cluster ('hutong cluster upgrade'), or Kafka 4.2",
         ),
         _ => error,
     })?;
-    let (board, name) = (&Board::new(args), &args.topics[0]);
+    let board = &Board::new(args);
+    let name = &args.topics[0];
     if args.runs_jobs() {
         let policy = patience.retry(|| Policy::ask(&mut cluster, group, name))?;
-        policy.warning(group).iter().for_each(|warning| complain(warning));
+        if let Some(warning) = policy.warning(group) {
+            complain(&warning);
+        }
         board.lock().policy = policy;
     }
     let runner = &Runner::new(args, board)?;
-    runner.post.iter().try_for_each(|post| post.wait_for_port(&patience))?;
-    let from_start = args.from == Position::BEGINNING
-        && patience.retry(|| is_unread(&mut cluster, group, name))?;
-    board.lock().from_start = from_start;
-    if !is_placed && patience.retry(|| would_skip(args, &mut cluster, &leaders))? {
-        check_start(args, group, &mut cluster, &patience)?;
+    if let Some(post) = &runner.post {
+        post.wait_for_port(&patience)?;
     }
-    let (member, second) = (Member::new(group, name)?, patience.retry(|| cluster.another())?);
-    let (id, places) = (&member.id.clone(), args.runs_jobs().then_some(args.jobs));
-    let (empty_rounds, dying_rounds, policy_read) = (0, 0, Instant::now());
-    let mut worker =
-        Worker { args, board, cluster, patience, member, empty_rounds, dying_rounds, policy_read };
+    let from_start = args.from == Position::BEGINNING
+        && patience.retry(|| start::is_unread(&mut cluster, group, name))?;
+    board.lock().from_start = from_start;
+    if !is_placed && patience.retry(|| start::would_skip(args, &mut cluster, &leaders))? {
+        start::check(args, group, &mut cluster, &patience)?;
+    }
+    let member = Member::new(group, name)?;
+    let routing_client = patience.retry(|| cluster.another())?;
+    let id = &member.id.clone();
+    let slots = args.runs_jobs().then_some(args.jobs);
+    let mut worker = Worker {
+        args,
+        board,
+        cluster,
+        patience,
+        member,
+        empty_rounds: 0,
+        dying_rounds: 0,
+        policy_read: Instant::now(),
+    };
     thread::scope(|scope| {
-        let link = move |broker| Link { board, broker, group, member: id, places };
-        let start = move |broker| spawn(scope, board, move || link(broker).run());
-        spawn(scope, board, move || routes::follow(board, second, name, start));
+        let link = move |broker| Link { board, broker, group, member: id, slots };
+        let start_link = move |broker| spawn(scope, board, move || link(broker).run());
+        spawn(scope, board, move || routes::follow(board, routing_client, name, start_link));
         runner.start(scope);
         if let Some(post) = &runner.post {
             spawn(scope, board, || post.keep_trying_port());
@@ -120,8 +138,10 @@ pub fn run(
     let mut state = board.lock();
     let unanswered = (!state.jobs.is_empty()).then(|| "their broker doesn't answer".into());
     tell_refusal(state.refusal.take().or(unanswered));
-    let failure = state.failure.take();
-    failure.filter(|it| !it.is::<Interrupted>() && !it.is::<StdoutClosed>()).map_or(Ok(()), Err)
+    match state.failure.take() {
+        Some(error) if !error.is::<Interrupted>() && !error.is::<StdoutClosed>() => Err(error),
+        _ => Ok(()),
+    }
 }
 
 fn spawn<'s>(scope: &'s Scope<'s, '_>, board: &Board, work: impl FnOnce() + Send + 's) {
@@ -131,95 +151,9 @@ fn spawn<'s>(scope: &'s Scope<'s, '_>, board: &Board, work: impl FnOnce() + Send
 }
 
 fn tell_refusal(why: Option<String>) {
-    why.iter().for_each(|why| complain(&format!("records may be delivered again: {why}")));
-}
-
-/// Lets a group that is new to the topic begin at `--from`, unless its settings say where. Returns
-/// false if the group's members prevent that.
-fn begin(
-    args: &ConsumeArgs,
-    group: &str,
-    cluster: &mut Cluster,
-    leaders: &Leaders,
-) -> Result<bool> {
-    if queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]) {
-        return Ok(true);
+    if let Some(why) = why {
+        complain(&format!("records may be delivered again: {why}"));
     }
-    match settings(cluster, group)? {
-        Some(own) if own.iter().any(|it| it.name.as_str() == "share.auto.offset.reset") => {
-            return Ok(true);
-        }
-        Some(_) => {}
-        // Without that setting, a group begins at the end anyway.
-        None if args.from == Position::END => return Ok(true),
-        None => complain(
-            "without DESCRIBE_CONFIGS on the group, --from counts, and not its \
-             share.auto.offset.reset; --from end leaves the start to that setting",
-        ),
-    }
-    let partitions = Vec::from_iter(0..leaders.count());
-    let starts = args.from.find(cluster, &args.topics[0], &partitions, false)?;
-    let starts =
-        starts.into_iter().map(|(number, start)| ((topic(&args.topics[0]), number), start));
-    let Err(error) = alter_starts(cluster, group, &starts.collect()) else { return Ok(true) };
-    if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
-        return Err(error);
-    }
-    // Unless another consumer of this topic was faster, the members read other topics, or have
-    // read a deleted one.
-    Ok(queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]))
-}
-
-/// Whether the group has begun none of the topic's queues. Other members may have subscribed to a
-/// topic that was made anew, so that its start can't be set any more.
-fn is_unread(cluster: &mut Cluster, group: &str, topic: &str) -> Result<bool> {
-    let all = queues(cluster, group)?;
-    Ok(all.iter().all(|((name, _), queue)| name.as_str() != topic || queue.start.is_none()))
-}
-
-/// Whether `--from` asks for records that a group misses if it begins at the end.
-fn would_skip(args: &ConsumeArgs, cluster: &mut Cluster, leaders: &Leaders) -> Result<bool> {
-    let partitions = Vec::from_iter(0..leaders.count());
-    let mut find = |it: Position| it.find(cluster, &args.topics[0], &partitions, false);
-    Ok(args.from != Position::END && find(args.from)? != find(Position::END)?)
-}
-
-/// Fails unless the first fetch will begin at `--from`, in a group that has no other topic. The
-/// group's members are then left over from a topic that is deleted.
-fn check_start(
-    args: &ConsumeArgs,
-    group: &str,
-    cluster: &mut Cluster,
-    patience: &Patience,
-) -> Result<()> {
-    let all = patience.retry(|| queues(cluster, group))?;
-    let why = if all.keys().any(|(name, _)| name.as_str() != args.topics[0]) {
-        "the group's members read other topics, so it can't begin this one at --from: stop them \
-         once"
-    } else if args.from == Position::BEGINNING && patience.retry(|| knows_from_start(cluster))? {
-        return Ok(());
-    } else {
-        "the group has members, so it can't begin this topic at --from: stop them once (a killed \
-         one counts until its session ends)"
-    };
-    bail!(
-        "{why}, or run 'hutong group alter {group} --config share.auto.offset.reset=earliest', or \
-         leave the start to that setting with --from end"
-    )
-}
-
-/// Whether all brokers know `FROM_START_TAG`. None tells that, but the same release has brought
-/// `UP_TO_DATE_TAG`, which gets an answer.
-fn knows_from_start(cluster: &mut Cluster) -> Result<bool> {
-    let request = metadata_request(Some(&[]), false)
-        .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
-    for broker in cluster.metadata(Some(&[]))?.brokers {
-        let answer = cluster.broker(*broker.node_id)?.send(&request)?;
-        if !answer.unknown_tagged_fields.contains_key(&UP_TO_DATE_TAG) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 impl Worker<'_> {
@@ -231,21 +165,23 @@ impl Worker<'_> {
             if !self.args.runs_jobs() {
                 check_reader()?;
             }
-            let mut trouble = self.member.keep_up(&mut self.cluster).err();
+            let mut retriable_error = self.member.keep_up(&mut self.cluster).err();
             self.follow_topic();
             self.follow_policy();
             match self.is_finished() {
                 Ok(true) => return Ok(()),
-                finished => trouble = trouble.or(finished.err()),
+                finished => retriable_error = retriable_error.or(finished.err()),
             }
             let mut state = self.board.lock();
-            let (trouble, refusal) = (trouble.or(state.trouble.take()), state.refusal.take());
-            let is_busy = std::mem::replace(&mut records_left, state.records_left) > records_left
-                || state.running().next().is_some();
+            let retriable_error = retriable_error.or(state.retriable_error.take());
+            let refusal = state.refusal.take();
+            let has_finished_records = state.records_left < records_left;
+            records_left = state.records_left;
+            let is_busy = has_finished_records || state.running().next().is_some();
             let is_failing = state.is_failing() || self.member.is_failing();
             drop(state);
             tell_refusal(refusal);
-            match trouble {
+            match retriable_error {
                 Some(error) if !is_busy || is_final(&error) => self.patience.bear(error)?,
                 None if is_failing && !is_busy => {}
                 _ => self.patience.reset(),
@@ -268,7 +204,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Reads the settings again, unless the broker has refused them. Old ones do while it fails.
+    /// Reads the group's settings again from time to time, unless the broker refused them at the
+    /// start. If reading fails, the old settings stay in use.
     fn follow_policy(&mut self) {
         if self.policy_read.elapsed() < POLICY_INTERVAL
             || matches!(self.board.lock().policy, Policy::Unknown)
@@ -282,7 +219,8 @@ impl Worker<'_> {
         self.policy_read = Instant::now();
     }
 
-    /// Fetches no more, and waits for the running jobs and their verdicts.
+    /// Stops fetching, and waits until the running jobs have ended and their acknowledgements are
+    /// sent.
     fn drain(&mut self) {
         self.board.lock().is_stopping = true;
         let running = self.board.lock().running().count();
@@ -291,28 +229,29 @@ impl Worker<'_> {
         }
         let mut busy_at = Instant::now();
         loop {
-            match &*self.board.lock() {
-                it if it.reserved() > 0 || it.running().next().is_some() => {
-                    busy_at = Instant::now()
-                }
-                it if it.jobs.is_empty() || busy_at.elapsed() >= LAST_VERDICTS => return,
-                _ => {}
+            let state = self.board.lock();
+            if state.reserved() > 0 || state.running().next().is_some() {
+                busy_at = Instant::now();
+            } else if state.jobs.is_empty() || busy_at.elapsed() >= LAST_VERDICTS {
+                return;
             }
-            // A heartbeat that fails is tried again, and no lock depends on it.
+            drop(state);
+            // A failed heartbeat is ignored: it is tried again, and no record lock depends on it.
             let _ = self.member.keep_up(&mut self.cluster);
             thread::sleep(TICK);
         }
     }
 
-    /// Whether it is time to stop. With `--until-end`, the group must have finished all records of
-    /// the topic. Kafka doesn't tell, so there two rounds without records count.
+    /// Whether the worker should stop. With `--until-end`, the group must have finished all records
+    /// of the topic. Kafka doesn't report that, so with Kafka the worker stops after two rounds of
+    /// empty fetches.
     fn is_finished(&mut self) -> Result<bool> {
         let rounds = match &*self.board.lock() {
-            it if it.is_stopping || (it.records_left == 0 && it.jobs.is_empty()) => {
+            state if state.is_stopping || (state.records_left == 0 && state.jobs.is_empty()) => {
                 return Ok(true);
             }
-            it if !self.args.until_end || !it.jobs.is_empty() || it.is_failing() => 0,
-            it => it.leaders().map(|broker| broker.empty_fetches).min().unwrap_or(0),
+            state if !self.args.until_end || !state.jobs.is_empty() || state.is_failing() => 0,
+            state => state.leaders().map(|broker| broker.empty_fetches).min().unwrap_or(0),
         };
         if std::mem::replace(&mut self.empty_rounds, rounds) == rounds || rounds == 0 {
             return Ok(false);

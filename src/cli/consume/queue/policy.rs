@@ -1,4 +1,5 @@
-//! What the group's settings mean for a job that keeps failing.
+//! The share group's settings that decide what becomes of a job that keeps failing: the limit of
+//! deliveries, and the dead letter topic.
 
 use anyhow::Result;
 
@@ -8,11 +9,11 @@ use hutong_client::settings::{Of, describe};
 
 const LIMIT: &str = "share.delivery.count.limit";
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-/// The default of Hutong and of Kafka.
+/// The default of `share.delivery.count.limit`, in Hutong and in Kafka.
 const USUAL_LIMIT: u32 = 5;
 
 pub enum Policy {
-    /// The broker doesn't tell the settings.
+    /// The broker doesn't reveal the group's settings to this login.
     Unknown,
     Known {
         limit: u32,
@@ -29,12 +30,12 @@ impl Policy {
             settings.iter().find(|setting| setting.name.as_str() == name)?.value.as_deref()
         };
         let limit = value(LIMIT).and_then(|limit| limit.parse().ok()).unwrap_or(USUAL_LIMIT);
-        // A topic gets no letters about its own records.
+        // The broker writes no dead letter into the topic from which the failed record came.
         let letter_topic = value(LETTER_TOPIC).filter(|name| !name.is_empty() && *name != topic);
         Ok(Policy::Known { limit, letter_topic: letter_topic.map(str::to_owned) })
     }
 
-    /// How many deliveries a record has.
+    /// How often the group delivers a record at most.
     pub fn limit(&self) -> u32 {
         match self {
             Policy::Unknown => USUAL_LIMIT,
@@ -42,7 +43,8 @@ impl Policy {
         }
     }
 
-    /// The line for the worker's start, unless failed jobs are known to be kept.
+    /// The warning at the worker's start that failed jobs may be dropped. `None` if the group is
+    /// known to have a dead letter topic.
     pub fn warning(&self, group: &str) -> Option<String> {
         match self {
             Policy::Unknown => Some(format!(
@@ -57,7 +59,8 @@ impl Policy {
         }
     }
 
-    /// The end of the line about a failed delivery. It is empty if the job comes again.
+    /// The words that end the log line about a failed delivery, and say what becomes of the record.
+    /// They are empty if the record will be delivered again.
     pub fn fate(&self, delivery: Delivery, is_rejected: bool) -> String {
         match self {
             _ if !is_rejected && !delivery.is_last() => String::new(),

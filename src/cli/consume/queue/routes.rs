@@ -1,5 +1,6 @@
-//! The thread that finds the leaders. A worker reads all partitions, whatever it is assigned, so
-//! that no job waits beside a free place. The thread also finds out that the topic is deleted.
+//! The worker's thread that finds the leaders of the topic's partitions, and notices when the topic
+//! is deleted. A worker reads all partitions, whatever the group assigns to it, so that no record
+//! waits while a worker has a free slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,22 +17,26 @@ use hutong_client::records::retry::TICK;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::TopicId;
 
-/// How often the leaders are asked for while one fails or is silent.
+/// How often the worker asks for the partitions' leaders while a leader fails or doesn't answer.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
-/// A new leader only holds running jobs back for some seconds. So while there are any, a broker
-/// that is silent for this long isn't waited for.
+/// While the worker has jobs, it waits at most this long for a silent broker. A new leader holds
+/// the records of running jobs back for only some seconds, so the worker must find that leader
+/// quickly.
 const SILENCE: Duration = Duration::from_millis(1500);
 
-/// Keeps the board's brokers up to date until the worker ends. Calls `start` for each new one.
+/// Keeps the worker's list of brokers and their partitions up to date until the worker ends. Calls
+/// `start` with the id of each new broker.
 pub fn follow(board: &Board, mut cluster: Cluster, topic: &str, start: impl Fn(i32)) {
-    let (mut known, mut asked) = (BTreeMap::new(), None::<Instant>);
+    let mut last_leaders = BTreeMap::new();
+    let mut asked = None::<Instant>;
     let mut started = BTreeSet::new();
     while !board.lock().is_over {
         if asked.is_none_or(|at| at.elapsed() >= interval(&board.lock())) {
             let timeout = if board.lock().jobs.is_empty() { Duration::MAX } else { SILENCE };
             let leaders = cluster.hurried(timeout, |cluster| look_up(board, cluster, topic));
             let brokers = board.change(|state| {
-                let found = leaders.and_then(|it| route(state, &cluster, &it, &mut known));
+                let found =
+                    leaders.and_then(|leaders| route(state, &cluster, &leaders, &mut last_leaders));
                 state.lacks_leader = found.map_err(|error| state.note(error)).is_err();
                 Vec::from_iter(state.brokers.keys().copied())
             });
@@ -42,11 +47,13 @@ pub fn follow(board: &Board, mut cluster: Cluster, topic: &str, start: impl Fn(i
     }
 }
 
-/// Asks for the leaders, and ends the jobs of a topic that is deleted. A broker that starts or lags
-/// may lack a topic that exists. So a leader must fail, and a broker that is up to date must agree.
+/// Asks for the partitions' leaders, and ends the jobs of a deleted topic. A broker that starts or
+/// lags may not know a topic that exists. So the topic is only taken as deleted if a leader fails,
+/// and an up-to-date broker lacks the topic too.
 fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Leaders> {
     let state = board.lock();
-    let own = state.topic.filter(|_| state.leaders().any(|broker| broker.is_failing));
+    let has_failing_leader = state.leaders().any(|broker| broker.is_failing);
+    let own = if has_failing_leader { state.topic } else { None };
     drop(state);
     let leaders = Leaders::ask(cluster, topic, false);
     let Some(own) = own.filter(|own| lacks(&leaders, *own)) else { return leaders };
@@ -58,7 +65,8 @@ fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Leaders>
     leaders
 }
 
-/// Whether an answer says that the name belongs to another topic, or to none.
+/// Whether a metadata answer says that the topic's name now belongs to another topic id, or to no
+/// topic.
 fn lacks(answer: &Result<Leaders>, own: TopicId) -> bool {
     match answer {
         Ok(leaders) => leaders.id.is_some_and(|id| id != own),
@@ -71,23 +79,27 @@ fn interval(state: &State) -> Duration {
     if is_silent || state.is_failing() { SEARCH_INTERVAL } else { REFRESH }
 }
 
-/// A partition without a leader stays with its last one, which may still have its locks.
+/// Assigns each partition to the broker that leads it. A partition without a leader stays with its
+/// last leader, which may still have its record locks.
 fn route(
     state: &mut State,
     cluster: &Cluster,
     leaders: &Leaders,
-    known: &mut BTreeMap<i32, i32>,
+    last_leaders: &mut BTreeMap<i32, i32>,
 ) -> Result<()> {
     let mut outcome = Ok(());
     state.brokers.values_mut().for_each(|broker| broker.partitions.clear());
     for partition in 0..leaders.count() {
-        outcome = outcome.and(leaders.of(partition).map(|id| _ = known.insert(partition, id)));
-        if let Some(id) = known.get(&partition) {
+        outcome =
+            outcome.and(leaders.of(partition).map(|id| _ = last_leaders.insert(partition, id)));
+        if let Some(id) = last_leaders.get(&partition) {
             state.brokers.entry(*id).or_default().partitions.push(partition);
         }
     }
-    for (id, broker) in state.brokers.iter_mut().filter(|it| !it.1.partitions.is_empty()) {
-        outcome = outcome.and(cluster.dialer(*id).map(|it| broker.dialer = Some(Arc::new(it))));
+    for (id, broker) in state.brokers.iter_mut().filter(|(_, broker)| !broker.partitions.is_empty())
+    {
+        outcome =
+            outcome.and(cluster.dialer(*id).map(|dialer| broker.dialer = Some(Arc::new(dialer))));
     }
     outcome
 }

@@ -1,4 +1,5 @@
-//! The threads that run jobs. Each takes one job through its tries, as the breaker allows them.
+//! The *runners*: the worker's threads that run jobs. A runner tries one job, as often as the
+//! circuit breaker allows, until the job's record is accepted, released or rejected.
 
 use std::sync::Mutex;
 use std::thread::{self, Scope};
@@ -20,17 +21,26 @@ use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Record;
 use hutong_protocol::kafka::share::Verdict;
 
-/// How often a job that waits asks for its turn.
+/// How often a waiting job asks the circuit breaker whether it may run.
 const TURN_INTERVAL: Duration = Duration::from_millis(20);
-/// How often the log says that jobs wait.
+/// The shortest time between two log lines which say that jobs wait for the endpoint.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// With neither a command nor an endpoint, a runner prints.
+/// A record that is ready for a command or an endpoint.
+struct DeliveredTask {
+    task: Task,
+    offset: i64,
+    /// Which delivery of the record this is, counted from 1.
+    number: u32,
+}
+
+/// Runs jobs with the command of `--exec` or the endpoint of `--post`. With neither option, it
+/// prints the records.
 pub struct Runner<'a> {
     board: &'a Board,
     args: &'a ConsumeArgs,
     topic: &'a str,
-    /// Its lock also lets only one batch be decompressed at a time.
+    /// Formats records. The printer's lock also lets only one batch be decompressed at a time.
     printer: Mutex<Printer>,
     exec: Option<Exec<'a>>,
     pub post: Option<Post<'a>>,
@@ -53,8 +63,8 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Starts a thread that runs one job after the other until the worker ends. A job that waits
-    /// keeps its thread, so there is always one more.
+    /// Starts a thread that runs one job after the other until the worker ends. A waiting job keeps
+    /// its thread, so a thread that takes a job starts another one if none is idle.
     pub fn start<'s>(&'s self, scope: &'s Scope<'s, '_>) {
         let run = move || {
             while let Some(work) = self.board.next_job() {
@@ -63,7 +73,8 @@ impl<'a> Runner<'a> {
                 }
                 if let Err(error) = self.run_job(&work) {
                     self.board.lock().fail(error);
-                    // Unlike the end of a session, a release has its backoff at every broker.
+                    // The records are released explicitly. Every broker delays their next delivery
+                    // after a release, but not every broker does after the end of a session.
                     self.board.finish(work.id, work.records.all(Verdict::Release), 0);
                 }
             }
@@ -73,21 +84,24 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Fails if commands have lost their guard.
+    /// Fails if the guard process, which kills the commands of a dead worker, is gone.
     pub fn check_guard(&self) -> Result<()> {
         self.exec.iter().try_for_each(|exec| exec.guard.check())
     }
 
     fn run_job(&self, Work { id, records, lease, .. }: &Work) -> Result<()> {
         let mut printer = self.printer.lock().expect("nothing panics");
-        let (partition, left, mut found) = (records.partition, printer.records_left(), None);
+        let partition = records.partition;
+        let left = printer.records_left();
+        let mut found = None;
         let verdicts =
             records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, delivery| {
                 if printer.has_enough() || lease.is_lost() {
                     return Ok(Verdict::Release);
                 } else if self.args.runs_jobs() {
                     let task = self.task(&mut printer, partition, record, delivery)?;
-                    found = Some((task, record.offset, delivery.unsigned_abs().into()));
+                    let number = delivery.unsigned_abs().into();
+                    found = Some(DeliveredTask { task, offset: record.offset, number });
                 } else {
                     printer.print(self.topic, partition, record)?;
                 }
@@ -96,11 +110,12 @@ impl<'a> Runner<'a> {
         printer.flush()?;
         let count = left - printer.records_left();
         drop(printer);
-        let Some((task, offset, number)) = found else {
+        let Some(DeliveredTask { task, offset, number }) = found else {
             self.board.finish(*id, verdicts, count);
             return Ok(());
         };
-        let (record, limit) = (RecordId { partition, offset }, self.board.lock().policy.limit());
+        let record = RecordId { partition, offset };
+        let limit = self.board.lock().policy.limit();
         let delivery = Delivery { record, number, limit };
         self.board.lock().breaker.add(*id, delivery, Instant::now());
         let (verdict, why) = self.run_tries(*id, &task, lease);
@@ -113,7 +128,8 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Tries a job until it has a verdict. Returns that, and its reason for the log.
+    /// Tries a job until its record is to be accepted, released or rejected. Returns that verdict,
+    /// and its reason for the log.
     fn run_tries(&self, id: u64, task: &Task, lease: &Lease) -> (Verdict, String) {
         let mut last: Option<Outcome> = None;
         loop {
@@ -160,15 +176,17 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Tells the breaker of an outcome, and the user if that opens or closes it.
+    /// Reports a try's outcome to the circuit breaker, and logs a line if the breaker opens or
+    /// closes.
     fn note(&self, id: u64, outcome: &Outcome) {
-        let (was_open, is_open) = self.board.change(|state| {
-            let was_open = state.breaker.is_open();
+        let mut was_open = false;
+        let is_open = self.board.change(|state| {
+            was_open = state.breaker.is_open();
             state.breaker.on_outcome(id, outcome, Instant::now());
             state.check_outage(&outcome.why);
-            (was_open, state.breaker.is_open())
+            state.breaker.is_open()
         });
-        // A port that is down has its own lines.
+        // While the endpoint's port is down, the test of the port already logs that jobs wait.
         if outcome.ending.is_refusal() && !self.board.lock().breaker.is_port_down() {
             self.tell_of_waiting(&outcome.why);
         }

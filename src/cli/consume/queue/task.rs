@@ -1,11 +1,13 @@
-//! A record as a command or an endpoint gets it, and the outcome of one try.
+//! A *task*, which is a record in the form that a command or an endpoint gets, and the outcome of
+//! one try to process it.
 
 use std::time::Duration;
 
 pub struct Task {
-    /// Standard input, or the body of a request.
+    /// The command's standard input, or the body of the HTTP request.
     pub input: Vec<u8>,
-    /// Variables of the environment, or headers. The names lack their prefix.
+    /// The command's environment variables, or the request's headers. The names lack the prefix
+    /// `HUTONG_` or `Hutong-`.
     pub fields: Vec<(&'static str, String)>,
 }
 
@@ -14,29 +16,33 @@ pub struct Task {
 pub enum Ending {
     Accepted,
     Rejected,
-    /// The worker has ended the job, or can't send it. That says nothing about the endpoint.
+    /// The worker itself has ended the job, or can't send it, so the try says nothing about the
+    /// endpoint.
     Abandoned,
-    /// A status or an exit code that releases the record, or `--job-timeout`.
+    /// The try has exceeded `--job-timeout`, or ended with an HTTP status or an exit code that asks
+    /// for another delivery.
     Failed,
     /// The connection broke before the answer was complete. The job may have crashed the server.
     Unanswered,
-    /// Status 502, which is how a proxy tells of such a crash, and of a server that is down.
+    /// The endpoint answered with HTTP status 502. A proxy does that when the server behind it
+    /// crashes or is down.
     BadGateway,
-    /// Status 503.
+    /// The endpoint answered with HTTP status 503 (Service Unavailable).
     Unavailable,
-    /// Status 429.
+    /// The endpoint answered with HTTP status 429 (Too Many Requests).
     Throttled,
-    /// The request wasn't sent.
+    /// The HTTP request wasn't sent, because no connection could be made.
     Unreached,
 }
 
 impl Ending {
-    /// Whether one job can cause this for the jobs beside it.
+    /// Whether the try may have ended in a crash of the server. One bad job can cause that for all
+    /// jobs that run with it.
     pub fn may_be_crash(self) -> bool {
         matches!(self, Ending::Unanswered | Ending::BadGateway)
     }
 
-    /// Whether the endpoint has turned the job away without a judgement.
+    /// Whether the endpoint was unavailable for the job, and so has neither accepted nor failed it.
     pub fn is_refusal(self) -> bool {
         use Ending::{BadGateway, Throttled, Unavailable, Unreached};
         matches!(self, BadGateway | Unavailable | Throttled | Unreached)
@@ -45,7 +51,7 @@ impl Ending {
 
 pub struct Outcome {
     pub ending: Ending,
-    /// The reason, for the log.
+    /// Why the try has ended in this way, in words for the log.
     pub why: String,
     /// The pause for which the endpoint has asked.
     pub retry_after: Option<Duration>,

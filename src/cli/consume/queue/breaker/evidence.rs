@@ -1,5 +1,9 @@
-//! The breaker's memory of recent tries: which jobs fail, which fail together, and whether other
-//! jobs succeed meanwhile. A record's history outlasts its delivery.
+//! The circuit breaker's memory of recent tries: which jobs fail, which fail together, and whether
+//! other jobs succeed meanwhile. A record's history of failures is kept across its deliveries.
+//!
+//! Two records *fail together* if one fails while the try of the other runs, and that try fails
+//! too. A *witness* is a job that succeeds while another keeps failing, and so shows that the
+//! endpoint works.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -7,13 +11,15 @@ use std::time::{Duration, Instant};
 use super::super::task::Ending;
 use super::FAILED_JOBS_MAX;
 
-/// How many records have a history.
+/// The circuit breaker remembers the failures of at most this many records.
 const HISTORIES_MAX: usize = 10_000;
-/// So many jobs must succeed beside a job before its failures say nothing about the endpoint.
+/// When this many other jobs have succeeded while one job keeps failing, that job's failures no
+/// longer count against the endpoint.
 const WITNESSES: usize = 3;
-/// Jobs that begin within this time meet the same endpoint.
+/// Jobs that begin within this time of each other are taken to find the endpoint in the same state.
 const SAME_MOMENT: Duration = Duration::from_millis(100);
-/// For so long after it has taken a job that it had turned away, an endpoint counts as unsteady.
+/// An endpoint is regarded as unsteady for this long after it has accepted a job that it had
+/// refused before.
 const UNSTEADY_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +28,8 @@ pub struct RecordId {
     pub offset: i64,
 }
 
-/// The worst way in which a record has failed together with another one.
+/// The most severe way in which a record has failed at the same time as another record. A crash is
+/// a failure that one job may have caused for the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Company {
     None,
@@ -30,18 +37,19 @@ pub enum Company {
     Crash,
 }
 
-/// What speaks for and against a job that has just failed.
+/// The evidence on whether a job that has just failed is at fault, or the endpoint.
 #[derive(Debug)]
 pub struct Blame {
-    /// The record that has failed last, if that was during this try.
+    /// The other record that has failed last, if it failed while this job's try ran.
     pub companion: Option<RecordId>,
-    /// Whether the endpoint has worked for another job since this one first failed.
+    /// Whether the endpoint has worked for another job since this job first failed.
     pub is_own: bool,
-    /// Whether it has worked for several.
+    /// Whether this job has failed repeatedly while several other jobs have succeeded.
     pub is_outdone: bool,
-    /// How often in this delivery another job has succeeded between two of its failures.
+    /// How often, during this delivery, another job has succeeded between two failures of this job.
     pub overtaken: u32,
-    /// Whether the endpoint turns sound jobs away, too.
+    /// Whether the endpoint has lately refused a job and then accepted it, so it refuses good jobs
+    /// too.
     pub is_unsteady: bool,
 }
 
@@ -63,13 +71,15 @@ struct History {
 #[derive(Debug, Default)]
 pub struct Evidence {
     histories: BTreeMap<RecordId, History>,
-    /// The different records that have failed since the last success, and the last of them.
+    /// The different records that have failed since the last success.
     failed: BTreeSet<RecordId>,
+    /// The last record since the last success whose try has failed or may have crashed the server.
     last_failed: Option<RecordId>,
-    /// The last successes, and the latest time at which any success began.
+    /// The latest successful tries, at most [`WITNESSES`].
     successes: VecDeque<Try>,
+    /// The latest time at which a successful try began.
     worked_at: Option<Instant>,
-    /// When a job that was turned away has last succeeded.
+    /// When the endpoint last accepted a job that it had refused before.
     relented_at: Option<Instant>,
 }
 
@@ -82,8 +92,8 @@ impl Evidence {
         self.histories.get(&record).map(|history| history.failed_at)
     }
 
-    /// Whether a job that began after this time has succeeded. An earlier one proves nothing,
-    /// because a server that stops still finishes the jobs that it has.
+    /// Whether a job that began after this time has succeeded. A job that began earlier proves
+    /// nothing, because a server that shuts down still finishes the jobs that it has.
     pub fn has_success_after(&self, time: Instant) -> bool {
         self.worked_at.is_some_and(|began| began >= time)
     }
@@ -93,7 +103,8 @@ impl Evidence {
             self.relented_at = Some(now);
         }
         self.failed.clear();
-        (self.last_failed, self.worked_at) = (None, self.worked_at.max(Some(began)));
+        self.last_failed = None;
+        self.worked_at = self.worked_at.max(Some(began));
         if self.successes.len() == WITNESSES {
             self.successes.pop_front();
         }
@@ -107,14 +118,15 @@ impl Evidence {
         began: Instant,
         now: Instant,
     ) -> Blame {
-        let (companion, company) = self.meet(record, ending, began);
+        let (companion, company) = self.find_companion(record, ending, began);
         let is_overtaken = self.failed_at(record).is_some_and(|at| self.has_success_after(at));
         let known = self.histories.remove(&record);
         let is_repeated = known.is_some();
         let first = Try { began, ended: now };
         let mut history =
             known.unwrap_or(History { first, failed_at: now, ending, company, overtaken: 0 });
-        (history.failed_at, history.ending) = (now, ending);
+        history.failed_at = now;
+        history.ending = ending;
         history.company = history.company.max(company);
         history.overtaken += u32::from(is_overtaken);
         let is_witness = |success: &&Try| {
@@ -137,8 +149,10 @@ impl Evidence {
         blame
     }
 
-    /// Finds the record that has failed together with this one, and notes that in its history.
-    fn meet(
+    /// Finds the record that has failed during this record's try, and notes the joint failure in
+    /// that other record's history. Returns the other record, and the kind of joint failure for
+    /// this one.
+    fn find_companion(
         &mut self,
         record: RecordId,
         ending: Ending,
@@ -160,7 +174,8 @@ impl Evidence {
         }
     }
 
-    /// Counts a failure against the endpoint. Returns how many different records have failed.
+    /// Counts a record's failure as evidence that the endpoint is broken. Returns how many
+    /// different records have failed since the last success.
     pub fn count(&mut self, record: RecordId) -> usize {
         if self.failed.len() < FAILED_JOBS_MAX {
             self.failed.insert(record);

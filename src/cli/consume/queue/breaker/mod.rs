@@ -1,12 +1,13 @@
-//! The circuit breaker. It tells a job that fails from an endpoint that is broken, and so decides
-//! when a job runs, when it is released, and how many jobs the worker may fetch. The command of
-//! `--exec` counts as an endpoint.
+//! The worker's circuit breaker. It tells a bad job from a broken endpoint, and so decides when a
+//! job runs, when its record is released, and how many jobs the worker may fetch. *Endpoint* also
+//! stands for the command of `--exec` here.
 //!
-//! No single answer tells the two apart: only the other jobs do. If they succeed, the failure is
-//! the job's own. If many fail and none succeeds, the breaker *opens*, and one job at a time probes
-//! the endpoint. A job that waits keeps its lock, so waiting costs no delivery.
+//! A single answer can't tell a bad job from a broken endpoint: only the other jobs can. If they
+//! succeed, the failure is the job's own. If many fail and none succeeds, the breaker *opens*, and
+//! one job at a time *probes* the endpoint. A job that waits keeps its record's lock, so several
+//! *tries* use up only one delivery. A *slot* is one of the `--jobs` jobs that may run at a time.
 //!
-//! The breaker does no I/O, and is told the time. `evidence` keeps what the tries have shown.
+//! The breaker does no I/O, and is given the time. `evidence` remembers the results of the tries.
 
 mod evidence;
 #[cfg(test)]
@@ -20,30 +21,32 @@ use crate::cli::limits::WORKER_WAITING_JOBS_MAX;
 pub use evidence::RecordId;
 use evidence::{Blame, Company, Evidence};
 
-/// The breaker opens when so many different jobs have failed, and none has succeeded since.
+/// The circuit breaker opens when this many different jobs have failed since the last success.
 pub const FAILED_JOBS_MAX: usize = 5;
-/// The pauses between probes, and between the tries of one job, grow up to this.
+/// The longest pause between two probes of a broken endpoint, and between two tries of one job.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// After so long without a new job, the queue seems to have none.
+/// If no new job has arrived within this time, the breaker assumes that the queue has none.
 const FETCH_TIME: Duration = Duration::from_millis(500);
-/// How long a failed last delivery waits for the result of other jobs that still run.
+/// How long a job that has failed in its last delivery waits for the results of other running jobs,
+/// before its record is given up.
 const DOUBT_MAX: Duration = Duration::from_secs(30);
-/// A job that is turned away keeps its place for so many tries. Then other jobs show whose fault
-/// it is.
-const TRIES_IN_PLACE: u32 = 4;
-/// A job that alone is turned away is released after so many tries.
+/// A job that the endpoint refuses keeps its slot for this many tries. After that it lets other
+/// jobs run, whose results show whether the job or the endpoint is at fault.
+const TRIES_IN_SLOT: u32 = 4;
+/// A job that the endpoint refuses while it accepts other jobs is released after this many tries.
 const TRIES_PER_DELIVERY: u32 = 5;
-/// How long the concurrency stays down after the endpoint has had too much.
+/// How long the concurrency stays lowered after the endpoint has reported an overload.
 const CALM_TIME: Duration = Duration::from_secs(1);
 
 /// One delivery of a record.
 #[derive(Clone, Copy, Debug)]
 pub struct Delivery {
     pub record: RecordId,
-    /// Its number, from 1, and the group's limit.
+    /// Which delivery of the record this is, counted from 1.
     pub number: u32,
+    /// The group's limit of deliveries for a record.
     pub limit: u32,
 }
 
@@ -52,13 +55,14 @@ impl Delivery {
         self.number >= self.limit
     }
 
-    /// An outage may use up half of a record's deliveries, so that other workers can take it.
+    /// Whether this delivery may be used up during an outage. That holds for the first half of a
+    /// record's deliveries, so that other workers get a chance to process the record.
     fn is_spare(self) -> bool {
         self.number <= self.limit / 2
     }
 }
 
-/// The next step of a job.
+/// The circuit breaker's decision on what a job does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
     Run,
@@ -68,11 +72,12 @@ pub enum Turn {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// It runs from this time on, when it has its turn.
+    /// The job may run from this time on, when the breaker gives it a turn.
     Due(Instant),
-    /// It has run since this time.
+    /// The job's current try began at this time.
     Running(Instant),
-    /// It has failed at this time, and is released unless the next jobs open the breaker.
+    /// The job has failed at this time. Its record will be released, unless the next jobs fail too
+    /// and open the breaker.
     InDoubt(Instant),
     Released,
 }
@@ -83,10 +88,11 @@ struct Job {
     delivery: Delivery,
     stage: Stage,
     tries: u32,
-    /// How many of its tries got no answer, while no other job failed.
+    /// How many of the job's tries got no answer while no other job failed.
     unanswered: u32,
-    /// Whether it leaves its place to another job until it is due.
+    /// Whether the job leaves its slot to another job until its next try is due.
     steps_aside: bool,
+    /// Whether the job must run alone, to show whether it causes the failures of other jobs.
     is_alone: bool,
 }
 
@@ -108,22 +114,32 @@ impl Job {
     }
 }
 
-/// The state of an open breaker.
+/// The state of an open circuit breaker, which lets only single jobs probe the endpoint.
 #[derive(Debug)]
 struct Open {
     since: Instant,
     next_probe: Instant,
-    /// Whether the next probe should be a new job, since all that wait here may be bad.
+    /// Whether the next probe should use a newly fetched job, since all waiting jobs may be bad.
     wants_new: bool,
+}
+
+/// A job's rank as the next probe. The lowest is chosen, and the fields compare in their order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProbeRank {
+    was_tried: bool,
+    due: Instant,
+    id: u64,
 }
 
 #[derive(Debug)]
 pub struct Breaker {
-    /// `--jobs`, and how many of those the endpoint takes now.
-    places: u64,
+    /// The most jobs that may run at a time, from `--jobs`.
+    slots: u64,
+    /// How many jobs may run at a time now. It falls below `slots` while the endpoint is
+    /// overloaded.
     concurrency: u64,
     lowered_at: Option<Instant>,
-    /// The last record that got 429 or 503.
+    /// The last record for which the endpoint answered with HTTP status 429 or 503.
     last_shed: Option<RecordId>,
     jobs: BTreeMap<u64, Job>,
     evidence: Evidence,
@@ -135,10 +151,10 @@ pub struct Breaker {
 }
 
 impl Breaker {
-    pub fn new(places: u64) -> Breaker {
+    pub fn new(slots: u64) -> Breaker {
         Breaker {
-            places,
-            concurrency: places,
+            slots,
+            concurrency: slots,
             lowered_at: None,
             last_shed: None,
             jobs: BTreeMap::new(),
@@ -162,10 +178,13 @@ impl Breaker {
     pub fn outage(&self, now: Instant) -> Duration {
         let waits = |job: &Job| job.tries > 0 && matches!(job.stage, Stage::Due(_));
         let lasts = self.is_open() || self.is_port_down || self.jobs.values().any(waits);
-        self.waiting_since.filter(|_| lasts).map_or(Duration::ZERO, |since| now - since)
+        match self.waiting_since {
+            Some(since) if lasts => now - since,
+            _ => Duration::ZERO,
+        }
     }
 
-    /// Notes whether the endpoint's port takes connections. That takes no job to find out.
+    /// Notes whether the endpoint's port refuses connections. The worker tests that without a job.
     pub fn set_port_down(&mut self, is_down: bool, now: Instant) {
         self.is_port_down = is_down;
         if is_down {
@@ -174,12 +193,13 @@ impl Breaker {
         self.end_waiting();
     }
 
-    /// Forgets what it knows about records, because their offsets name others now.
+    /// Forgets the failures of all records, because their topic is deleted and its offsets may be
+    /// used again.
     pub fn forget_records(&mut self) {
         self.evidence = Evidence::default();
     }
 
-    /// Takes a job that was fetched.
+    /// Adds a newly fetched job, which is due at once.
     pub fn add(&mut self, id: u64, delivery: Delivery, now: Instant) {
         let is_alone = self.needs_to_be_alone(delivery);
         let stage = Stage::Due(now);
@@ -187,7 +207,7 @@ impl Breaker {
         self.jobs.insert(id, job);
     }
 
-    /// Drops a job that has its verdict.
+    /// Removes a job whose record has been accepted, released or rejected.
     pub fn remove(&mut self, id: u64) {
         if let Some(job) = self.jobs.remove(&id).filter(|job| job.delivery.is_last()) {
             self.evidence.forget(job.delivery.record);
@@ -201,7 +221,7 @@ impl Breaker {
         }
     }
 
-    /// How many jobs the worker may have now, with those that it has.
+    /// How many jobs the worker may hold now, including those that it already holds.
     pub fn capacity(&self, now: Instant) -> u64 {
         let all = || self.jobs.values();
         if self.is_port_down || self.is_reserved(now) {
@@ -218,22 +238,24 @@ impl Breaker {
                 if is_wanted { self.jobs.len() as u64 + 1 } else { 0 }
             }
         };
-        wanted.min(self.places + WORKER_WAITING_JOBS_MAX)
+        wanted.min(self.slots + WORKER_WAITING_JOBS_MAX)
     }
 
     fn running(&self) -> u64 {
         self.jobs.values().filter(|job| job.is_running()).count() as u64
     }
 
-    /// Whether a job runs alone, or waits for that. While the breaker is open, the order of the
-    /// probes decides instead who is next.
+    /// Whether the endpoint is reserved for a job that must run alone, because that job runs or is
+    /// due. While the breaker is open, a job that is only due reserves nothing: the order of the
+    /// probes decides.
     fn is_reserved(&self, now: Instant) -> bool {
         let reserves = |job: &Job| job.is_running() || (job.is_due(now) && !self.is_open());
         self.jobs.values().any(|job| job.is_alone && reserves(job))
     }
 
-    /// After a crash, each of its jobs runs alone. Other failures are too common for that: there
-    /// it is only the last delivery.
+    /// Whether a delivery must run without other jobs. After a possible crash of the endpoint, each
+    /// job that was involved runs alone. Other joint failures are too common for that, so after
+    /// them only a record's last delivery runs alone.
     fn needs_to_be_alone(&self, delivery: Delivery) -> bool {
         match self.evidence.company(delivery.record) {
             Company::None => false,
@@ -242,7 +264,8 @@ impl Breaker {
         }
     }
 
-    /// The next step of a job. After `Run`, its outcome must follow.
+    /// Decides whether a job runs, waits or is released. After `Run`, the caller must report the
+    /// try's outcome with `on_outcome`.
     pub fn turn(&mut self, id: u64, now: Instant) -> Turn {
         let job = &self.jobs[&id];
         match job.stage {
@@ -254,20 +277,23 @@ impl Breaker {
         let job = self.jobs.get_mut(&id).expect("it was just seen");
         if let Some(open) = &mut self.open {
             let pause = ((now - open.since) / 8).clamp(PROBE_PAUSE_MIN, PAUSE_MAX);
-            (open.next_probe, open.wants_new) = (now + pause, job.tries > 0);
+            open.next_probe = now + pause;
+            open.wants_new = job.tries > 0;
         }
-        (job.stage, job.tries) = (Stage::Running(now), job.tries + 1);
+        job.stage = Stage::Running(now);
+        job.tries += 1;
         Turn::Run
     }
 
     fn is_doubt_over(&self, job: &Job, since: Instant, now: Instant) -> bool {
-        let is_quiet =
-            || self.running() == 0 && self.last_end.is_none_or(|at| now >= at + FETCH_TIME);
-        self.evidence.has_success_after(since)
-            || match job.delivery.is_last() {
-                true => is_quiet() || now >= since + DOUBT_MAX,
-                false => now >= since + FETCH_TIME,
-            }
+        if self.evidence.has_success_after(since) {
+            return true;
+        }
+        if !job.delivery.is_last() {
+            return now >= since + FETCH_TIME;
+        }
+        let is_quiet = self.running() == 0 && self.last_end.is_none_or(|at| now >= at + FETCH_TIME);
+        is_quiet || now >= since + DOUBT_MAX
     }
 
     fn may_run(&self, id: u64, now: Instant) -> bool {
@@ -281,7 +307,8 @@ impl Breaker {
         if !job.is_alone {
             return !self.is_reserved(now);
         }
-        // A job that has outlasted the failure had no part in it.
+        // A job that must run alone need not wait for a job that was already running at its failure
+        // and still runs: that job had no part in the failure.
         let failed_at = self.evidence.failed_at(job.delivery.record);
         self.jobs.values().all(|other| match other.stage {
             Stage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
@@ -289,20 +316,23 @@ impl Breaker {
         })
     }
 
-    /// The job that probes now: a new one, or else the one that has been due for longest.
+    /// The job that may probe the endpoint now: one that was never tried, or else the one that has
+    /// been due for longest.
     fn probe(&self, open: &Open, now: Instant) -> Option<u64> {
         if now < open.next_probe {
             return None;
         }
         let due = self.jobs.iter().filter_map(|(id, job)| match job.stage {
-            Stage::Due(at) if at <= now => Some((job.tries > 0, at, *id)),
+            Stage::Due(at) if at <= now => {
+                Some(ProbeRank { was_tried: job.tries > 0, due: at, id: *id })
+            }
             _ => None,
         });
-        let (was_tried, _, id) = due.min()?;
+        let ProbeRank { was_tried, id, .. } = due.min()?;
         (!was_tried || !open.wants_new || now >= open.next_probe + FETCH_TIME).then_some(id)
     }
 
-    /// Takes the outcome of a job's try.
+    /// Updates the breaker with the outcome of a job's try.
     pub fn on_outcome(&mut self, id: u64, outcome: &Outcome, now: Instant) {
         let job = self.jobs.get_mut(&id).expect("it runs");
         let Stage::Running(began) = std::mem::replace(&mut job.stage, Stage::Released) else {
@@ -312,12 +342,13 @@ impl Breaker {
         self.last_end = Some(now);
         match outcome.ending {
             Ending::Abandoned => {}
-            // A rejection is the answer of an endpoint that works.
+            // An endpoint that rejects a record is working, so the breaker takes that as a success.
             Ending::Accepted | Ending::Rejected => {
                 self.evidence.on_success(record, began, now);
-                (self.open, self.waiting_since) = (None, None);
+                self.open = None;
+                self.waiting_since = None;
                 if self.lowered_at.is_none_or(|at| now >= at + CALM_TIME) {
-                    self.concurrency = self.places.min(self.concurrency + 1);
+                    self.concurrency = self.slots.min(self.concurrency + 1);
                 }
             }
             _ => self.on_failure(id, outcome, began, now),
@@ -325,27 +356,32 @@ impl Breaker {
     }
 
     fn on_failure(&mut self, id: u64, outcome: &Outcome, began: Instant, now: Instant) {
-        let (ending, record, others) =
-            (outcome.ending, self.jobs[&id].delivery.record, self.running());
+        let ending = outcome.ending;
+        let record = self.jobs[&id].delivery.record;
+        let others = self.running();
         let is_shed = matches!(ending, Ending::Unavailable | Ending::Throttled);
-        // One job that is always turned away says nothing about the load.
+        // The concurrency only falls when different records get 429 or 503. One job that is always
+        // refused says nothing about the endpoint's load.
         if is_shed && self.last_shed.replace(record).is_some_and(|last| last != record) {
-            (self.concurrency, self.lowered_at) = (others.clamp(1, self.concurrency), Some(now));
+            self.concurrency = others.clamp(1, self.concurrency);
+            self.lowered_at = Some(now);
         }
         let blame = self.evidence.on_failure(record, ending, began, now);
-        // An endpoint that works on other jobs is full, and not broken. And no other job would
-        // reach an endpoint that this one doesn't reach.
+        // An endpoint that refuses a job while it works on others is full, and not broken.
         let is_full = is_shed && others > 0;
-        self.waiting_since.take_if(|_| is_full);
-        let counts = !is_full && ending != Ending::Unreached;
-        if counts && !blame.is_outdone && self.evidence.count(record) >= FAILED_JOBS_MAX {
+        if is_full {
+            self.waiting_since = None;
+        }
+        // If a request can't even be sent, probing with other jobs wouldn't help.
+        let speaks_against_endpoint = !is_full && ending != Ending::Unreached && !blame.is_outdone;
+        if speaks_against_endpoint && self.evidence.count(record) >= FAILED_JOBS_MAX {
             self.trip(now);
         }
         if let Some((open, pause)) = self.open.as_mut().zip(outcome.retry_after) {
             open.next_probe = open.next_probe.max(now + pause);
         }
         self.plan(id, outcome, &blame, now);
-        // This failure may have shown that an earlier one had company.
+        // If this job and an earlier one have failed together, either may now have to run alone.
         for record in blame.companion.into_iter().chain([record]) {
             let waiting = self.jobs.iter().find(|(_, job)| job.delivery.record == record);
             if let Some((&id, job)) = waiting.filter(|(_, job)| !job.is_running()) {
@@ -360,24 +396,28 @@ impl Breaker {
         self.open.get_or_insert(Open { since: now, next_probe, wants_new: true });
         self.waiting_since.get_or_insert(now);
         for job in self.jobs.values_mut().filter(|job| matches!(job.stage, Stage::InDoubt(_))) {
-            (job.stage, job.steps_aside) = (Stage::Due(now), false);
+            job.stage = Stage::Due(now);
+            job.steps_aside = false;
         }
     }
 
-    /// Decides whether a job that has failed is released, or tried again under its lock.
+    /// Decides whether a failed job's record is released, or the job is tried again while the
+    /// record stays locked.
     fn plan(&mut self, id: u64, outcome: &Outcome, blame: &Blame, now: Instant) {
         let is_open = self.is_open();
         let job = self.jobs.get_mut(&id).expect("it has run");
         let is_spent = !is_open && !blame.is_unsteady && job.tries >= TRIES_PER_DELIVERY;
         let has_failed = match outcome.ending {
             Ending::Failed => true,
-            // The first time, the server may have stopped, or closed a kept connection.
+            // One missing answer isn't the job's fault: the server may have stopped, or closed an
+            // idle connection.
             Ending::Unanswered if blame.companion.is_none() => {
                 job.unanswered += 1;
                 job.unanswered >= 2
             }
             Ending::BadGateway => is_spent && blame.is_own && blame.companion.is_none(),
-            // Other workers may fill the endpoint, so each of the tries needs its own proof.
+            // Other workers may overload the endpoint. So a 503 is only the job's fault if another
+            // job has succeeded between each two of its tries.
             Ending::Unavailable => is_spent && blame.overtaken + 1 >= TRIES_PER_DELIVERY,
             _ => false,
         };
@@ -389,9 +429,9 @@ impl Breaker {
         let pause = (RETRY_PAUSE_MIN * (1 << (job.tries - 1).min(8))).min(PAUSE_MAX);
         let asked = outcome.retry_after.unwrap_or_default();
         job.stage = Stage::Due(now + pause.max(asked));
-        job.steps_aside = outcome.ending != Ending::Unreached
-            && asked < pause
-            && (job.tries >= TRIES_IN_PLACE || (blame.is_own && outcome.ending.may_be_crash()));
+        let may_be_at_fault =
+            job.tries >= TRIES_IN_SLOT || (blame.is_own && outcome.ending.may_be_crash());
+        job.steps_aside = outcome.ending != Ending::Unreached && asked < pause && may_be_at_fault;
         self.waiting_since.get_or_insert(now);
     }
 }

@@ -7,19 +7,26 @@ use Ending::*;
 
 const LIMIT: u32 = 5;
 
-/// A try that has begun. Times are in milliseconds.
+/// A try of a job, as the model of the endpoint sees it. `at` is in simulated milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     offset: i64,
     at: u64,
-    /// How many other tries were under way.
+    /// How many other tries were running when this try began.
     beside: usize,
+}
+
+/// When a running try will end, in simulated milliseconds, and how.
+#[derive(Clone, Copy)]
+struct TryEnd {
+    at: u64,
+    ending: Ending,
 }
 
 struct Held {
     delivery: Delivery,
-    /// When its try ends, and how.
-    running: Option<(u64, Ending)>,
+    /// The end of the job's current try. `None` while the job waits.
+    running: Option<TryEnd>,
 }
 
 struct World {
@@ -27,11 +34,12 @@ struct World {
     start: Instant,
     ms: u64,
     step_ms: u64,
-    /// Offsets with their next deliveries. As without a backoff, a retry comes first.
-    queue: VecDeque<(i64, u32)>,
+    /// The records that wait for a delivery. A released record goes to the front, as in a group
+    /// without a backoff.
+    queue: VecDeque<Delivery>,
     held: BTreeMap<u64, Held>,
     fetched: u64,
-    /// Whether a try that may be a crash ends all tries beside it.
+    /// Whether a try that ends like a crash of the endpoint also ends all other running tries.
     crashes: bool,
     retry_after: Option<Duration>,
     tries: Vec<Seen>,
@@ -40,14 +48,18 @@ struct World {
     has_opened: bool,
 }
 
+fn delivery_of(offset: i64, number: u32) -> Delivery {
+    Delivery { record: RecordId { partition: 0, offset }, number, limit: LIMIT }
+}
+
 impl World {
-    fn new(places: u64, jobs: i64) -> World {
+    fn new(slots: u64, jobs: i64) -> World {
         World {
-            breaker: Breaker::new(places),
+            breaker: Breaker::new(slots),
             start: Instant::now(),
             ms: 0,
             step_ms: 10,
-            queue: (0..jobs).map(|offset| (offset, 1)).collect(),
+            queue: (0..jobs).map(|offset| delivery_of(offset, 1)).collect(),
             held: BTreeMap::new(),
             fetched: 0,
             crashes: false,
@@ -63,17 +75,16 @@ impl World {
         self.start + Duration::from_millis(self.ms)
     }
 
-    /// Runs until the queue is empty, or for so long. `endpoint` says how long a try takes.
+    /// Runs until the queue is empty, or for `seconds`. `endpoint` returns how many milliseconds a
+    /// try takes, and how it ends.
     fn run(&mut self, seconds: u64, endpoint: impl Fn(Seen) -> (u64, Ending)) {
         let end = self.ms + 1000 * seconds;
         while self.ms < end && !(self.queue.is_empty() && self.held.is_empty()) {
             self.ms += self.step_ms;
             self.end_tries();
             while (self.held.len() as u64) < self.breaker.capacity(self.now())
-                && let Some((offset, number)) = self.queue.pop_front()
+                && let Some(delivery) = self.queue.pop_front()
             {
-                let record = RecordId { partition: 0, offset };
-                let delivery = Delivery { record, number, limit: LIMIT };
                 self.fetched += 1;
                 self.breaker.add(self.fetched, delivery, self.now());
                 self.held.insert(self.fetched, Held { delivery, running: None });
@@ -91,12 +102,14 @@ impl World {
 
     fn end_tries(&mut self) {
         let mut ended = self.held.values().filter_map(|held| held.running);
-        let crash = ended.find(|(at, ending)| *at <= self.ms && ending.may_be_crash());
-        let crash = crash.filter(|_| self.crashes);
+        let crash =
+            ended.find(|end| self.crashes && end.at <= self.ms && end.ending.may_be_crash());
         for id in self.ids(|held| held.running.is_some()) {
             let held = self.held.get_mut(&id).unwrap();
-            let ended = held.running.take_if(|(at, _)| *at <= self.ms || crash.is_some());
-            let Some((_, ending)) = ended.map(|own| crash.unwrap_or(own)) else { continue };
+            let ended = held.running.take_if(|end| end.at <= self.ms || crash.is_some());
+            let Some(TryEnd { ending, .. }) = ended.map(|own| crash.unwrap_or(own)) else {
+                continue;
+            };
             let offset = held.delivery.record.offset;
             let outcome = Outcome { retry_after: self.retry_after, ..Outcome::new(ending, "") };
             self.breaker.on_outcome(id, &outcome, self.now());
@@ -118,14 +131,15 @@ impl World {
                 let seen = Seen { offset, at: self.ms, beside };
                 let (takes, ending) = endpoint(seen);
                 self.tries.push(seen);
-                self.held.get_mut(&id).unwrap().running = Some((self.ms + takes, ending));
+                self.held.get_mut(&id).unwrap().running =
+                    Some(TryEnd { at: self.ms + takes, ending });
             }
             Turn::Release => {
                 self.breaker.remove(id);
                 self.held.remove(&id);
                 match delivery.is_last() {
                     true => _ = self.dead.insert(offset),
-                    false => self.queue.push_front((offset, delivery.number + 1)),
+                    false => self.queue.push_front(delivery_of(offset, delivery.number + 1)),
                 }
             }
         }
@@ -141,10 +155,10 @@ impl World {
 #[test]
 fn an_outage_of_any_kind_costs_no_job_and_is_probed_with_different_ones() {
     for ending in [Failed, Unanswered, BadGateway, Unavailable, Throttled] {
-        for places in [1, 16] {
-            let mut world = World::new(places, 500);
+        for slots in [1, 16] {
+            let mut world = World::new(slots, 500);
             world.run(120, |_| (10, ending));
-            assert!(world.breaker.is_open() && world.dead.is_empty(), "{ending:?} {places}");
+            assert!(world.breaker.is_open() && world.dead.is_empty(), "{ending:?} {slots}");
             assert!(world.breaker.outage(world.now()) > Duration::from_secs(110));
             let probes = Vec::from_iter(world.tries.iter().filter(|seen| seen.at > 60_000));
             assert!(
@@ -180,8 +194,8 @@ fn an_endpoint_that_is_not_reached_gets_no_further_jobs() {
 #[test]
 fn bad_jobs_among_sound_ones_use_up_their_own_deliveries() {
     for ending in [Failed, Unanswered, BadGateway] {
-        for places in [1, 16] {
-            let mut world = World::new(places, 200);
+        for slots in [1, 16] {
+            let mut world = World::new(slots, 200);
             world.run(120, |seen| (20, if seen.offset % 20 == 0 { ending } else { Accepted }));
             world.has_ended_with((0..200).step_by(20));
         }
@@ -227,7 +241,7 @@ fn a_last_delivery_runs_alone_after_a_common_failure() {
 fn a_job_that_a_stopping_server_finishes_is_no_proof_against_another() {
     let mut world = World::new(2, 1);
     world.run(1, |_| (3000, Accepted));
-    world.queue.push_back((1, 1));
+    world.queue.push_back(delivery_of(1, 1));
     world.run(120, |_| (10, BadGateway));
     assert_eq!((world.done.len(), world.fetched), (1, 2));
 }

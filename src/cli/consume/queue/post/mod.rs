@@ -1,6 +1,7 @@
 //! Posts a record to the endpoint of `--post`, and watches the endpoint's port.
 //!
-//! - `url`, `request`, `retry_after`: the parts of HTTP
+//! - `url` parses the URL, `request` sends a record, and `retry_after` reads that header of the
+//!   answer
 //! - `pool` keeps connections, and `socket` makes them
 
 mod pool;
@@ -32,7 +33,8 @@ use request::Answer;
 use socket::CONNECT_TIMEOUT;
 use url::Url;
 
-/// How often the port is tried while it is down, and while the worker is idle.
+/// How often the worker tries to connect to the endpoint's port while the port is down, and while
+/// the worker has no jobs.
 const DOWN_INTERVAL: Duration = Duration::from_millis(250);
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -47,7 +49,8 @@ pub struct Post<'a> {
 
 impl<'a> Post<'a> {
     pub fn new(board: &'a Board, url: &'a Url, args: &ConsumeArgs) -> Post<'a> {
-        // As on loopback, no proxy counts: one that is meant for downloads must not get the jobs.
+        // The client ignores proxy settings, as it does for loopback: a proxy that is meant for
+        // downloads must not get the jobs.
         let config = agent_for(&url.target.to_string(), true, CONNECT_TIMEOUT).config().clone();
         let usual = if args.json { "application/json" } else { "application/octet-stream" };
         let content_type = args.content_type.clone().unwrap_or(HeaderValue::from_static(usual));
@@ -59,7 +62,7 @@ impl<'a> Post<'a> {
         self.pool.lock().expect("nothing panics")
     }
 
-    /// Posts a task once.
+    /// Sends one POST request for a record, and returns how that try has ended.
     pub fn run(&self, task: &Task, lease: &Lease) -> Outcome {
         let header_bytes: usize = task.fields.iter().map(|(_, value)| value.len()).sum();
         if header_bytes > POST_HEADER_BYTES_MAX {
@@ -69,7 +72,8 @@ impl<'a> Post<'a> {
         let server = &self.url.server;
         let agent = self.pool().begin(lease, || socket::agent(&self.config, server));
         let answer = request::send(&agent, self.url, &self.content_type, task);
-        // A body without a length seems complete when the worker closes the connection.
+        // A response without a length seems complete when the worker itself closes the connection.
+        // So the pool is asked whether it has done that.
         let was_cut_off = !self.pool().end(answer.is_ok());
         let outcome = match answer {
             _ if was_cut_off && lease.is_lost() => return Outcome::new(Ending::Abandoned, LOST),
@@ -87,7 +91,8 @@ impl<'a> Post<'a> {
         outcome
     }
 
-    /// Looks after the connections until the worker ends.
+    /// Until the worker ends, aborts requests that time out or lose their locks, and closes idle
+    /// connections.
     pub fn keep_watching(&self) {
         while !self.board.lock().is_over {
             thread::sleep(TICK);
@@ -97,17 +102,20 @@ impl<'a> Post<'a> {
         }
     }
 
-    /// Returns when the port takes connections.
+    /// Waits until the endpoint's port accepts connections.
     pub fn wait_for_port(&self, patience: &Patience) -> Result<()> {
         while !self.try_port() {
             patience.check_stop()?;
-            self.board.lock().failure.take().map_or(Ok(()), Err)?;
+            if let Some(failure) = self.board.lock().failure.take() {
+                return Err(failure);
+            }
             thread::sleep(DOWN_INTERVAL);
         }
         Ok(())
     }
 
-    /// Keeps trying the port until the worker stops, so that no job is fetched while it is down.
+    /// Tests the endpoint's port until the worker stops, so that no job is fetched while the port
+    /// is down.
     pub fn keep_trying_port(&self) {
         let mut last = Instant::now();
         while !self.board.lock().is_stopping {
@@ -127,32 +135,36 @@ impl<'a> Post<'a> {
         }
     }
 
-    /// Finds out whether the port takes connections. It sends nothing, since a simple server would
-    /// take any request for a job.
+    /// Tests whether the endpoint's port accepts connections. The test sends no bytes, since a
+    /// simple server would take any request for a job.
     fn try_port(&self) -> bool {
         let server = &self.url.server;
         let connect = || {
             let mut socket = dial(server, CONNECT_TIMEOUT)?;
-            // A forwarder, such as Docker's, accepts even if nothing listens behind it.
+            // A port forwarder, such as Docker's, accepts a connection even if nothing listens
+            // behind it, and then closes it. So the port only counts as open if the connection
+            // stays open.
             socket.set_read_timeout(Some(TICK))?;
             let read = socket.read(&mut [0]);
             let is_open = read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
             ensure!(is_open, "{server} doesn't wait for a request");
             Ok(())
         };
-        let trouble = connect().err().map(|error| format!("{error:#}"));
+        let failure = connect().err().map(|error| format!("{error:#}"));
         let was_down = self.board.change(|state| {
             let was_down = state.breaker.is_port_down();
-            state.breaker.set_port_down(trouble.is_some(), Instant::now());
-            trouble.iter().for_each(|why| state.check_outage(why));
+            state.breaker.set_port_down(failure.is_some(), Instant::now());
+            if let Some(why) = &failure {
+                state.check_outage(why);
+            }
             was_down
         });
-        match (&trouble, was_down) {
+        match (&failure, was_down) {
             (Some(why), false) => complain(&format!("{why}; jobs wait for the endpoint")),
             (None, true) => complain(&format!("{server} takes connections, so jobs go on")),
             _ => {}
         }
-        trouble.is_none()
+        failure.is_none()
     }
 }
 
@@ -172,6 +184,6 @@ fn outcome_of(&Answer { status, retry_after }: &Answer) -> Outcome {
         431 => ": --json puts the key and the headers in the body",
         _ => "",
     };
-    let retry_after = retry_after.filter(|_| ending.is_refusal());
+    let retry_after = if ending.is_refusal() { retry_after } else { None };
     Outcome { ending, why: format!("status {status}{cure}"), retry_after }
 }

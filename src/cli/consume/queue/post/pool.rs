@@ -1,4 +1,5 @@
-//! The connections to the endpoint: those with a request, and those that are kept for the next one.
+//! The HTTP connections to the endpoint of `--post`: those with a request in progress, and idle
+//! ones that are kept for the next request.
 
 use std::collections::HashMap;
 use std::thread::{self, ThreadId};
@@ -8,17 +9,19 @@ use ureq::Agent;
 
 use super::super::lease::Lease;
 
-/// Servers close idle connections after two seconds or more, which a request must not run into.
+/// How long an idle connection is kept. Servers close idle connections after two seconds or more,
+/// and a request must not be sent just as that happens.
 const IDLE_MAX: Duration = Duration::from_secs(1);
-/// A server with one thread serves a connection until that is closed. So while a new connection
-/// waits for its first answer, no other is kept beyond this age.
+/// A single-threaded server serves one connection until that is closed. So once a new connection
+/// has waited this long for its first response, idle connections older than this are closed.
 const TURN: Duration = Duration::from_millis(100);
 
-/// A client with one connection, so that its request can be ended without the others.
+/// An HTTP client with a single connection, so that its request can be aborted without affecting
+/// other requests.
 struct Client {
     agent: Agent,
     made: Instant,
-    /// When its last answer came.
+    /// When the connection's last response arrived. `None` before the first response.
     answered: Option<Instant>,
 }
 
@@ -35,7 +38,7 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// A client for this thread's request.
+    /// Takes an idle or a new HTTP client for the calling thread's request.
     pub fn begin(&mut self, lease: &Lease, new_agent: impl FnOnce() -> Agent) -> Agent {
         self.close_idle();
         let began = Instant::now();
@@ -47,19 +50,20 @@ impl Pool {
         agent
     }
 
-    /// Takes this thread's client back. Returns false if its request was cut off.
+    /// Returns the calling thread's HTTP client to the pool. The result is false if the pool has
+    /// aborted the request.
     pub fn end(&mut self, is_answered: bool) -> bool {
         let Some(request) = self.requests.remove(&thread::current().id()) else { return false };
         if is_answered {
             self.idle.push(Client { answered: Some(Instant::now()), ..request.client });
         } else {
-            // The server has probably closed the other kept connections, too.
+            // After one connection has failed, the server has probably closed the idle ones too.
             self.idle.clear();
         }
         true
     }
 
-    /// Cuts off the requests that take too long or have lost their locks.
+    /// Aborts the requests that take longer than `timeout`, or whose records are no longer locked.
     pub fn cut_off(&mut self, timeout: Duration) {
         let is_over =
             |request: &Request| request.lease.is_lost() || request.began.elapsed() >= timeout;
@@ -68,7 +72,8 @@ impl Pool {
         }
     }
 
-    /// Closes the kept connections that the server may close soon, or that may block others.
+    /// Closes the idle connections that the server may close soon, or that may keep a
+    /// single-threaded server from serving a new connection.
     pub fn close_idle(&mut self) {
         let is_waiting = |request: &Request| {
             request.client.answered.is_none() && request.began.elapsed() >= TURN

@@ -17,10 +17,12 @@ pub struct Answer {
     pub retry_after: Option<Duration>,
 }
 
-/// The headers for the parts of a record that the body lacks. The record's own headers share one,
-/// so they keep their case and their order, and none can pass for a header of HTTP.
+/// The HTTP headers for a record's timestamp, key and headers, which the request's body lacks. All
+/// of the record's own headers go into one HTTP header, so they keep their case and their order,
+/// and none can pass for a header of HTTP.
 pub fn fields(record: &Record<'_>) -> impl Iterator<Item = (&'static str, String)> {
-    // With %20, the decoders for forms and those for URLs agree.
+    // A space is written as `%20` and not as `+`, so that decoders for forms and for URLs read the
+    // same.
     let encode =
         |bytes| String::from_iter(form_urlencoded::byte_serialize(bytes)).replace('+', "%20");
     let headers = Vec::from_iter(record.headers.map(|(name, value)| match value {
@@ -36,8 +38,9 @@ pub fn fields(record: &Record<'_>) -> impl Iterator<Item = (&'static str, String
     all.into_iter().filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// Posts a task. A success only counts with its whole body (RFC 9112, section 8), since an
-/// application may send its status first, and then work.
+/// Sends a record in a POST request. A 2xx status is only a success if the whole response body
+/// arrives (RFC 9112, section 8), since an application may send its status first, and then do the
+/// work.
 pub fn send(
     agent: &Agent,
     url: &Url,

@@ -11,14 +11,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// The pause for which an answer asks. `now` is in seconds since 1970.
+/// The pause for which a response's `Retry-After` header asks. `now` is in seconds since 1970.
 pub fn pause(headers: &HeaderMap, now: i64) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
     let asked = text("retry-after").filter(|asked| !asked.is_empty())?;
     let seconds = if asked.bytes().all(|byte| byte.is_ascii_digit()) {
         asked.parse().unwrap_or(u64::MAX)
     } else {
-        // The date is that of the server's clock.
+        // The date in `Retry-After` comes from the server's clock, so it is compared with the
+        // response's `Date` header.
         let sent = text("date").and_then(|sent| date(sent, now)).unwrap_or(now);
         u64::try_from(date(asked, now)? - sent).unwrap_or(0)
     };
@@ -52,7 +53,7 @@ mod tests {
 
     #[test]
     fn seconds_and_all_forms_of_dates_are_read() {
-        // 2026-03-01T12:00:00Z
+        // The time 2026-03-01T12:00:00Z, in seconds since 1970.
         let now = 1_772_366_400;
         for (asked, sent, seconds) in [
             ("7", "", Some(7)),

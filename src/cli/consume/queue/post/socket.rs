@@ -1,5 +1,6 @@
-//! The connection to the endpoint. A job may take any time, so only TCP can tell a slow server from
-//! one that has vanished. The HTTP client's own sockets have no options for that.
+//! The TCP connection to the endpoint of `--post`. A job may take any time, so only TCP keepalive
+//! can tell a slow server from one that has vanished. The HTTP library's own sockets have no
+//! options for keepalive.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -18,17 +19,19 @@ use ureq::{Agent, Error};
 use hutong_client::connection::{Endpoint, dial};
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A silent connection is probed after the first of these seconds, and then at the second.
+/// The seconds of silence after which TCP sends its first keepalive probe.
 const KEEPALIVE_IDLE: u32 = 10;
+/// The seconds between two keepalive probes.
 const KEEPALIVE_INTERVAL: u32 = 5;
 const KEEPALIVE_PROBES: u32 = 4;
-/// A connection is dead when the other host has confirmed nothing for so long.
+/// A connection is dead when the other host has acknowledged nothing for this many milliseconds.
 const DEAD_MS: u32 = 1000 * (KEEPALIVE_IDLE + KEEPALIVE_PROBES * KEEPALIVE_INTERVAL);
-/// The other host confirms this much even while a busy server doesn't read. For a larger request,
-/// the system's own limit on retransmissions holds.
+/// The other host's kernel acknowledges this many bytes even while a busy server doesn't read them.
+/// For a larger request, the TCP user timeout is turned off, and only the system's limit on
+/// retransmissions applies.
 const WINDOW_BYTES: usize = 32 << 10;
 
-/// A client that connects to this server.
+/// An HTTP client whose connections go to `server`, and use TCP keepalive.
 pub fn agent(config: &Config, server: &Endpoint) -> Agent {
     let connector = Dial(server.clone()).chain(RustlsConnector::default());
     Agent::with_parts(config.clone(), Unsent(connector), NoLookup)
@@ -36,12 +39,14 @@ pub fn agent(config: &Config, server: &Endpoint) -> Agent {
 
 /// Whether a request has failed before it had a connection.
 pub fn is_unsent(error: &Error) -> bool {
-    // InvalidData is the kind of all mistakes with TLS. A server may tell of one late.
+    // All TLS errors have the kind `InvalidData`. A server may report a failed handshake only after
+    // the client has begun to send.
     matches!(error, Error::Io(error)
         if matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::InvalidData))
 }
 
-/// Marks all errors of a connector for [`is_unsent`].
+/// Wraps a connector, and gives all its errors the kind `NotConnected`, which [`is_unsent`]
+/// recognizes.
 #[derive(Debug)]
 struct Unsent<C>(C);
 
@@ -54,7 +59,7 @@ impl<C: Connector> Connector for Unsent<C> {
     }
 }
 
-/// [`Dial`] looks the host up itself.
+/// A resolver that resolves nothing, because the connector [`Dial`] looks the host up itself.
 #[derive(Debug)]
 struct NoLookup;
 
@@ -85,7 +90,7 @@ struct Socket {
     stream: Arc<TcpStream>,
     buffers: LazyBuffers,
     timeout: Option<Duration>,
-    /// How many bytes were sent since the last ones were received.
+    /// How many bytes were sent since bytes were last received from the server.
     unanswered: usize,
 }
 
@@ -97,8 +102,12 @@ impl Socket {
         setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
         setsockopt(&stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
         setsockopt(&stream, sockopt::TcpUserTimeout, &DEAD_MS)?;
-        let (stream, timeout) = (Arc::new(stream), Some(CONNECT_TIMEOUT));
-        Ok(Socket { stream, buffers, timeout, unanswered: 0 })
+        Ok(Socket {
+            stream: Arc::new(stream),
+            buffers,
+            timeout: Some(CONNECT_TIMEOUT),
+            unanswered: 0,
+        })
     }
 
     fn set_timeout(&mut self, timeout: NextTimeout) -> io::Result<()> {
@@ -112,7 +121,9 @@ impl Socket {
 
     fn set_unanswered(&mut self, bytes: usize) -> io::Result<()> {
         let is_large = bytes > WINDOW_BYTES;
-        if (std::mem::replace(&mut self.unanswered, bytes) > WINDOW_BYTES) != is_large {
+        let was_large = self.unanswered > WINDOW_BYTES;
+        self.unanswered = bytes;
+        if was_large != is_large {
             let ms = if is_large { 0 } else { DEAD_MS };
             setsockopt(&*self.stream, sockopt::TcpUserTimeout, &ms)?;
         }
@@ -138,7 +149,8 @@ impl Transport for Socket {
             match (&*self.stream).read(self.buffers.input_append_buf()) {
                 Ok(amount) => break amount,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // The client would take a reset for the end of a body that has no length.
+                // The error's kind is hidden, since the HTTP library would take a connection reset
+                // for the end of a body that has no length.
                 Err(error) => return Err(io::Error::other(as_timeout(error)).into()),
             }
         };

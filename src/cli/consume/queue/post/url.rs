@@ -16,7 +16,8 @@ pub struct Url {
     /// The URL without its user, its password and its fragment.
     pub target: Uri,
     pub authorization: Option<HeaderValue>,
-    /// The log only names this part, because the others may hold a secret.
+    /// The host and the port. The log names only these, because the rest of a URL may hold a
+    /// secret.
     pub server: Endpoint,
 }
 
@@ -26,32 +27,38 @@ impl FromStr for Url {
     fn from_str(text: &str) -> Result<Url, &'static str> {
         let whole: Uri = text.parse().map_err(|_| WRONG)?;
         let (scheme, authority) = whole.scheme_str().zip(whole.authority()).ok_or(WRONG)?;
-        let (login, place) = match authority.as_str().rsplit_once('@') {
-            Some((login, place)) => (Some(login), place),
+        let (login, address) = match authority.as_str().rsplit_once('@') {
+            Some((login, address)) => (Some(login), address),
             None => (None, authority.as_str()),
         };
         // RFC 3986 allows an empty port.
-        let (host, place) = (authority.host(), place.strip_suffix(':').unwrap_or(place));
+        let address = address.strip_suffix(':').unwrap_or(address);
+        let host = authority.host();
         let port = match scheme {
             _ if host.is_empty() => return Err(WRONG),
-            "http" | "https" if place != host => whole.port_u16().ok_or(WRONG)?,
+            "http" | "https" if address != host => whole.port_u16().ok_or(WRONG)?,
             "http" => 80,
             "https" => 443,
             _ => return Err(WRONG),
         };
         let query = whole.query().map(|query| format!("?{query}")).unwrap_or_default();
         Ok(Url {
-            target: format!("{scheme}://{place}{}{query}", whole.path()).parse().or(Err(WRONG))?,
+            target: format!("{scheme}://{address}{}{query}", whole.path())
+                .parse()
+                .or(Err(WRONG))?,
             authorization: login.filter(|login| !login.is_empty()).map(basic),
             server: Endpoint { host: host.trim_matches(['[', ']']).into(), port },
         })
     }
 }
 
-/// The header for `USER:PASSWORD`, which a URL has percent-encoded (RFC 3986, section 3.2.1).
+/// The `Authorization` header for `USER:PASSWORD`, which is percent-encoded in a URL (RFC 3986,
+/// section 3.2.1).
 fn basic(login: &str) -> HeaderValue {
     let mut plain = Vec::from_iter(percent_decode_str(login));
-    plain.extend((!login.contains(':')).then_some(b':'));
+    if !login.contains(':') {
+        plain.push(b':');
+    }
     let header = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(plain)));
     let mut header = header.expect("Base64 is ASCII");
     header.set_sensitive(true);
