@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 
-use super::cluster_cmd::look::look;
+use super::cluster_cmd::query::query_state;
 use super::output::{human_bytes, plural, print};
 use super::progress::Progress;
 use hutong_client::cluster::Cluster;
@@ -65,7 +65,7 @@ pub struct BackupArgs {
     login: LoginArgs,
 }
 
-// The options that both kinds of backup have.
+// The options that `hutong backup` and `hutong cluster backup` share.
 #[derive(Debug, Args)]
 pub(super) struct LimitArgs {
     /// Read no more than this in a second [default: no limit]
@@ -87,16 +87,17 @@ impl LimitArgs {
     }
 }
 
-/// `hutong backup`.
+/// Runs the command `hutong backup`.
 ///
 /// # Errors
-/// A sentence: why the copy failed, and it is deleted. Or the copy stays, but other nodes have all
-/// records.
+/// One sentence. If copying fails, the copy is deleted. If other nodes have all records, the
+/// command fails too, but the copy stays.
 pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     let limits = args.limits.checked()?;
     let login = args.login.login()?;
     let backup = Backup::prepare(&args.from, &args.to)?;
-    let (is_alone, cluster_id) = (backup.is_alone(), backup.cluster_id().to_owned());
+    let is_alone = backup.is_alone();
+    let cluster_id = backup.cluster_id().to_owned();
     let mut committed = || match is_alone {
         true => Ok(Committed::new()),
         false => committed(args, &login, &cluster_id),
@@ -104,7 +105,7 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     let mut shown = Progress::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
     let copied = backup.carry_out(limits, &mut committed, &mut progress)?;
-    print(&said(args, &copied))?;
+    print(&summary(args, &copied))?;
     if !copied.alone.emptied_coordinators.is_empty() {
         print(&lacking_ids(args, &login, &copied))?;
     }
@@ -117,8 +118,8 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names the consumer groups and transactional ids that only other nodes have. The copy knows
-/// nothing of them, so the cluster is asked.
+/// Names the consumer groups and transactional ids that only other nodes have. The copy has no
+/// trace of them, so the cluster is asked.
 fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
     let mut text = format!(
         "not all is in it: other nodes alone have {} of the {} journals that store consumer groups \
@@ -127,9 +128,11 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
         copied.alone.coordinators
     );
     let connect = || Cluster::connect_as(&args.bootstrap, Duration::from_secs(args.timeout), login);
-    let groups = connect().and_then(|mut it| groups_of_all(&mut it, Filter::default()));
-    let groups = groups.map(|all| all.iter().map(|(_, it)| it.group_id.to_string()).collect());
-    let ids = connect().and_then(|mut it| ids::list(&mut it, &ListTransactionsRequest::default()));
+    let groups = connect().and_then(|mut cluster| groups_of_all(&mut cluster, Filter::default()));
+    let groups =
+        groups.map(|all| all.iter().map(|(_, group)| group.group_id.to_string()).collect());
+    let ids = connect()
+        .and_then(|mut cluster| ids::list(&mut cluster, &ListTransactionsRequest::default()));
     let ids = ids.map(|all| all.into_keys().collect::<BTreeSet<String>>());
     for (what, names) in [("consumer groups", groups), ("transactional ids", ids)] {
         let lacking = names.map(|names| {
@@ -145,10 +148,12 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
     text
 }
 
-/// Asks the leaders until they have committed all that they have now. Producers may have been told
-/// of those entries already.
+/// Waits until the leaders have committed all entries that they have appended by now, and returns
+/// the last committed entry of each group. Producers may already have acknowledgements for the
+/// appended entries.
 fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Result<Committed> {
-    let ((mut committed, appended), began) = (ask(args, login, cluster_id)?, Instant::now());
+    let LastEntries { mut committed, appended } = ask(args, login, cluster_id)?;
+    let began = Instant::now();
     loop {
         let behind = committed.iter().find(|(group, (index, term))| {
             appended.get(group).is_some_and(|(last, then)| then == term && index < last)
@@ -160,19 +165,21 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
              finds nothing wrong"
         );
         std::thread::sleep(COMMIT_PAUSE);
-        committed = ask(args, login, cluster_id)?.0;
+        committed = ask(args, login, cluster_id)?.committed;
     }
 }
 
-/// Asks the leaders for the last committed entry of each group, and for the last of all.
-fn ask(
-    args: &BackupArgs,
-    login: &Login,
-    cluster_id: &str,
-) -> anyhow::Result<(Committed, Committed)> {
+/// The last committed entry and the last appended entry of each Raft group.
+struct LastEntries {
+    committed: Committed,
+    appended: Committed,
+}
+
+/// Asks the leaders of all groups for their last entries. Fails if they belong to another cluster.
+fn ask(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Result<LastEntries> {
     let dir = args.from.display();
     let found =
-        look(&args.bootstrap, Duration::from_secs(args.timeout), login).context(format!(
+        query_state(&args.bootstrap, Duration::from_secs(args.timeout), login).context(format!(
             "the node of {dir} has others, which must be asked what is committed (--bootstrap)"
         ))?;
     if found.cluster_id != cluster_id {
@@ -182,15 +189,18 @@ fn ask(
             args.bootstrap[0], found.cluster_id
         )));
     }
-    Ok((found.entries(|led| led.committed), found.entries(|led| led.last)))
+    Ok(LastEntries {
+        committed: found.entries(|led| led.committed),
+        appended: found.entries(|led| led.last),
+    })
 }
 
-/// What is said of a copy with packed records.
+/// The note for a backup that lacks the old records which tiered storage has moved to the bucket.
 pub(super) const NEEDS_BUCKET: &str = "not all is in it: old records are in the cluster's bucket, \
     until hutong.bucket.grace.ms after the cluster has deleted or repacked them\n";
 
-/// The text for the result.
-fn said(args: &BackupArgs, copied: &Copied) -> String {
+/// The lines that report a finished copy: its contents, and what it lacks.
+fn summary(args: &BackupArgs, copied: &Copied) -> String {
     let to = args.to.display();
     let settled = match copied.dense_files {
         0 => String::new(),

@@ -1,5 +1,5 @@
-//! What a healthy cluster could do better: its racks, its numbers of brokers and journals, and
-//! topics that can't use all nodes.
+//! The advice in `hutong cluster status` on how a healthy cluster could do better. It is about
+//! racks, the numbers of brokers and journals, and topics that can't use all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,31 +18,40 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
-/// librdkafka takes a thread and two descriptors for each broker, so with about 500 a program that
-/// has the usual 1,024 can't open a file.
+/// The status warns above this number of brokers. librdkafka takes a thread and two file
+/// descriptors for each broker, so about 500 brokers use up the usual limit of 1,024 open files.
 const BROKERS_MANY: usize = 400;
-/// Up to this many nodes, group 0 has no more replicas than the others.
+/// Raft group 0 has a replica on every node. Up to this many nodes, that is no more than the other
+/// groups have.
 const REPLICAS_USUAL: usize = 3;
 
-/// The number of partitions of each topic, and their groups.
-type Topics = BTreeMap<String, (usize, BTreeSet<RaftGroupId>)>;
+/// How a topic is spread over Raft groups.
+#[derive(Default)]
+struct TopicSpread {
+    partitions: usize,
+    groups: BTreeSet<RaftGroupId>,
+}
+
+type Topics = BTreeMap<String, TopicSpread>;
 
 impl Cluster<'_> {
-    /// One sentence for each thing that an operator should know.
+    /// The advice for the cluster's status: one sentence for each thing that an operator should
+    /// know.
     pub(super) fn advice(&self, found: &Found) -> Vec<String> {
         let brokers: usize = found.nodes.iter().filter_map(|node| node.shards).sum();
-        let mut all = Vec::from_iter((brokers > BROKERS_MANY).then(|| {
-            format!(
+        let mut all = Vec::new();
+        if brokers > BROKERS_MANY {
+            all.push(format!(
                 "clients see {brokers} brokers, and librdkafka takes a thread and two open files \
                  for each: start the nodes with fewer --shards, or raise the clients' ulimit -n"
-            )
-        }));
+            ));
+        }
         let Some(layout) = &found.layout else { return all };
         let journals = self.journals_per_node(found);
         if layout.count_members() == 1 && journals.is_none() {
             return all;
         }
-        // The state of the cluster is worth showing without them.
+        // If the topics can't be read, the rest of the status is still worth showing.
         let topics = self.topics().unwrap_or_default();
         if layout.count_members() > 1 {
             all.extend(of_racks(found, layout));
@@ -52,28 +61,32 @@ impl Cluster<'_> {
         all
     }
 
-    /// The setting, if it limits the journals and this login may read it.
+    /// The value of `hutong.journals.per.node`. `None` if it sets no limit, or if this login can't
+    /// read it.
     fn journals_per_node(&self, found: &Found) -> Option<usize> {
-        // A cluster in trouble would keep the status waiting.
+        // Reading a setting from a cluster with a failing node could keep the status waiting.
         let is_well = found.nodes.iter().all(|node| node.problem.is_none());
-        found.level.filter(|level| is_well && *level >= FeatureLevel::SHARED_DISKS)?;
+        if !is_well || found.level? < FeatureLevel::SHARED_DISKS {
+            return None;
+        }
         let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login).ok()?;
         let settings = config::read(&mut client).ok()?;
-        let setting = settings.iter().find(|it| it.name.as_str() == JOURNALS_PER_NODE)?;
+        let setting = settings.iter().find(|setting| setting.name.as_str() == JOURNALS_PER_NODE)?;
         setting.value.as_ref()?.parse().ok().filter(|journals| *journals > 0)
     }
 
     /// The topics that this login may describe.
     fn topics(&self) -> anyhow::Result<Topics> {
         let mut seed = Connection::open_first_as(self.bootstrap, self.timeout, self.login)?;
-        let (mut topics, mut request) = (Topics::new(), DescribeTopicPartitionsRequest::default());
+        let mut topics = Topics::new();
+        let mut request = DescribeTopicPartitionsRequest::default();
         loop {
             let answer = seed.send(&request)?;
             for topic in answer.topics {
                 let name = printable(topic.name.as_ref().map_or("", |name| name.as_str()));
-                let (partitions, groups) = topics.entry(name).or_default();
-                *partitions += topic.partitions.len();
-                groups.extend(topic.partitions.iter().filter_map(group_of));
+                let spread = topics.entry(name).or_default();
+                spread.partitions += topic.partitions.len();
+                spread.groups.extend(topic.partitions.iter().filter_map(group_of));
             }
             let Some(next) = answer.next_cursor else { return Ok(topics) };
             let cursor = Cursor::default().with_topic_name(next.topic_name);
@@ -82,9 +95,10 @@ impl Cluster<'_> {
     }
 }
 
-/// Says if the partitions lie in too many journals for the disks, or in too few for the CPUs.
+/// Advice for a cluster whose partitions lie in too many journals for its disks, or in too few to
+/// use all its CPUs.
 fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics) -> Option<String> {
-    let used = BTreeSet::from_iter(topics.values().flat_map(|(_, groups)| groups));
+    let used = BTreeSet::from_iter(topics.values().flat_map(|topic| &topic.groups));
     let held = |node| used.iter().filter(|group| layout.holders(***group).contains(node)).count();
     let (most, node) = layout.nodes.keys().map(|node| (held(node), node)).max()?;
     if most > 2 * journals {
@@ -123,22 +137,25 @@ fn of_racks(found: &Found, layout: &Layout) -> Vec<String> {
     lacking.into_iter().chain(layout.rack_warning().or(at_present)).collect()
 }
 
-/// What the loss of a rack would stop, given the replicas that acknowledge records at the moment.
+/// A sentence on which racks the cluster can't lose at the moment, given the replicas that
+/// acknowledge records now.
 fn at_present(found: &Found) -> String {
     let goes_on = |rack: &str, led: &Led| {
-        let voters = led.replicas.iter().filter(|it| it.votes);
-        let left =
-            voters.clone().filter(|it| it.heard && it.snapshot.is_none()).filter(|replica| {
-                let node = found.nodes.iter().find(|node| node.id == replica.node);
-                node.is_some_and(|it| {
-                    it.problem.is_none() && !it.disk_full && it.rack.as_deref() != Some(rack)
-                })
-            });
+        let voters = led.replicas.iter().filter(|replica| replica.votes);
+        let caught_up =
+            voters.clone().filter(|replica| replica.heard && replica.snapshot.is_none());
+        let left = caught_up.filter(|replica| {
+            let node = found.nodes.iter().find(|node| node.id == replica.node);
+            node.is_some_and(|node| {
+                node.problem.is_none() && !node.disk_full && node.rack.as_deref() != Some(rack)
+            })
+        });
         2 * left.count() > voters.count()
     };
-    let mut needed = BTreeSet::from_iter(found.nodes.iter().filter_map(|it| it.rack.as_deref()));
+    let mut needed =
+        BTreeSet::from_iter(found.nodes.iter().filter_map(|node| node.rack.as_deref()));
     needed.retain(|rack| {
-        !found.groups.iter().all(|it| it.led.as_ref().is_some_and(|led| goes_on(rack, led)))
+        !found.groups.iter().all(|group| group.led.as_ref().is_some_and(|led| goes_on(rack, led)))
     });
     if needed.is_empty() {
         return "the loss of any one rack would stop nothing".to_owned();
@@ -151,13 +168,14 @@ fn at_present(found: &Found) -> String {
 
 fn of_topics(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Vec<String> {
     let nodes = layout.count_members();
-    let named = |is_it: &dyn Fn(usize, &BTreeSet<RaftGroupId>) -> bool| {
-        let names = topics.iter().filter(|(_, (partitions, groups))| is_it(*partitions, groups));
+    let named = |is_meant: &dyn Fn(&TopicSpread) -> bool| {
+        let names = topics.iter().filter(|(_, topic)| is_meant(topic));
         Some(list(&Vec::from_iter(names.map(|(name, _)| name)))).filter(|names| !names.is_empty())
     };
     let are_spared = level.is_some_and(|level| layout.spares_catalog(level));
-    let in_catalog = named(&|_, groups| groups.contains(&CATALOG_GROUP));
-    let in_catalog = in_catalog.filter(|_| are_spared || nodes > REPLICAS_USUAL).map(|names| {
+    let catalog_matters = are_spared || nodes > REPLICAS_USUAL;
+    let in_catalog = named(&|topic| catalog_matters && topic.groups.contains(&CATALOG_GROUP));
+    let in_catalog = in_catalog.map(|names| {
         let cure = match (are_spared, level < Some(FeatureLevel::ZONES)) {
             (true, _) => "",
             (_, true) => " after 'hutong cluster upgrade'",
@@ -168,9 +186,10 @@ fn of_topics(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> V
              end that, copy each into a new topic{cure}"
         )
     });
-    let cramped = named(&|partitions, groups| (1..partitions.min(nodes)).contains(&groups.len()));
+    let cramped = named(&|topic| (1..topic.partitions.min(nodes)).contains(&topic.groups.len()));
+    let is_spared = |group: RaftGroupId| are_spared && group == CATALOG_GROUP;
     let usable =
-        layout.group_ids().filter(|it| !(layout.is_given_up(*it) || are_spared && it.0 == 0));
+        layout.group_ids().filter(|group| !layout.is_given_up(*group) && !is_spared(*group));
     let cramped = cramped.map(|names| {
         let first = match nodes.saturating_sub(usable.count()) {
             0 => String::new(),
@@ -194,7 +213,8 @@ mod tests {
     fn topics_in_group_0_and_in_too_few_groups_are_named() {
         let layout = Layout::formed(3, &[1, 2, 3, 4].map(NodeId));
         let topic = |name: &str, partitions, groups: &[u32]| {
-            (name.to_owned(), (partitions, groups.iter().copied().map(RaftGroupId).collect()))
+            let groups = groups.iter().copied().map(RaftGroupId).collect();
+            (name.to_owned(), TopicSpread { partitions, groups })
         };
         let topics = Topics::from([
             topic("old", 3, &[0, 1, 2]),

@@ -53,7 +53,7 @@ pub struct BackupArgs {
     store: StoreArgs,
 }
 
-// Names a backup that is to be read.
+// The options that name a backup to read. `verify` and `restore` share them.
 #[derive(Debug, Args)]
 struct StoredArgs {
     /// The place of the backups, for the newest one; one of the directories in it; the copy of a
@@ -135,7 +135,8 @@ pub struct RestoreArgs {
 }
 
 impl Found {
-    /// An entry of each group that has a leader, with the leader's term.
+    /// For each Raft group that has a leader: the log index that `index` picks from the leader's
+    /// state, and the leader's term.
     pub fn entries(&self, index: fn(&Led) -> i64) -> Committed {
         let entries = self.leaders().filter_map(|(group, led)| {
             let entry = (LogIndex(index(led).try_into().ok()?), Term(led.epoch.try_into().ok()?));
@@ -146,16 +147,16 @@ impl Found {
 }
 
 impl Cluster<'_> {
-    /// `hutong cluster backup`.
+    /// Runs the command `hutong cluster backup`.
     pub fn back_up(&self, args: &BackupArgs) -> anyhow::Result<()> {
         let appended = || {
-            let last = self.look()?.entries(|led| led.last);
+            let last = self.query_state()?.entries(|led| led.last);
             Ok(last.into_iter().map(|(group, (index, _))| (group, index)).collect())
         };
         let brokers = || {
             let mut seed = Connection::open_first_as(self.bootstrap, self.timeout, self.login)?;
             let brokers = seed.send(&DescribeClusterRequest::default())?.brokers.into_iter();
-            Ok(brokers.map(|it| (printable(&it.host), it.port as u16)).collect())
+            Ok(brokers.map(|broker| (printable(&broker.host), broker.port as u16)).collect())
         };
         let order = Order {
             place: &args.place,
@@ -174,22 +175,29 @@ impl Cluster<'_> {
             None => back_up(&order, &mut progress)?,
         };
         drop(shown);
-        made.damage.iter().for_each(|warning| complain(warning));
-        let (name, read) = (made.name, human_bytes(made.read));
-        print(&format!("{name} has {}\n{read} were read from the cluster\n", said(&made.contents)))
+        for warning in &made.damage {
+            complain(warning);
+        }
+        let name = made.name;
+        let read = human_bytes(made.read);
+        print(&format!(
+            "{name} has {}\n{read} were read from the cluster\n",
+            summary(&made.contents)
+        ))
     }
 }
 
-/// `hutong cluster verify`.
+/// Runs the command `hutong cluster verify`.
 pub fn run_verify(args: &VerifyArgs) -> anyhow::Result<()> {
-    let (stored, mut shown) = (args.stored.open()?, Progress::new());
+    let stored = args.stored.open()?;
+    let mut shown = Progress::new();
     stored.verify(&mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
     drop(shown);
     let lack = if stored.in_bucket.is_none() && stored.has_packs()? { NEEDS_BUCKET } else { "" };
     print(&format!("{}\nit is whole, and can be restored\n{lack}", described(&stored)))
 }
 
-/// `hutong cluster restore`.
+/// Runs the command `hutong cluster restore`.
 pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     if args.if_new && read_facts(&args.dir)?.is_some() {
         return print(&format!("{} is a data directory already\n", args.dir.display()));
@@ -197,16 +205,19 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let node = NodeId(args.node_id);
     let peers = peers::checked(args.peers.clone(), node, 1)?;
     let nodes =
-        if peers.is_empty() { vec![node] } else { peers.iter().map(|it| it.node).collect() };
+        if peers.is_empty() { vec![node] } else { peers.iter().map(|peer| peer.node).collect() };
     let mut shown = Progress::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
-    let (stored, holds_retention) = (args.stored.open()?, args.hold_retention);
+    let stored = args.stored.open()?;
+    let holds_retention = args.hold_retention;
     let missing = stored.in_bucket.as_ref().map_or(Ok(Vec::new()), InBucket::missing_packs)?;
     let lack = missing
         .first()
         .map(|first| format!("the bucket lacks {}, first {first}", plural(missing.len(), "pack")));
-    // A script that repeats the command would find a data directory, and hear of no failure.
-    if let Some(lack) = lack.as_ref().filter(|_| args.if_new && !args.without_missing_packs) {
+    // With `--if-new`, the command fails before it writes anything. Otherwise a script that repeats
+    // the command would find a data directory, and never learn of the missing packs.
+    let needs_all_packs = args.if_new && !args.without_missing_packs;
+    if needs_all_packs && let Some(lack) = &lack {
         anyhow::bail!(
             "nothing was restored, since {lack}: put it back, or do without its records with \
              --without-missing-packs"
@@ -242,14 +253,15 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says what has passed its retention, and what becomes of it.
+/// The lines that name the restored records and offsets which have passed their retention, and say
+/// whether they will be deleted.
 fn of_retention(stored: &Stored, restored: &Restored) -> String {
-    let topics = restored.expired.topics.iter().filter(|(_, it)| it.expired > 0);
-    let topics = topics.map(|(name, it)| {
+    let topics = restored.expired.topics.iter().filter(|(_, records)| records.expired > 0);
+    let topics = topics.map(|(name, records)| {
         format!(
             "  topic {name}: the oldest {} of {}\n",
-            it.expired,
-            plural(it.all as usize, "record")
+            records.expired,
+            plural(records.all as usize, "record")
         )
     });
     let groups = restored.expired.consumer_groups.iter();
@@ -273,19 +285,20 @@ fn of_retention(stored: &Stored, restored: &Restored) -> String {
 
 fn described(stored: &Stored) -> String {
     let what = match &stored.kind {
-        Kind::Cluster(contents) => said(contents),
-        Kind::Node(it) => {
-            format!("node {} of the cluster {}", it.node_id, printable(&it.cluster_id))
+        Kind::Cluster(contents) => summary(contents),
+        Kind::Node(facts) => {
+            format!("node {} of the cluster {}", facts.node_id, printable(&facts.cluster_id))
         }
     };
     match &stored.in_bucket {
-        Some(it) => format!("the backup {} in {} has {what}", it.name.text, it.bucket),
+        Some(backup) => format!("the backup {} in {} has {what}", backup.name.text, backup.bucket),
         None => format!("{} has {what}", stored.dir.display()),
     }
 }
 
-/// What a backup holds.
-fn said(contents: &Contents) -> String {
+/// A description of a cluster backup: its age, its numbers of topics, groups and users, and its
+/// size.
+fn summary(contents: &Contents) -> String {
     let made_at =
         SystemTime::UNIX_EPOCH + Duration::from_millis(contents.made_at_ms.unsigned_abs());
     format!(

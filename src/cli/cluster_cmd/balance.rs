@@ -31,14 +31,14 @@ pub struct BalanceArgs {
     wait: WaitArgs,
 }
 
-/// A layout, and the balanced one that follows it.
+/// A cluster's present placement of leaders and replicas, and the balanced placement to move to.
 struct Plan {
     now: Layout,
     next: Layout,
 }
 
 impl Cluster<'_> {
-    /// `hutong cluster balance`.
+    /// Runs the command `hutong cluster balance`.
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
         let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? else {
             return Ok(());
@@ -46,11 +46,12 @@ impl Cluster<'_> {
         self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))
     }
 
-    /// Shows the plan, and has a node carry it out. Returns it if anything moves.
+    /// Prints which leaders and replicas will move, and asks a node to move them. Returns the plan
+    /// if anything moves.
     fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
-        let found = self.look()?;
+        let found = self.query_state()?;
         let up = found.nodes.iter().filter(|node| node.problem.is_none());
-        // Any other node may be out of date.
+        // The controller is asked if it is up, since any other node may have an outdated layout.
         let controller = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
         let asked = up
             .filter(|node| node.state != NodeState::Leaving)
@@ -110,7 +111,8 @@ impl Plan {
         )
     }
 
-    /// `1, 2 -> 1, 3`, or `1, 2` if the nodes stay the same.
+    /// A table cell that shows a change of nodes, as in `1, 2 -> 1, 3`, or only `1, 2` if the nodes
+    /// stay the same.
     fn cell(&self, nodes: impl Fn(&Layout) -> Vec<NodeId>) -> String {
         let [now, next] = [&self.now, &self.next].map(|layout| {
             nodes(layout).iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
@@ -122,7 +124,8 @@ impl Plan {
         self.moved().all(|group| {
             let led = found.groups.get(group.0 as usize).and_then(|group| group.led.as_ref());
             led.is_some_and(|led| {
-                let members = led.replicas.iter().map(|it| (NodeId(it.node as u32), it.votes));
+                let members =
+                    led.replicas.iter().map(|replica| (NodeId(replica.node as u32), replica.votes));
                 self.next.first(group) == Some(NodeId(led.node as u32))
                     && members.eq(holders(&self.next, group).into_iter().map(|node| (node, true)))
             })

@@ -1,4 +1,5 @@
-//! The lines about the bucket in `hutong cluster status` and `hutong cluster upgrade`.
+//! The lines about tiered storage and its bucket in `hutong cluster status` and `hutong cluster
+//! upgrade`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,29 +17,30 @@ use hutong_client::topic::settings::settings;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::model::text::printable;
 
-/// The findings of the node that has seen the newest backup.
+/// The state of the bucket according to the node that has seen the newest backup.
 fn newest(found: &Found) -> Option<&BucketHealth> {
-    let all = found.bucket.iter().map(|(_, it)| it).filter(|it| !it.address.is_empty());
-    all.max_by_key(|it| it.backed_up_at_ms)
+    let all =
+        found.bucket.iter().map(|(_, health)| health).filter(|health| !health.address.is_empty());
+    all.max_by_key(|health| health.backed_up_at_ms)
 }
 
-/// Each problem, with the nodes that have it.
+/// Each problem with the bucket, and the ids of the nodes that report it.
 pub(super) fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     for (node, health) in &found.bucket {
-        health
-            .problems
-            .iter()
-            .for_each(|it| _ = all.entry(printable(it)).or_default().insert(*node));
+        for problem in &health.problems {
+            all.entry(printable(problem)).or_default().insert(*node);
+        }
     }
     all
 }
 
 fn silent_owners(found: &Found) -> Vec<String> {
-    newest(found).iter().flat_map(|it| &it.silent_owners).map(|it| format!("{it:016x}")).collect()
+    let Some(health) = newest(found) else { return Vec::new() };
+    health.silent_owners.iter().map(|owner| format!("{owner:016x}")).collect()
 }
 
-/// A paragraph, unless the cluster has no bucket.
+/// The paragraph about the bucket in `hutong cluster status`. `None` if the cluster has no bucket.
 pub(super) fn text(found: &Found) -> Option<String> {
     let first = newest(found).map(|health| {
         let backup = match health.backed_up_at_ms {
@@ -51,7 +53,8 @@ pub(super) fn text(found: &Found) -> Option<String> {
         };
         format!("the bucket is {}{backup}", printable(&health.address))
     });
-    let silent = Some(silent_owners(found)).filter(|it| !it.is_empty()).map(|owners| {
+    let owners = silent_owners(found);
+    let silent = (!owners.is_empty()).then(|| {
         format!(
             "it keeps the objects of owners that have fallen silent: {}; 'hutong cluster restore' \
              gets their records back, and 'hutong bucket adopt' gives an owner to the cluster that \
@@ -67,14 +70,15 @@ pub(super) fn text(found: &Found) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// The same as JSON.
+/// The state of the bucket for `hutong cluster status --json`. `None` if the cluster has no bucket.
 pub(super) fn json(found: &Found) -> Option<Value> {
     let problems = problems(found).into_iter();
     let problems = problems.map(|(problem, nodes)| json!({ "problem": problem, "nodes": nodes }));
+    let backed_up_at_ms = newest(found).and_then(|health| health.backed_up_at_ms);
     (!found.bucket.is_empty()).then(|| {
         json!({
-            "address": newest(found).map(|it| &it.address),
-            "backed_up_at_ms": newest(found).and_then(|it| it.backed_up_at_ms).filter(|ms| *ms > 0),
+            "address": newest(found).map(|health| &health.address),
+            "backed_up_at_ms": backed_up_at_ms.filter(|ms| *ms > 0),
             "silent_owners": silent_owners(found),
             "problems": Vec::from_iter(problems),
         })
@@ -82,16 +86,17 @@ pub(super) fn json(found: &Found) -> Option<Value> {
 }
 
 impl Cluster<'_> {
-    /// A line about the topics whose `remote.storage.enable` had no effect at lower levels.
+    /// A line that names the topics with `remote.storage.enable=true`. That setting had no effect
+    /// below the feature level of tiered storage, so an upgrade starts to move their records.
     pub(super) fn tiered_topics(&self) -> anyhow::Result<Option<String>> {
         let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login)?;
         let names = Vec::from_iter(client.metadata(None)?.topics.iter().map(name));
         let mut topics = settings(&mut client, &names)?;
         let has = |all: &[Described], name: &str, word: &str| {
-            let setting = all.iter().find(|it| it.name.as_str() == name);
+            let setting = all.iter().find(|setting| setting.name.as_str() == name);
             setting
-                .and_then(|it| it.value.as_ref())
-                .is_some_and(|it| it.to_lowercase().contains(word))
+                .and_then(|setting| setting.value.as_ref())
+                .is_some_and(|value| value.to_lowercase().contains(word))
         };
         topics.retain(|_, all| {
             all.as_ref().is_some_and(|all| {

@@ -10,7 +10,7 @@ use anyhow::{anyhow, bail};
 use clap::Args;
 
 use super::found::{Found, Led};
-use super::look;
+use super::query;
 use crate::cli::output::{plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::{ClientError, Endpoint};
@@ -26,11 +26,11 @@ use hutong_protocol::model::units::seconds;
 
 /// The pause between two checks of the progress, and before a change is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
-/// How often a change is repeated if others overtake it, or an election is under way.
+/// How often a change is repeated if another change comes between, or an election is under way.
 const REPEATS_MAX: usize = 10;
-/// The refusals after which a change of the layout is repeated, since it has had no effect. Nodes
-/// change the layout, too, when they first meet each other. And a node can't tell an election from
-/// a lost majority before the election is over.
+/// The refusals after which a change of the cluster's layout is tried again. They mean that the
+/// change had no effect, and may pass: nodes change the layout themselves when they first meet, and
+/// a node can't tell an election from a lost majority before the election is over.
 pub(super) const PASSING: &[&str] = &[OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
 
 /// How long to wait for the effects of a change.
@@ -155,34 +155,36 @@ pub struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
-    /// `hutong cluster add`.
+    /// Runs the command `hutong cluster add`.
     pub fn add(&self, args: &AddArgs) -> anyhow::Result<()> {
-        self.check_place(&args.node)?;
+        self.check_address(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
         self.change(Change::Add { node, host, port })?;
         print(&format!("node {node} added; it gets its groups\n"))?;
-        let mut looks = 0;
+        let mut good_checks = 0;
         self.wait(&args.wait, "it has its groups", |found| {
             let replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let mut own = replicas.filter(|replica| replica.node == node.0 as i32).peekable();
             let has_all =
                 own.peek().is_some() && own.all(|replica| replica.votes) && found.has_share(node);
-            // The leaders of its groups make it a voter at slightly different times, so it must
-            // have all votes twice in a row.
-            looks = if has_all { looks + 1 } else { 0 };
-            looks == 2
+            // The leaders of the new node's groups make it a voter at slightly different times, so
+            // two checks in a row must find it with all its votes.
+            good_checks = if has_all { good_checks + 1 } else { 0 };
+            good_checks == 2
         })?;
-        let problems = self.look().map(|found| super::bucket::problems(&found)).unwrap_or_default();
+        let problems =
+            self.query_state().map(|found| super::bucket::problems(&found)).unwrap_or_default();
         for (problem, _) in problems.iter().filter(|(_, nodes)| nodes.contains(&(node.0 as i32))) {
             crate::cli::complain(&format!("node {node}: {problem}"));
         }
-        // The node finds the others even if they can't find it. But this machine may only lack a
-        // route to the nodes' listener, so it is no failure.
+        // A new node reaches the others even if they can't reach it, so a wrong address would go
+        // unnoticed. It is only a warning, since this machine may lack a route to the nodes'
+        // listener.
         if let Err(why) = self.who_is_at(&args.node.host, args.node.port)
             && why
                 .root_cause()
                 .downcast_ref::<std::io::Error>()
-                .is_some_and(|it| it.kind() == std::io::ErrorKind::ConnectionRefused)
+                .is_some_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused)
         {
             crate::cli::complain(&format!(
                 "nothing listens at {}: if that address is wrong, add node {node} again with the \
@@ -196,8 +198,9 @@ impl Cluster<'_> {
     /// Checks the address of an added node. If a known node is added with another address, it has
     /// moved there. But if it still runs at the old address, the new one is a mistake. It would cut
     /// the node off from the others, so it is refused.
-    fn check_place(&self, named: &Peer) -> anyhow::Result<()> {
-        let (node, address) = (named.node, named.address());
+    fn check_address(&self, named: &Peer) -> anyhow::Result<()> {
+        let node = named.node;
+        let address = named.address();
         let why = match self.who_is_at(&named.host, named.port) {
             Ok(there) if there == (node, ShardId(0)) => return Ok(()),
             Ok((other, shard)) => bail!(
@@ -206,15 +209,17 @@ impl Cluster<'_> {
             ),
             Err(why) => why,
         };
-        // If no node answers, nobody can tell that this one runs elsewhere.
-        let Ok(found) = self.look() else { return Ok(()) };
+        // If no node answers, there is no way to tell whether the added node runs at another
+        // address.
+        let Ok(found) = self.query_state() else { return Ok(()) };
         let known = found.nodes.iter().find(|known| known.id == node.0 as i32);
         let Some(at) = known.map(|known| &known.address) else { return Ok(()) };
         let client = JournalClient::connect_by(&self.login.dialer(), &at.host, at.port, "");
-        let Some(mut client) = client.ok().filter(|it| it.hello().node == node) else {
+        let Some(mut client) = client.ok().filter(|client| client.hello().node == node) else {
             return Ok(());
         };
-        // The nodes' listener may be closed to this login, so the layout is asked as well.
+        // This login may be unable to connect to the nodes' listener. So the address is also
+        // accepted if the cluster's layout already has it.
         let placed = client.layout()?.and_then(|mut layout| layout.nodes.remove(&node)?.address);
         if placed == Some((named.host.clone(), named.port)) {
             return Ok(());
@@ -237,12 +242,12 @@ impl Cluster<'_> {
         Ok((client.hello().node, client.hello().shard))
     }
 
-    /// `hutong cluster remove`.
+    /// Runs the command `hutong cluster remove`.
     pub fn remove(&self, args: &RemoveArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
         // The removed node itself isn't asked, because it drops the catalog before the change is
         // complete.
-        let found = self.look()?;
+        let found = self.query_state()?;
         // If a group had no leader before the change, the command doesn't wait for one.
         let lost = found.leaderless();
         let others = found.nodes.into_iter().filter(|other| other.id != node.0 as i32);
@@ -256,7 +261,8 @@ impl Cluster<'_> {
         }
         print(&format!("decommissioning node {node}: other nodes take its groups\n"))?;
         let is_out = |found: &Found| {
-            let without = |led: &Led| led.replicas.iter().all(|it| it.node != node.0 as i32);
+            let without =
+                |led: &Led| led.replicas.iter().all(|replica| replica.node != node.0 as i32);
             let mut led = found.groups.iter().filter(|group| !lost.contains(&group.group));
             led.all(|group| group.led.as_ref().is_some_and(without))
         };
@@ -271,10 +277,10 @@ impl Cluster<'_> {
         print(&format!("node {node} removed: stop it, if it runs\n"))
     }
 
-    /// `hutong cluster drain`.
+    /// Runs the command `hutong cluster drain`.
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
-        let lost = self.look()?.leaderless();
+        let lost = self.query_state()?.leaderless();
         self.change(Change::Drain { node, drains: !args.undo })?;
         if args.undo {
             return print(&format!("node {node} may lead groups again\n"));
@@ -288,9 +294,10 @@ impl Cluster<'_> {
         })
     }
 
-    /// `hutong cluster transfer`.
+    /// Runs the command `hutong cluster transfer`.
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
-        let (group, to) = (RaftGroupId(args.group), NodeId(args.node));
+        let group = RaftGroupId(args.group);
+        let to = NodeId(args.node);
         self.change(Change::Transfer { group, to })?;
         print(&format!("moving the leader of group {group} to node {to}\n"))?;
         self.wait(&args.wait, &format!("node {to} leads group {group}"), |found| {
@@ -298,9 +305,9 @@ impl Cluster<'_> {
         })
     }
 
-    /// `hutong cluster add-groups`.
+    /// Runs the command `hutong cluster add-groups`.
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
-        let before = self.look()?.groups.len();
+        let before = self.query_state()?.groups.len();
         self.change(Change::AddGroups { count: args.count, copies: args.replicas })?;
         let count = args.count as usize;
         print(&format!("{} more\n", plural(count, "group")))?;
@@ -311,23 +318,24 @@ impl Cluster<'_> {
     }
 
     /// Asks for the state of the cluster.
-    pub(super) fn look(&self) -> anyhow::Result<Found> {
-        look::look(self.bootstrap, self.timeout, self.login)
+    pub(super) fn query_state(&self) -> anyhow::Result<Found> {
+        query::query_state(self.bootstrap, self.timeout, self.login)
     }
 
-    /// Logs in at a node, and says hello as a visitor.
+    /// Connects and logs in to a node over the nodes' own protocol, as a *visitor*: a client that
+    /// is no node.
     pub(super) fn open(&self, at: &Endpoint) -> anyhow::Result<NodeConnection> {
         NodeConnection::open_by(&self.login.dialer(), &at.host, at.port, "", self.timeout)
             .map_err(|error| self.login.explain(at, error))
     }
 
-    /// Makes a change.
+    /// Asks a node to change the cluster's layout, and tries again after a refusal that may pass.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
         repeated(PAUSE, PASSING, || self.ask(&question))
     }
 
-    /// Sends the question to the first node that answers.
+    /// Sends a request to the first bootstrap node that answers.
     fn ask(&self, question: &Visit) -> anyhow::Result<()> {
         let mut problem = anyhow!("no node was named");
         for at in self.bootstrap {
@@ -352,9 +360,10 @@ impl Cluster<'_> {
             return Ok(());
         }
         let until = Instant::now() + Duration::from_secs(args.wait);
-        let (mut problem, mut progress) = (None, Progress::new());
+        let mut problem = None;
+        let mut progress = Progress::new();
         while Instant::now() < until {
-            match self.look() {
+            match self.query_state() {
                 Ok(found) if is_so(&found) => return print(&format!("done: {what}\n")),
                 Ok(found) => {
                     problem = None;
@@ -376,7 +385,8 @@ impl Cluster<'_> {
     }
 }
 
-/// Asks again after a refusal that may pass in a moment: one that has words of `passing`.
+/// Calls `ask`, and calls it again after a pause while its error contains one of the texts in
+/// `passing`. The number of repeats is bounded.
 pub(super) fn repeated<T>(
     pause: Duration,
     passing: &[&str],
@@ -384,7 +394,7 @@ pub(super) fn repeated<T>(
 ) -> anyhow::Result<T> {
     for _ in 0..REPEATS_MAX {
         match ask() {
-            Err(error) if passing.iter().any(|it| error.to_string().contains(it)) => {
+            Err(error) if passing.iter().any(|words| error.to_string().contains(words)) => {
                 std::thread::sleep(pause);
             }
             answer => return answer,
@@ -402,7 +412,8 @@ pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// The outcome and the number of questions, if a node first refuses so many times.
+    /// The outcome of a change and the number of requests for it, if the node refuses the first
+    /// `refusals` requests.
     fn after(refusals: usize, why: &str) -> (Result<(), String>, usize) {
         let mut asked = 0;
         let outcome = repeated(Duration::ZERO, PASSING, || {
@@ -412,8 +423,8 @@ mod tests {
         (outcome.map_err(|error| error.to_string()), asked)
     }
 
-    /// A refusal is only a text. Released commands look for these words, and released nodes send
-    /// them.
+    /// A refusal has no code, only a text. Released commands search for these words, and released
+    /// nodes send them, so the words must not change.
     #[test]
     fn the_words_that_decide_a_retry_stay_as_they_were_released() {
         assert_eq!(BEING_REMOVED, "is being removed already");

@@ -66,7 +66,7 @@ enum ConfigCommand {
     },
 }
 
-/// Runs one of the three commands.
+/// Runs `hutong cluster config list`, `set` or `unset`.
 pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
     let (set, unset) = match &args.command {
         ConfigCommand::List { part, json } => {
@@ -85,14 +85,16 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
     print(&format!("{} of the cluster changed\n", plural(set.len() + unset.len(), "setting")))
 }
 
-/// The settings as the controller has them, which is the first to know of a change.
+/// The cluster's settings as the controller has them. The controller is the first node to know of a
+/// change.
 pub(super) fn read(cluster: &mut Cluster) -> Result<Vec<Described>> {
     let id = cluster.controller_id()?.to_string();
     let (_, told) = describe(cluster, &[Of::Broker(&id)])?.pop().context("the answer is empty")?;
     told.context("can't read the settings of the cluster")
 }
 
-/// A broker accepts the deletion of any name, so a misspelt one would seem to have worked.
+/// Fails if a name is not that of a setting in effect. A broker accepts the deletion of any name,
+/// so deleting a misspelt setting would seem to have worked.
 fn check_names<'a>(cluster: &mut Cluster, names: &'a [String]) -> Result<&'a [String]> {
     let Ok(all) = read(cluster) else { return Ok(names) };
     let known = || all.iter().map(|setting| setting.name.as_str());

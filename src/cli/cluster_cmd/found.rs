@@ -17,43 +17,45 @@ const NAMED_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub struct Found {
     pub cluster_id: String,
-    /// The cluster's level, if a node could tell it.
+    /// The cluster's feature level, if any node has reported it.
     pub level: Option<FeatureLevel>,
-    /// In ascending order.
+    /// The cluster's nodes, in ascending order of their ids.
     pub nodes: Vec<Node>,
-    /// In ascending order, without gaps.
+    /// The cluster's Raft groups, in ascending order and without gaps.
     pub groups: Vec<Group>,
-    /// The layout, if a node could tell it.
+    /// The planned placement of the groups' replicas on nodes, if any node has reported it.
     pub layout: Option<Layout>,
-    /// What an operator should know, if that was asked for.
+    /// Sentences on how the cluster could do better. Only `hutong cluster status` fills them in.
     pub advice: Vec<String>,
-    /// Each node that has told of the bucket, with the findings of its shards.
+    /// The state of the bucket as each shard reports it, with the id of the shard's node.
     pub bucket: Vec<(i32, BucketHealth)>,
 }
 
-/// A node.
+/// The state of one node of the cluster.
 #[derive(Debug)]
 pub struct Node {
     pub id: i32,
-    /// The address of its shard 0.
+    /// The address of the node's shard 0.
     pub address: Endpoint,
     pub rack: Option<String>,
-    /// The number of its shards. `None` if nobody knows it now.
+    /// The number of the node's shards. `None` if the cluster doesn't report it now.
     pub shards: Option<usize>,
     /// Why the node can't be asked, if it can't.
     pub problem: Option<String>,
-    /// Whether it is a member, drained or being removed, if a node could tell that.
+    /// Whether the node is a full member, is drained, or is being removed. It is taken as a member
+    /// if no node reports the layout.
     pub state: NodeState,
-    /// The program that it runs, if the node could tell it.
+    /// The release that the node runs, if the node has reported it.
     pub program: Option<Release>,
-    /// Whether it refuses records because its disk is full, or because too many other disks are.
+    /// Whether the node refuses records because its disk is full, or because too many other nodes'
+    /// disks are.
     pub disk_full: bool,
     pub health: NodeHealth,
 }
 
 impl Node {
-    /// Each problem of its `health`, with the cure, as a part of a sentence.
-    pub fn troubles(&self) -> Vec<String> {
+    /// A phrase for each health problem that the node reports, with the remedy in brackets.
+    pub fn health_problems(&self) -> Vec<String> {
         let Node { id, health, .. } = self;
         let unreached = list(&health.unreached);
         let all = [
@@ -72,42 +74,51 @@ impl Node {
     }
 }
 
-/// A group.
+/// The state of one Raft group.
 #[derive(Debug)]
 pub struct Group {
     pub group: i32,
-    /// The state according to its leader. `None` if no leader answers.
+    /// The group's state according to its leader. `None` if no leader answers.
     pub led: Option<Led>,
 }
 
 /// The state of a group according to its leader.
 #[derive(Debug)]
 pub struct Led {
-    /// The broker that leads it. `node` is the node that this broker belongs to.
+    /// The id of the broker that leads the group.
     pub leader: i32,
+    /// The id of the node that the leading broker belongs to.
     pub node: i32,
     pub epoch: i32,
-    /// The last entry on the disks of a majority.
+    /// The index of the last entry that a majority of the replicas has on disk.
     pub committed: i64,
-    /// The last entry of the leader.
+    /// The index of the last entry in the leader's journal.
     pub last: i64,
-    /// Ordered by node.
+    /// The group's replicas, in the order of their nodes.
     pub replicas: Vec<Replica>,
 }
 
-/// A member of a group.
+/// One replica of a Raft group, as the group's leader sees it.
 #[derive(Debug)]
 pub struct Replica {
     pub node: i32,
     pub broker: i32,
-    /// Whether it is a voter.
+    /// Whether the replica is a voter, and not a learner.
     pub votes: bool,
-    /// The last entry on its disk, if the leader knows it.
+    /// The index of the last entry on the replica's disk, if the leader knows it.
     pub end: Option<i64>,
-    /// Whether the leader has recently heard from it. It is also true for the leader itself.
+    /// Whether the leader has recently heard from the replica. It is also true for the leader
+    /// itself.
     pub heard: bool,
-    /// How far its snapshot is, if it needs one.
+    /// How much of a snapshot the replica has received, if it needs one.
     pub snapshot: Option<SnapshotProgress>,
+}
+
+/// A replica that lacks entries which its leader has.
+struct LaggingReplica {
+    lag: i64,
+    node: i32,
+    group: i32,
 }
 
 impl Led {
@@ -122,14 +133,15 @@ impl Led {
     /// needs a snapshot acknowledges nothing, and doesn't count.
     pub fn has_majority(&self) -> bool {
         let voters = self.replicas.iter().filter(|replica| replica.votes);
-        let heard = voters.clone().filter(|it| it.heard && it.snapshot.is_none()).count();
+        let heard =
+            voters.clone().filter(|replica| replica.heard && replica.snapshot.is_none()).count();
         2 * heard > voters.count()
     }
 }
 
 impl Found {
-    /// A message that the level can rise, or which nodes prevent that. `None` if no node supports a
-    /// later level.
+    /// A message that the cluster's feature level can be raised, or which nodes prevent that.
+    /// `None` if no node supports a higher level.
     pub fn next_level(&self) -> Option<String> {
         let programs = self.nodes.iter().filter_map(|node| Some((node.id, node.program.as_ref()?)));
         let newest = programs.clone().map(|(_, program)| program.level).max()?;
@@ -159,24 +171,27 @@ impl Found {
         self.groups.iter().filter_map(|group| Some((group.group, group.led.as_ref()?)))
     }
 
-    /// What new replicas still have to get, in a few words.
+    /// A few words for the progress line on how many replicas are still being filled, and how far
+    /// their snapshots are.
     pub fn catching_up(&self) -> String {
         let replicas = || self.leaders().flat_map(|(_, led)| &led.replicas);
         let snapshots = || replicas().filter_map(|replica| replica.snapshot);
-        let (bytes, all) = snapshots().fold((0, 0), |(a, b), it| (a + it.bytes, b + it.bytes_max));
-        match replicas().filter(|it| !it.votes || it.snapshot.is_some()).count() {
+        let bytes = snapshots().map(|snapshot| snapshot.bytes).sum();
+        let all = snapshots().map(|snapshot| snapshot.bytes_max).sum();
+        match replicas().filter(|replica| !replica.votes || replica.snapshot.is_some()).count() {
             0 => "waiting for the nodes".to_owned(),
             count if all == 0 => format!("filling {}", plural(count, "replica")),
             count => format!("filling {}: {}", plural(count, "replica"), part_of(bytes, all)),
         }
     }
 
-    /// Whether a new node is a member of all groups that the layout gives it. Where racks count, it
-    /// only gets them once it has told its own.
+    /// Whether a new node is a member of all groups that the layout gives it. In a cluster with
+    /// racks, a node is only given groups after it has reported its own rack.
     pub fn has_share(&self, node: NodeId) -> bool {
         self.layout.as_ref().filter(|layout| layout.has_racks()).is_none_or(|layout| {
             let is_due = |group: i32| layout.holders(RaftGroupId(group as u32)).contains(&node);
-            let is_in = |led: &Led| led.replicas.iter().any(|it| it.node == node.0 as i32);
+            let is_in =
+                |led: &Led| led.replicas.iter().any(|replica| replica.node == node.0 as i32);
             layout.nodes.get(&node).is_some_and(|known| known.shards > 0)
                 && self.leaders().all(|(group, led)| !is_due(group) || is_in(led))
         })
@@ -201,7 +216,8 @@ impl Found {
         let leaderless = self.leaderless();
         let alone = self.leaders().filter(|(_, led)| !led.has_majority());
         let alone: Vec<i32> = alone.map(|(group, _)| group).collect();
-        let (of, groups) = (self.groups.len(), plural(self.groups.len(), "group"));
+        let of = self.groups.len();
+        let groups = plural(of, "group");
         if !leaderless.is_empty() {
             let advice = match missing.is_empty() {
                 true => "elections take a second, so look again".to_string(),
@@ -215,19 +231,21 @@ impl Found {
             let why = if missing.is_empty() { "look again".to_string() } else { missing };
             return Err(format!("{count} of {groups} without a majority ({list}): {why}"));
         }
-        let troubles = Vec::from_iter(self.nodes.iter().flat_map(Node::troubles));
+        let problems = Vec::from_iter(self.nodes.iter().flat_map(Node::health_problems));
         let unable = |node: &&Node| node.health.disk_hangs || node.health.is_out_of_date;
         let stuck = self.nodes.iter().filter(unable).flat_map(|node| self.led_by(node.id));
         let stuck = Vec::from_iter(stuck);
         if !stuck.is_empty() {
-            let (count, list, why) = (stuck.len(), list(&stuck), troubles.join("; "));
+            let count = stuck.len();
+            let list = list(&stuck);
+            let why = problems.join("; ");
             return Err(format!("{count} of {groups} without a working leader ({list}): {why}"));
         }
-        let troubles = String::from_iter(troubles.into_iter().map(|trouble| trouble + "; "));
+        let problems = String::from_iter(problems.into_iter().map(|problem| problem + "; "));
         let who = if of == 1 { "the group has".into() } else { format!("all {of} groups have") };
         let missing = if missing.is_empty() { missing } else { format!("{missing}; ") };
         let full = self.full_disks();
-        Ok(format!("{missing}{full}{troubles}{who} a leader and a majority; {}", self.lag()))
+        Ok(format!("{missing}{full}{problems}{who} a leader and a majority; {}", self.lag()))
     }
 
     /// Whether the cluster accepts records: every group has a leader and a majority, and no node
@@ -253,7 +271,7 @@ impl Found {
         )
     }
 
-    /// `node 2 is not reachable`, or nothing.
+    /// A phrase such as `node 2 is not reachable`. It is empty if all nodes answer.
     fn missing_nodes(&self) -> String {
         let missing = self.nodes.iter().filter(|node| node.problem.is_some());
         let ids: Vec<i32> = missing.map(|node| node.id).collect();
@@ -266,21 +284,23 @@ impl Found {
 
     /// Says which replicas lag, as a part of a sentence.
     fn lag(&self) -> String {
-        let (mut known, mut unknown) = (Vec::new(), 0);
+        let mut known = Vec::new();
+        let mut unknown = 0;
         for (group, led) in self.leaders() {
             for replica in &led.replicas {
                 match led.lag(replica) {
-                    // Operators stop the next node when none lags.
+                    // A silent replica is never reported as caught up, because operators stop the
+                    // next node as soon as no replica lags.
                     Some(0) => unknown += usize::from(!replica.heard),
-                    Some(lag) => known.push((lag, replica.node, group)),
+                    Some(lag) => known.push(LaggingReplica { lag, node: replica.node, group }),
                     None => unknown += 1,
                 }
             }
         }
         let count = plural(known.len() + unknown, "replica");
         let verb = if known.len() + unknown == 1 { "lags" } else { "lag" };
-        match known.iter().max_by_key(|(lag, ..)| *lag) {
-            Some((lag, node, group)) => {
+        match known.iter().max_by_key(|replica| replica.lag) {
+            Some(LaggingReplica { lag, node, group }) => {
                 let by = if *lag == 1 { "1 entry".to_string() } else { format!("{lag} entries") };
                 format!("{count} {verb}, the furthest by {by} (node {node} in group {group})")
             }
@@ -290,7 +310,7 @@ impl Found {
     }
 }
 
-/// `0, 2, 5`. A long list is shortened.
+/// Joins items with commas, as in `0, 2, 5`. A long list is shortened.
 pub fn list(numbers: &[impl ToString]) -> String {
     let shown: Vec<String> = numbers.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let mut text = shown.join(", ");
@@ -324,7 +344,7 @@ mod tests {
             address: Endpoint { host: "h".into(), port: 9092 },
             rack: None,
             shards: Some(1),
-            problem: problem.filter(|_| id == 3).map(str::to_string),
+            problem: if id == 3 { problem.map(str::to_string) } else { None },
             state: NodeState::Member,
             program: Some(Release::this()),
             disk_full: false,

@@ -1,5 +1,5 @@
-//! `hutong cluster grow`: adds the nodes of a list that a cluster lacks. It is made for templates,
-//! which know addresses but not which nodes were replaced.
+//! `hutong cluster grow`: adds those nodes of a list that a cluster lacks. It is made for
+//! deployment templates, which know the nodes' addresses but not which nodes were replaced.
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -34,27 +34,29 @@ pub struct GrowArgs {
 }
 
 impl Cluster<'_> {
-    /// `hutong cluster grow`.
+    /// Runs the command `hutong cluster grow`.
     pub fn grow(&self, args: &GrowArgs) -> Result<()> {
         let peers = &args.peers.0;
         if args.check {
-            return match self.look() {
+            return match self.query_state() {
                 Ok(found) if found.layout.is_some() => layout_within(found, peers).map(drop),
                 Err(error) if is_refusal(&error) => Err(error),
-                // The change that is checked may be the repair.
+                // A cluster that doesn't answer is no reason to fail the check: the deployment that
+                // is being checked may be the one that repairs the cluster.
                 found => {
-                    let why = found.map_or_else(|it| format!("{it:#}"), |_| NO_LAYOUT.into());
+                    let why = found.map_or_else(|error| format!("{error:#}"), |_| NO_LAYOUT.into());
                     complain(&format!("nothing was checked: {why}"));
                     Ok(())
                 }
             };
         }
         self.wait(&args.wait, "the cluster serves", |found| !found.leaderless().contains(&0))?;
-        let layout = layout_within(self.look()?, peers)?;
+        let layout = layout_within(self.query_state()?, peers)?;
         let used = || layout.nodes.keys().chain(&layout.forgotten);
-        let mut highest = used().chain(peers.iter().map(|it| &it.node)).max().map_or(0, |it| it.0);
+        let listed = peers.iter().map(|peer| &peer.node);
+        let mut highest = used().chain(listed).max().map_or(0, |id| id.0);
         for peer in peers {
-            if !layout.nodes.iter().any(|(id, it)| is_at(*id, it.address.as_ref(), peer)) {
+            if !layout.nodes.iter().any(|(id, known)| is_at(*id, known.address.as_ref(), peer)) {
                 let mut node = peer.clone();
                 if used().any(|id| *id == peer.node) {
                     highest += 1;
@@ -63,7 +65,8 @@ impl Cluster<'_> {
                 self.add(&AddArgs { node, wait: args.wait })?;
             }
         }
-        // An earlier run may have added a node that has never come.
+        // The wait covers all nodes, since an earlier run may have added a node that has never
+        // started.
         self.wait(&args.wait, "all nodes have their groups", |found| {
             let mut replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let runs = |id: NodeId| {
@@ -79,12 +82,13 @@ impl Cluster<'_> {
 
 const NO_LAYOUT: &str = "no node tells this user the cluster's layout";
 
-/// A node that was always alone has no address in the layout.
+/// Whether a node of the layout is this peer. Nodes are compared by address, or by id if the layout
+/// has no address, as for a node that has always been alone.
 fn is_at(id: NodeId, address: Option<&(String, u16)>, peer: &Peer) -> bool {
     address.map_or(id == peer.node, |(host, port)| *host == peer.host && *port == peer.port)
 }
 
-/// The cluster's layout, if `peers` has all of its nodes.
+/// The cluster's layout. Fails if it has a node that `peers` lacks.
 fn layout_within(found: Found, peers: &[Peer]) -> Result<Layout> {
     let layout = found.layout.context(NO_LAYOUT)?;
     for (id, node) in &layout.nodes {

@@ -11,7 +11,7 @@ mod change;
 mod config;
 mod found;
 mod grow;
-pub(super) mod look;
+pub(super) mod query;
 mod recover;
 mod upgrade;
 mod view;
@@ -103,7 +103,7 @@ struct StatusArgs {
 pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     let timeout = Duration::from_secs(args.timeout);
     let login = match args.command {
-        // They work on files, so they must not ask for a password.
+        // `recover`, `restore` and `verify` work on files, so they must not ask for a password.
         ClusterCommand::Recover(_) | ClusterCommand::Restore(_) | ClusterCommand::Verify(_) => {
             Login::default()
         }
@@ -127,7 +127,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Verify(args) => backup::run_verify(args),
         ClusterCommand::Restore(args) => backup::run_restore(args),
         ClusterCommand::Status(status) => {
-            let mut found = cluster.look()?;
+            let mut found = cluster.query_state()?;
             found.advice = cluster.advice(&found);
             let verdict = found.verdict();
             print_as(status.json, || view::json(&found), || view::text(&found))?;

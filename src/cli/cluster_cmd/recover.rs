@@ -39,10 +39,10 @@ pub struct RecoverArgs {
     give_up_lost_records: bool,
 }
 
-/// `hutong cluster recover`.
+/// Runs the command `hutong cluster recover`.
 ///
 /// # Errors
-/// If it isn't confirmed, or isn't possible.
+/// Fails if the user hasn't confirmed the loss with an option, or if the node can't be recovered.
 pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     let recovery = Recovery::prepare(&args.dir)?;
     let alone = recovery.alone();
@@ -72,7 +72,8 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that the other nodes were given up. Returns what to say when that is done.
+/// Checks that the user has confirmed the loss of the other nodes. Returns the text to print after
+/// the recovery.
 fn confirm_nodes(args: &RecoverArgs, recovery: &Recovery) -> anyhow::Result<String> {
     let (node, alone) = (recovery.node(), recovery.alone());
     let gone: Vec<String> = alone.gone.iter().map(ToString::to_string).collect();
@@ -93,7 +94,8 @@ fn confirm_nodes(args: &RecoverArgs, recovery: &Recovery) -> anyhow::Result<Stri
     ))
 }
 
-/// The same for the lost files of a node without others.
+/// Checks that the user has confirmed the loss of files, for a node without other nodes. Returns
+/// the text to print after the recovery.
 fn confirm_losses(args: &RecoverArgs, recovery: &Recovery, losses: &str) -> anyhow::Result<String> {
     if !args.give_up_lost_records {
         bail!(

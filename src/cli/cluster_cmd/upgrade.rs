@@ -11,7 +11,7 @@ use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The group whose leader decides on the level.
+/// The Raft group that holds the catalog. Its leader decides on the cluster's feature level.
 const CATALOG_GROUP: i32 = 0;
 const NO_LEADER: &str =
     "group 0, which decides on the level, has no leader: see 'hutong cluster status'";
@@ -31,16 +31,17 @@ const NO_LEADER: &str =
 pub struct UpgradeArgs {}
 
 impl Cluster<'_> {
-    /// `hutong cluster upgrade`.
+    /// Runs the command `hutong cluster upgrade`.
     ///
     /// # Errors
-    /// One sentence: which nodes hold it up, or that it couldn't be done.
+    /// One sentence that names the nodes which hold the upgrade up, or says why it failed.
     pub fn upgrade(&self, _: &UpgradeArgs) -> anyhow::Result<()> {
-        let found = self.look()?;
+        let found = self.query_state()?;
         if found.level.is_none()
             && let Some(node) = found.nodes.iter().find(|node| node.problem.is_none())
         {
-            // The node's refusal says more than a missing level does.
+            // Connecting to the node brings out its reason for refusing this client, which helps
+            // more than the message that the level is unknown.
             self.open(&node.address)?;
         }
         let level = found.level.context("no node tells the cluster's level")?;
@@ -49,20 +50,27 @@ impl Cluster<'_> {
                 "the cluster is at level {level}, the newest that its nodes know\n"
             ));
         };
-        // A level that is reached already is accepted again, so an unknown outcome may be repeated.
+        // A node accepts a request for a level that is already reached, so a request with an
+        // unknown outcome can be repeated.
         let mut passing = vec![OVERTAKEN];
         let answering = found.nodes.iter().filter(|node| node.problem.is_none()).count();
-        // Fewer nodes elect nobody, and each look may wait for the timeouts of the others.
+        // An election is only waited for if a majority of the nodes answers. Fewer nodes elect no
+        // leader, and each check may wait for the timeouts of the missing nodes.
         if 2 * answering > found.nodes.len() {
             passing.extend([NO_LEADER, "has no controller"]);
         }
-        // Nodes that have just started answer this command before they have met each other.
+        // Nodes that have just started may answer this command before they have connected to each
+        // other. So if all nodes answer, a refusal because a node can't be reached is retried.
         if answering == found.nodes.len() {
             passing.push("can't be reached");
         }
         let mut first = Some(found);
         repeated(PAUSE, &passing, || {
-            self.raise(&first.take().map_or_else(|| self.look(), Ok)?, level, to)
+            let found = match first.take() {
+                Some(found) => found,
+                None => self.query_state()?,
+            };
+            self.raise(&found, level, to)
         })?;
         print(&format!(
             "the cluster is at level {to} now: its nodes can't go back to a release before {}\n",
@@ -70,20 +78,21 @@ impl Cluster<'_> {
         ))?;
         if level < FeatureLevel::BUCKETS && to >= FeatureLevel::BUCKETS {
             match self.tiered_topics() {
-                Ok(sentence) => sentence.map_or(Ok(()), |it| print(&it))?,
+                Ok(Some(sentence)) => print(&sentence)?,
+                Ok(None) => {}
                 Err(why) => complain(&format!("can't tell which topics are tiered: {why:#}")),
             }
         }
         Ok(())
     }
 
-    /// Asks the leader of group 0 for the next level.
+    /// Asks the leader of group 0 to raise the cluster's feature level to `to`.
     fn raise(&self, found: &Found, level: FeatureLevel, to: FeatureLevel) -> anyhow::Result<()> {
         let (_, leader) =
             found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
         let node = node.context("nobody knows where the leader of group 0 is")?;
-        // An earlier release doesn't understand the question.
+        // A leader that runs an earlier release wouldn't understand the request.
         if node.program.as_ref().is_some_and(|program| program.level < to) {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");
@@ -92,8 +101,9 @@ impl Cluster<'_> {
     }
 }
 
-/// The newest level that all nodes know which answer, if it is later than this one; otherwise the
-/// newest that any of them knows, and whoever decides says who holds it up.
+/// The feature level to ask for: the highest that all answering nodes support, if it is above the
+/// current `level`. Otherwise it is the highest that any node supports, so that the refusal names
+/// the nodes that hold the upgrade up.
 fn next_level(found: &Found, level: FeatureLevel) -> Option<FeatureLevel> {
     let known = || found.nodes.iter().filter_map(|node| Some(node.program.as_ref()?.level));
     [known().min(), known().max()].into_iter().flatten().find(|known| *known > level)

@@ -53,7 +53,7 @@ pub fn text(found: &Found) -> String {
 fn release(node: &Node) -> String {
     match &node.program {
         None => "?".to_string(),
-        // The program didn't send its release.
+        // A node of the first releases doesn't send the name of its release.
         Some(program) if program.name.is_empty() => format!("before {}", FeatureLevel(2).release()),
         Some(program) => printable(&program.name),
     }
@@ -77,7 +77,10 @@ fn group_row(group: &Group) -> Vec<String> {
     let Some(led) = &group.led else {
         return vec![number, "none".into(), "-".into(), "-".into(), "-".into()];
     };
-    let replicas = led.replicas.iter().map(|it| format!("node {} {}", it.node, how_far(led, it)));
+    let replicas = led
+        .replicas
+        .iter()
+        .map(|replica| format!("node {} {}", replica.node, how_far(led, replica)));
     let replicas: Vec<String> = replicas.collect();
     let committed = led.committed.to_string();
     vec![number, led.leader.to_string(), led.epoch.to_string(), committed, replicas.join(", ")]
@@ -90,7 +93,8 @@ fn how_far(led: &Led, replica: &Replica) -> String {
     }
     let lag = match (replica.snapshot, led.lag(replica)) {
         (Some(snapshot), _) => {
-            let (has, needs) = (human_bytes(snapshot.bytes), human_bytes(snapshot.bytes_max));
+            let has = human_bytes(snapshot.bytes);
+            let needs = human_bytes(snapshot.bytes_max);
             format!("gets a snapshot ({has} of at most {needs})")
         }
         (None, Some(0)) => "has all".to_string(),
@@ -115,7 +119,7 @@ pub fn json(found: &Found) -> Value {
             "problem": node.problem,
             "drained": node.state == NodeState::Draining,
             "disk_full": node.disk_full,
-            "troubles": node.troubles(),
+            "troubles": node.health_problems(),
             "release": node.program.as_ref().map(|program| printable(&program.name)),
             "level_known": node.program.as_ref().map(|program| program.level.0),
             "being_removed": node.state == NodeState::Leaving,
@@ -144,12 +148,13 @@ fn group_json(group: &Group) -> Value {
             "end": replica.end,
             "lag": led.lag(replica),
             "heard": replica.heard,
-            "snapshot": replica.snapshot.map(|it| {
-                json!({ "bytes": it.bytes, "bytes_max": it.bytes_max })
+            "snapshot": replica.snapshot.map(|snapshot| {
+                json!({ "bytes": snapshot.bytes, "bytes_max": snapshot.bytes_max })
             }),
         })
     };
-    let replicas = |led: &Led| Vec::from_iter(led.replicas.iter().map(|it| replica(led, it)));
+    let replicas =
+        |led: &Led| Vec::from_iter(led.replicas.iter().map(|member| replica(led, member)));
     let led = group.led.as_ref();
     json!({
         "group": group.group,

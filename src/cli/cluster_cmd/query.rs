@@ -1,6 +1,6 @@
-//! Asks a cluster for its state. One node tells which others there are, and each of them tells
-//! which groups it leads. That is Kafka's request DescribeQuorum, in which partition g of
-//! `__cluster_metadata` stands for group g.
+//! Asks a cluster for its state. One node names the others, and each node reports on the Raft
+//! groups that it leads. The report is the answer to Kafka's request DescribeQuorum, in which
+//! partition g of `__cluster_metadata` stands for group g.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,20 +33,25 @@ const GROUPS_TOPIC: &str = "__cluster_metadata";
 /// The first version of DescribeCluster that includes unreachable brokers.
 const FENCED_FROM: i16 = 2;
 
-/// How often to ask for the leaders of groups, with a pause in between. An election takes less than
-/// a second. So if a leader has just died, it is worth waiting for the next one.
+/// How many times the nodes are asked for the leaders of groups, with a pause in between. An
+/// election takes less than a second, so if a leader has just died, it is worth waiting for the
+/// next one.
 const ROUNDS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// A member that its leader hasn't heard from for this long is down or hangs. A working member is
-/// heard from several times a second.
+/// A replica that its leader hasn't heard from for this many milliseconds is down or hangs. A
+/// working replica is heard from several times a second.
 const HEARD_MS: i64 = 2000;
 
 /// Asks for the state of a cluster. `bootstrap` has some of its nodes.
 ///
 /// # Errors
 /// If no node answers, or if the node that answers doesn't run Hutong.
-pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow::Result<Found> {
+pub fn query_state(
+    bootstrap: &[Endpoint],
+    timeout: Duration,
+    login: &Login,
+) -> anyhow::Result<Found> {
     let mut seed = Connection::open_first_as(bootstrap, timeout, login)?;
     let fenced_too = seed.version::<DescribeClusterRequest>()? >= FENCED_FROM;
     let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
@@ -67,19 +72,25 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow:
         bail!("its nodes tell of no groups: is it a cluster of Hutong?");
     }
     let directories = search.directories();
-    let is_full = |it: &DescribeLogDirsResult| it.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0;
-    let bucket = directories.iter().filter_map(|(node, it)| Some((*node, BucketHealth::of(it)?)));
+    let is_full = |directory: &DescribeLogDirsResult| {
+        directory.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0
+    };
+    let bucket = directories
+        .iter()
+        .filter_map(|(node, directory)| Some((*node, BucketHealth::of(directory)?)));
     let mut nodes: Vec<Node> = nodes.into_values().collect();
     for node in &mut nodes {
         node.problem = search.problems.get(&first_broker(node.id)).cloned();
-        node.disk_full = directories.iter().any(|(id, it)| *id == node.id && is_full(it));
+        node.disk_full =
+            directories.iter().any(|(id, directory)| *id == node.id && is_full(directory));
         for (_, directory) in directories.iter().filter(|(id, _)| *id == node.id) {
             node.health.add(NodeHealth::of(directory).unwrap_or_default());
         }
     }
-    let (groups, bucket) = (search.groups(), bucket.collect());
+    let groups = search.groups();
+    let bucket = bucket.collect();
     let controller = groups.first().and_then(|first| Some(first.led.as_ref()?.node));
-    let (level, layout) = tell_more(&mut nodes, controller, login);
+    let (level, layout) = ask_for_releases_and_layout(&mut nodes, controller, login);
     let cluster_id = printable(&described.cluster_id);
     Ok(Found { cluster_id, level, nodes, groups, layout, advice: Vec::new(), bucket })
 }
@@ -110,25 +121,27 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
     Ok(nodes)
 }
 
-/// Kafka's protocol has no fields for a node's state and release, so this asks for them in the
-/// nodes' own protocol. Returns the cluster's level and layout, unless all nodes refuse visitors.
-fn tell_more(
+/// Fills in each node's state and release. Kafka's protocol has no fields for them, so they are
+/// asked for in the nodes' own protocol. Returns the cluster's feature level and layout, unless all
+/// nodes refuse that protocol to this client.
+fn ask_for_releases_and_layout(
     nodes: &mut [Node],
     controller: Option<i32>,
     login: &Login,
 ) -> (Option<FeatureLevel>, Option<Layout>) {
     let dialer = login.dialer();
-    let (mut layout, mut level) = (None, None);
+    let mut layout = None;
+    let mut level = None;
     for node in nodes.iter_mut().filter(|node| node.problem.is_none()) {
         let at = &node.address;
         let Ok(mut client) = JournalClient::connect_by(&dialer, &at.host, at.port, "") else {
             continue;
         };
         node.program = Some(client.hello().program());
-        // The level never falls, and a node that has just started may not know it yet. So the
-        // highest one counts.
+        // The feature level never falls, and a node that has just started may not know it yet. So
+        // the highest reported level is taken.
         level = level.max(Some(client.hello().levels.current));
-        // Any other node may be out of date.
+        // The controller's layout is preferred, since any other node may be out of date.
         if layout.is_none() || controller == Some(node.id) {
             layout = client.layout().ok().flatten().or(layout);
         }
@@ -151,7 +164,7 @@ fn first_broker(node: i32) -> i32 {
     node * BROKERS_PER_NODE
 }
 
-/// Looks for the leaders of all groups.
+/// A search for the leaders of all Raft groups, with the answers that it has so far.
 #[derive(Default)]
 struct Search {
     timeout: Duration,
@@ -166,8 +179,8 @@ struct Search {
 }
 
 impl Search {
-    /// First asks shard 0 of each node. For groups that these don't lead, asks the leaders that
-    /// they name. It ends when each group's leader has answered, or after the last round.
+    /// Asks shard 0 of each node first, and then the leaders that these shards name. The search
+    /// ends when each group's leader has answered, or after the last round.
     fn run(&mut self, nodes: &BTreeMap<i32, Node>) -> anyhow::Result<()> {
         for round in 0..ROUNDS {
             if round > 0 {
@@ -193,14 +206,19 @@ impl Search {
         Ok(())
     }
 
-    /// The named leaders of groups whose leaders haven't answered yet.
+    /// The brokers that others have named as leaders of groups, and that haven't answered for these
+    /// groups yet.
     fn leaders_to_ask(&self) -> Vec<i32> {
         let silent = self.known.values().filter(|group| group.error_code != 0);
         let leaders: BTreeSet<i32> = silent.map(|group| *group.leader_id).collect();
-        leaders.into_iter().filter(|it| *it >= 0 && !self.problems.contains_key(it)).collect()
+        leaders
+            .into_iter()
+            .filter(|leader| *leader >= 0 && !self.problems.contains_key(leader))
+            .collect()
     }
 
-    /// Asks a broker about all groups. It only has the full state of those that it leads.
+    /// Asks a broker about all groups. A broker only has the full state of the groups that it
+    /// leads.
     fn ask(&mut self, broker: i32) {
         match self.try_ask(broker) {
             Ok(groups) => groups.into_iter().for_each(|group| self.learn(group)),
@@ -228,14 +246,16 @@ impl Search {
             return Err(format!("it can't tell its groups: {}", explained(answer.error_code)));
         }
         let groups = Vec::from_iter(answer.topics.into_iter().flat_map(|topic| topic.partitions));
-        // A machine that was installed anew may run a cluster of its own at the same address.
-        let fenced_too =
-            connection.version::<DescribeClusterRequest>().is_ok_and(|it| it >= FENCED_FROM);
+        // A machine that was reinstalled may run a cluster of its own at the same address, so the
+        // broker's cluster is checked.
+        let fenced_too = connection
+            .version::<DescribeClusterRequest>()
+            .is_ok_and(|version| version >= FENCED_FROM);
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
-        if let Some(own) = connection.send(&request).ok().filter(|it| it.error_code == 0) {
+        if let Some(own) = connection.send(&request).ok().filter(|own| own.error_code == 0) {
             let is_here = |id: &i32| node_of(*id) == node_of(broker);
-            let is_alone = own.brokers.iter().all(|it| is_here(&it.broker_id))
-                && groups.iter().any(|it| it.partition_index == 0 && it.error_code == 0);
+            let is_alone = own.brokers.iter().all(|known| is_here(&known.broker_id))
+                && groups.iter().any(|group| group.partition_index == 0 && group.error_code == 0);
             if own.cluster_id.as_str() != self.cluster_id
                 || (is_alone && !self.addresses.keys().all(is_here))
             {
@@ -258,8 +278,8 @@ impl Search {
         told.collect()
     }
 
-    /// Stores an answer about a group. The latest epoch counts, and within an epoch the leader's
-    /// own answer.
+    /// Stores an answer about a group, unless a better one is known. A later epoch is better, and
+    /// within an epoch the leader's own answer is.
     fn learn(&mut self, told: PartitionData) {
         let rank = |group: &PartitionData| (group.leader_epoch, group.error_code == 0);
         let known = self.known.get(&told.partition_index);
@@ -276,7 +296,8 @@ impl Search {
     }
 }
 
-/// Why a node can't be asked. It leaves out the address, which is shown next to it.
+/// The reason why a node can't be asked, without the node's address, which the status shows in
+/// another column.
 fn reason(error: &ClientError) -> String {
     match error {
         ClientError::Unreachable { cause, .. } => cause.to_string(),
@@ -360,7 +381,10 @@ mod tests {
         ]);
         let led = led(&group.with_observers(vec![state(4001, 2, 7_000, -1)]));
         assert_eq!((led.node, led.epoch, led.committed, led.last), (2, 4, 7, 9));
-        let seen = led.replicas.iter().map(|it| (it.node, led.lag(it), it.heard, it.votes));
+        let seen = led
+            .replicas
+            .iter()
+            .map(|replica| (replica.node, led.lag(replica), replica.heard, replica.votes));
         assert_eq!(
             Vec::from_iter(seen),
             [
