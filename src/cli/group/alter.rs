@@ -33,7 +33,7 @@ pub struct AlterArgs {
     delete_config: Vec<String>,
 }
 
-/// Makes all the changes, or none.
+/// Changes a group's settings. The cluster makes all of the changes, or none.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let id = printable(&args.id);
     alter(cluster, Of::Group(&args.id), changes(&args.config, &args.delete_config))

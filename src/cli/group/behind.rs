@@ -1,4 +1,5 @@
-//! How far consumer groups are behind in time. That takes a look at the first unread records.
+//! How far consumer groups are behind in time. To find that out, the first unread record of each
+//! partition is fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -13,29 +14,35 @@ use hutong_client::connection::check;
 use hutong_client::records::{FetchOptions, fetch, now_ms};
 use hutong_client::topic::offsets::by_leader;
 
-/// After this time no more records are looked at, so that a long list still comes soon.
-const LOOK_TIME: Duration = Duration::from_secs(3);
+/// After this time no more records are fetched, so that a long list of groups is still printed
+/// soon.
+const SAMPLE_TIME: Duration = Duration::from_secs(3);
 
-/// A broker sends one whole batch, however few bytes are asked for.
+/// The options for fetching a single batch. A broker sends one whole batch, however few bytes are
+/// asked for.
 const ONE_BATCH: FetchOptions =
     FetchOptions { wait: Duration::ZERO, bytes: 1, committed_only: false, is_delayed: false };
 
-/// The ages of records, each of which is fetched once.
+/// A cache of the ages of records, so that each record is fetched only once.
 pub struct Ages {
     leaders: BTreeMap<Key, i32>,
     known: BTreeMap<(Key, i64), Duration>,
-    /// The topics that can't be read, as without the right.
+    /// The topics that can't be read, for example because the user lacks the right.
     failed: BTreeSet<String>,
     until: Instant,
 }
 
 impl Ages {
-    /// The ages of the records of these topics.
+    /// An empty cache for the records of these topics.
     pub fn new(topics: &[MetadataResponseTopic]) -> Ages {
         let led = by_leader(topics).into_iter();
         let leaders = led.flat_map(|(leader, keys)| keys.into_iter().map(move |key| (key, leader)));
-        let (known, failed) = Default::default();
-        Ages { leaders: leaders.collect(), known, failed, until: Instant::now() + LOOK_TIME }
+        Ages {
+            leaders: leaders.collect(),
+            known: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            until: Instant::now() + SAMPLE_TIME,
+        }
     }
 
     /// The age of the oldest of the first records in these ranges of offsets, if all can be read.
@@ -45,25 +52,34 @@ impl Ages {
         mut unread: impl Iterator<Item = (&'a Key, i64, i64)>,
     ) -> Option<Duration> {
         unread.try_fold(Duration::ZERO, |oldest, (key, first, end)| {
-            let place = (key.clone(), first);
-            if !self.known.contains_key(&place) {
-                if Instant::now() >= self.until || self.failed.contains(key.0.as_str()) {
+            let (topic, _) = key;
+            let record = (key.clone(), first);
+            if !self.known.contains_key(&record) {
+                if Instant::now() >= self.until || self.failed.contains(topic.as_str()) {
                     return None;
                 }
-                let age = self.look(cluster, key, first, end);
-                let age = age.map_err(|_| self.failed.insert(key.0.to_string())).ok()?;
-                self.known.insert(place.clone(), age);
+                let age = self.fetch_age(cluster, key, first, end);
+                let age = age.map_err(|_| self.failed.insert(topic.to_string())).ok()?;
+                self.known.insert(record.clone(), age);
             }
-            Some(oldest.max(self.known[&place]))
+            Some(oldest.max(self.known[&record]))
         })
     }
 
-    /// It is zero if the offsets have only the markers of transactions.
-    fn look(&self, cluster: &mut Cluster, key: &Key, mut next: i64, end: i64) -> Result<Duration> {
+    /// The age of a partition's first record between the offsets `next` and `end`. It is zero if
+    /// that range has only transaction markers.
+    fn fetch_age(
+        &self,
+        cluster: &mut Cluster,
+        key: &Key,
+        mut next: i64,
+        end: i64,
+    ) -> Result<Duration> {
+        let (topic, partition) = key;
         let leader = cluster.broker(*self.leaders.get(key).context("it has no leader")?)?;
         let mut timestamp = None;
         while timestamp.is_none() && next < end && Instant::now() < self.until {
-            let fetched = fetch(leader, &key.0, &[(key.1, next)], ONE_BATCH)?.pop();
+            let fetched = fetch(leader, topic, &[(*partition, next)], ONE_BATCH)?.pop();
             let fetched = fetched.context("the client is over its quota")?;
             check(fetched.code.0, None)?;
             next = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {

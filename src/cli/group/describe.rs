@@ -57,9 +57,10 @@ pub struct Told {
     ends: Offsets,
     /// The first offset of the oldest open transaction, in the partitions that have one.
     held_at: BTreeMap<(TopicName, i32), i64>,
-    /// The ids of those transactions, as far as they are known.
+    /// The transactional ids of the open transactions in `held_at`, as far as they are known.
     holders: BTreeMap<(TopicName, i32), String>,
-    /// What a share group has in place of the last four.
+    /// The state of each partition's queue, for a share group. Such a group has no committed
+    /// offsets, ends or open transactions.
     queues: Queues,
 }
 
@@ -87,14 +88,13 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     if group.kind == SHARE {
-        let (committed, ends, held_at, holders) = Default::default();
         return Ok(Told {
             coordinator,
             group,
-            committed,
-            ends,
-            held_at,
-            holders,
+            committed: Committed::new(),
+            ends: Offsets::new(),
+            held_at: BTreeMap::new(),
+            holders: BTreeMap::new(),
             queues: queues(cluster, id)?,
         });
     }
@@ -133,7 +133,8 @@ impl Row<'_> {
 
 fn rows(told: &Told) -> Vec<Row<'_>> {
     let owners = told.group.owners();
-    // The names must live as long as the rows that refer to them.
+    // The keys are taken from `told` and not from `owners`, since the rows borrow their topic
+    // names.
     let known: BTreeSet<_> = told.committed.keys().chain(told.ends.keys()).collect();
     let is_read =
         |key: &&(TopicName, i32)| told.committed.contains_key(*key) || owners.contains_key(*key);
@@ -143,11 +144,13 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
         let lag = ends.zip(committed).map(|(ends, committed)| lag(*ends, committed));
         let first_unread = ends.map(|ends| first_unread(*ends, committed));
         let holder = told.holders.get(key).map(String::as_str);
-        let (latest, held_at) = (ends.map(|ends| ends.latest), told.held_at.get(key).copied());
+        let latest = ends.map(|ends| ends.latest);
+        let held_at = told.held_at.get(key).copied();
+        let (topic, partition) = key;
         let member = owners.get(key).map(|member| member.id.as_str());
         Row {
-            topic: &key.0,
-            partition: key.1,
+            topic,
+            partition: *partition,
             committed,
             latest,
             lag,
@@ -172,7 +175,7 @@ fn to_text(told: &Told) -> String {
         count => format!(", {} never committed", plural(count, "partition")),
     };
     let mut waiting = rows.iter().filter(|row| row.is_held()).map(|row| row.transaction());
-    let held = waiting.next().map_or(String::new(), |it| format!(", held back by {it}"));
+    let held = waiting.next().map_or(String::new(), |holder| format!(", held back by {holder}"));
     let epoch = group.epoch.map_or(String::new(), |epoch| format!("  epoch {epoch}"));
     let mut text = format!(
         "{}  {}  {} {}{epoch}  {}  coordinator {}  lag {}{silent}{held}\n",
@@ -185,30 +188,36 @@ fn to_text(told: &Told) -> String {
         or_dash(lag),
     );
     let members: &[Column<Member>] = &[
-        ("MEMBER", |it| printable(&it.id)),
-        ("INSTANCE", |it| field(it.instance.as_deref().unwrap_or_default())),
-        ("CLIENT", |it| field(&it.client)),
-        ("HOST", |it| field(&it.host)),
-        ("PROTOCOL", |it| it.kind.to_owned()),
-        ("PARTITIONS", |it| it.partitions.len().to_string()),
+        ("MEMBER", |member| printable(&member.id)),
+        ("INSTANCE", |member| field(member.instance.as_deref().unwrap_or_default())),
+        ("CLIENT", |member| field(&member.client)),
+        ("HOST", |member| field(&member.host)),
+        ("PROTOCOL", |member| member.kind.to_owned()),
+        ("PARTITIONS", |member| member.partitions.len().to_string()),
     ];
     let partitions: &[Column<Row<'_>>] = &[
-        ("TOPIC", |it| printable(it.topic)),
-        ("PARTITION", |it| it.partition.to_string()),
-        ("COMMITTED", |it| or_dash(it.committed)),
-        ("LATEST", |it| or_dash(it.latest)),
-        ("LAG", |it| or_dash(it.lag)),
-        ("MEMBER", |it| field(it.member.unwrap_or_default())),
+        ("TOPIC", |row| printable(row.topic)),
+        ("PARTITION", |row| row.partition.to_string()),
+        ("COMMITTED", |row| or_dash(row.committed)),
+        ("LATEST", |row| or_dash(row.latest)),
+        ("LAG", |row| or_dash(row.lag)),
+        ("MEMBER", |row| field(row.member.unwrap_or_default())),
     ];
-    text.extend((!group.members.is_empty()).then(|| columns(2, &group.members, members)));
-    text.extend((!rows.is_empty()).then(|| columns(2, &rows, partitions)));
+    if !group.members.is_empty() {
+        text += &columns(2, &group.members, members);
+    }
+    if !rows.is_empty() {
+        text += &columns(2, &rows, partitions);
+    }
     text + &super::queues::to_text(&told.queues) + &open_transactions(&rows)
 }
 
 /// A line for each partition in which the group may wait for a transaction.
 fn open_transactions(rows: &[Row<'_>]) -> String {
     let lines = rows.iter().filter_map(|row| {
-        let (topic, partition, at) = (printable(row.topic), row.partition, row.held_at?);
+        let at = row.held_at?;
+        let topic = printable(row.topic);
+        let partition = row.partition;
         let transaction = row.transaction();
         Some(format!("  {topic}-{partition}: {transaction} is open from offset {at} on\n"))
     });
@@ -283,7 +292,7 @@ mod tests {
             members: vec![member],
         };
         let ends = |latest| Ok(Ends { earliest: 5, latest, records_end: latest });
-        let ends = (0..4).map(|p| ((topic("t"), p), ends(10 * i64::from(p) + 10)));
+        let ends = (0..4).map(|number| ((topic("t"), number), ends(10 * i64::from(number) + 10)));
         let mut told = Told {
             coordinator: 0,
             group,
@@ -300,10 +309,11 @@ mod tests {
 
         // Partition 0 lags behind, and partition 1 doesn't. Partition 2 has no committed offset
         // yet, and nobody reads partition 3.
-        told.committed = [(0, 3), (1, 20), (3, 30)].map(|(p, at)| ((topic("t"), p), at)).into();
+        told.committed =
+            [(0, 3), (1, 20), (3, 30)].map(|(number, at)| ((topic("t"), number), at)).into();
         let lags: Vec<_> = rows(&told).iter().map(|row| (row.member, row.lag)).collect();
         let m = Some("m");
-        // Records 3 and 4 of the first partition are deleted.
+        // Records 3 and 4 of partition 0 are deleted, so they are not part of the lag.
         assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, None), (None, Some(10))]);
         assert!(to_text(&told).contains("  lag 15, 1 partition never committed\n"));
 

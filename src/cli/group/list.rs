@@ -61,8 +61,8 @@ fn kind(text: &str) -> Result<String, String> {
     one_of(&KINDS, text)
 }
 
-/// Finds the word whatever its case, and returns it as brokers spell it. Older brokers accept only
-/// that spelling.
+/// Finds `text` among `words` whatever its case, and returns the word as brokers spell it. Older
+/// brokers accept only that spelling.
 pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
     let found = words.iter().find(|word| word.eq_ignore_ascii_case(text));
     found.map(|word| (*word).to_owned()).ok_or_else(|| format!("it is one of {}", words.join(", ")))
@@ -74,15 +74,15 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let groups = standings(cluster, listed, |_| true);
     let lags = lags(cluster, &groups)?;
     if args.json {
-        let objects = groups.iter().zip(lags).map(|(group, (lag, behind))| {
+        let objects = groups.iter().zip(lags).map(|(group, Lag { records, behind })| {
             json!({
                 "group": group.id,
                 "state": group.state,
                 "type": group.kind,
                 "protocol_type": group.protocol_type,
                 "coordinator": group.coordinator,
-                "lag": lag,
-                "lag_ms": behind.map(|it| it.as_millis()),
+                "lag": records,
+                "lag_ms": behind.map(|age| age.as_millis()),
             })
         });
         return print_json(&objects.collect());
@@ -90,34 +90,47 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if groups.is_empty() {
         return print("there are no groups\n");
     }
-    let rows = groups.iter().zip(lags).map(|(it, (lag, behind))| {
-        let [state, kind, protocol] = [&it.state, &it.kind, &it.protocol_type].map(|it| field(it));
-        let (coordinator, behind) = (it.coordinator.to_string(), or_dash(behind.map(human_age)));
-        [printable(&it.id), state, kind, protocol, coordinator, or_dash(lag), behind]
+    let rows = groups.iter().zip(lags).map(|(group, lag)| {
+        [
+            printable(&group.id),
+            field(&group.state),
+            field(&group.kind),
+            field(&group.protocol_type),
+            group.coordinator.to_string(),
+            or_dash(lag.records),
+            or_dash(lag.behind.map(human_age)),
+        ]
     });
     print(&table(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR", "LAG", "BEHIND"], rows))
 }
 
-/// A group's lag in records and in time.
-type Lag = (Option<i64>, Option<Duration>);
+/// How far a group is behind, as far as that is known.
+struct Lag {
+    /// How many records the group has yet to read.
+    records: Option<i64>,
+    /// The age of the oldest record that the group has yet to read.
+    behind: Option<Duration>,
+}
 
 fn lags(cluster: &mut Cluster, groups: &[Standing]) -> anyhow::Result<Vec<Lag>> {
     let names = BTreeSet::from_iter(groups.iter().flat_map(Standing::topics));
     let topics =
         cluster.metadata(Some(&Vec::from_iter(names.into_iter().map(String::from))))?.topics;
-    let (ends, mut ages) = (offsets(cluster, &topics), Ages::new(&topics));
+    let ends = offsets(cluster, &topics);
+    let mut ages = Ages::new(&topics);
     let lags = groups.iter().map(|group| {
         let lag = group.lag(&ends, None);
         let behind = match sum(group.queues.values()) {
             Some(state) => Some(Duration::from_millis(state.age_ms as u64)),
             None => lag.and_then(|_| ages.oldest(cluster, group.unread(&ends))),
         };
-        (lag, behind)
+        Lag { records: lag, behind }
     });
     Ok(lags.collect())
 }
 
-/// The text, or a dash if it is empty. It is, if an older broker doesn't send the field.
+/// A table cell with the text of a broker's field. It is a dash if the field is empty, as when an
+/// older broker doesn't send it.
 pub fn field(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { printable(text) }
 }

@@ -54,7 +54,7 @@ pub fn run(args: GroupArgs) -> anyhow::Result<()> {
     let cluster = &mut args.connect.connect()?;
     let (outcome, ids) = match args.command {
         GroupCommand::List(args) => return list::run(cluster, &args),
-        // Settings may come before their group.
+        // A group's settings may be set before the group exists, so no similar name is suggested.
         GroupCommand::Alter(args) => return alter::run(cluster, &args),
         GroupCommand::Describe(args) => (describe::run(cluster, &args), args.groups),
         GroupCommand::ResetOffsets(args) => (reset::run(cluster, &args), vec![args.group]),

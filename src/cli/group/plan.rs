@@ -16,8 +16,8 @@ use hutong_client::command_line::UsageError;
 use hutong_node::config::text_file;
 use hutong_protocol::model::text::printable;
 
-/// What may separate fields. A spreadsheet uses a character that doesn't occur in numbers of its
-/// language.
+/// The characters that may separate the fields of a line. Spreadsheets choose one by language,
+/// since some languages write numbers with commas.
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 
 /// The fields' names, which may be in the first line.
@@ -26,8 +26,14 @@ const HEADINGS: [&str; 4] = ["group", "topic", "partition", "offset"];
 /// How many other groups an error names if the requested group isn't in the file.
 const OTHERS_NAMED_MAX: usize = 8;
 
-/// A partition, and the offset that it gets.
+/// A partition, and the offset that the file sets for it.
 pub type Line = ((TopicName, i32), i64);
+
+/// A line of the file that is skipped, because it is for another group.
+struct SkippedLine {
+    number: usize,
+    group: String,
+}
 
 /// Reads a group's offsets from a file. Empty lines and those that begin with `#` are skipped.
 ///
@@ -35,11 +41,16 @@ pub type Line = ((TopicName, i32), i64);
 /// A message with the file's name, and with the line's number if a line is wrong.
 pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<Line>> {
     let text = text_file::read(path).map_err(UsageError)?;
-    let (file, mut skipped) = (path.display(), Vec::new());
+    let file = path.display();
+    let mut skipped = Vec::new();
     let offsets = offsets_of(group, &text, &mut skipped);
     let offsets = offsets.map_err(|why| UsageError(format!("{file}{why}")))?;
-    for same in skipped.chunk_by(|a, b| a.0 + 1 == b.0 && a.1 == b.1) {
-        let ((first, other), (last, _)) = (&same[0], &same[same.len() - 1]);
+    let continues = |line: &SkippedLine, next: &SkippedLine| {
+        line.number + 1 == next.number && line.group == next.group
+    };
+    for same in skipped.chunk_by(continues) {
+        let SkippedLine { number: first, group: other } = &same[0];
+        let last = &same[same.len() - 1].number;
         let lines = if first == last {
             format!("line {first}")
         } else {
@@ -55,11 +66,13 @@ pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<Line>> {
 fn offsets_of(
     group: &str,
     text: &str,
-    skipped: &mut Vec<(usize, String)>,
+    skipped: &mut Vec<SkippedLine>,
 ) -> Result<Vec<Line>, String> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let told = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let (mut found, mut seen, mut others) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut others = BTreeSet::new();
     for (number, line) in told {
         let fields = fields_of(line);
         let is_first = found.is_empty() && others.is_empty();
@@ -82,10 +95,11 @@ fn offsets_of(
                 ));
             }
             others.insert(printable(other));
-            skipped.push((number, other.to_owned()));
+            skipped.push(SkippedLine { number, group: other.to_owned() });
             continue;
         }
-        if !seen.insert(offset.0.clone()) {
+        let (partition, _) = &offset;
+        if !seen.insert(partition.clone()) {
             let line = printable(line);
             return Err(format!(", line {number}: '{line}' names a partition for the second time"));
         }
@@ -113,7 +127,7 @@ fn fields_of(line: &str) -> Vec<String> {
         .buffer_capacity(line.len())
         .from_reader(line.as_bytes());
     let mut record = StringRecord::new();
-    // A line of text can always be parsed.
+    // The result is ignored, since the CSV reader can parse any line of valid text.
     let _ = reader.read_record(&mut record);
     let mut fields: Vec<String> = record.iter().map(|field| field.trim().to_owned()).collect();
     while fields.last().is_some_and(String::is_empty) {

@@ -1,8 +1,9 @@
-//! The `hutong group resend-dead` command.
+//! The `hutong group resend-dead` command. A *letter* is a dead letter: the record that a broker
+//! writes to the dead letter topic when a share group gives a record up.
 //!
-//! How far it has come is kept as the start offsets of a share group without members. Unlike the
-//! offsets of a consumer group, those never expire. Letters are sent in their order, so one offset
-//! says which were sent, wherever a run stops.
+//! The command keeps its progress in a *bookmark*: the start offsets of a share group without
+//! members. Unlike the offsets of a consumer group, those never expire. Letters are sent in their
+//! order, so one offset for each partition says which were sent, wherever a run stops.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -34,9 +35,9 @@ use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, LETTER_SO
 use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
 use hutong_protocol::model::text::printable;
 
-/// How far a producer's clock may be ahead of the broker's.
+/// How many milliseconds a producer's clock may be ahead of the broker's.
 const CLOCK_SKEW_MS: i64 = 1000;
-/// The errors that are about one record, and not about its topic.
+/// The errors with which a broker refuses a single record, while its topic takes other records.
 const REFUSALS: [ErrorCode; 3] =
     [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::RECORD_LIST_TOO_LARGE, ErrorCode::INVALID_RECORD];
 
@@ -59,27 +60,37 @@ pub struct ResendArgs {
     letters: Option<String>,
     /// Send just the letter at this place, which a run has passed over. If the letter has no copy,
     /// the record at its offset is sent unchecked
-    #[arg(long, value_name = "PARTITION:OFFSET", value_parser = place)]
-    only: Option<(i32, i64)>,
+    #[arg(long, value_name = "PARTITION:OFFSET", value_parser = letter_position)]
+    only: Option<LetterPosition>,
     #[command(flatten)]
     retry: RetryArgs,
 }
 
-fn place(text: &str) -> Result<(i32, i64), &'static str> {
-    let numbers = text.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
-    numbers.ok_or("write two numbers, such as 0:17")
+/// The partition and the offset of a dead letter in the dead letter topic.
+#[derive(Clone, Copy, Debug)]
+struct LetterPosition {
+    partition: i32,
+    offset: i64,
 }
 
-/// Where a letter's record came from.
+fn letter_position(text: &str) -> Result<LetterPosition, &'static str> {
+    let parse = || {
+        let (partition, offset) = text.split_once(':')?;
+        Some(LetterPosition { partition: partition.parse().ok()?, offset: offset.parse().ok()? })
+    };
+    parse().ok_or("write two numbers, such as 0:17")
+}
+
+/// The topic, partition and offset of the record that a dead letter stands for.
 #[derive(Clone)]
 struct Origin {
     topic: String,
     partition: i32,
     offset: i64,
-    /// The partition and the offset of the letter, and its timestamp.
-    letter: (i32, i64),
+    letter: LetterPosition,
+    /// The timestamp of the dead letter, in milliseconds since 1970.
     died: i64,
-    /// The ids of the cluster and the topic, if the letter has them.
+    /// The ids of the record's cluster and topic, as `CLUSTER/TOPIC`, if the dead letter has them.
     source: Option<String>,
 }
 
@@ -87,26 +98,31 @@ struct Resender<'a> {
     args: &'a ResendArgs,
     cluster: &'a mut Cluster,
     patience: Patience,
-    /// The queues of the group. They end with their topic.
+    /// The share group's queues, read when first needed. A queue is deleted with its topic, so a
+    /// missing queue shows that the topic was created again.
     queues: Queues,
-    /// The offset of the first letter that is neither sent nor passed over.
+    /// The offset of the first dead letter in the current partition that is neither sent nor
+    /// skipped.
     next: i64,
     sent: usize,
     passed_over: usize,
 }
 
-/// Sends the letters that are there now. Those that come meanwhile are left for the next run.
+/// Sends the dead letters that exist now. Letters that arrive meanwhile are left for the next run.
 pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     let group = printable(&args.group);
     let set = settings(cluster, &args.group)?.unwrap_or_default();
-    let set = set.into_iter().find(|it| it.name.as_str() == "errors.deadletterqueue.topic.name");
-    let letters = args.letters.clone().or(set.and_then(|it| Some(it.value?.to_string())));
+    let set = set
+        .into_iter()
+        .find(|setting| setting.name.as_str() == "errors.deadletterqueue.topic.name");
+    let letters = args.letters.clone().or(set.and_then(|setting| Some(setting.value?.to_string())));
     let letters = letters.with_context(|| {
         format!("group {group} has no topic for dead letters: name one with --letters")
     })?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    let (patience, queues) = (args.retry.patience(stop), Queues::new());
+    let patience = args.retry.patience(stop);
+    let queues = Queues::new();
     let mut resender =
         Resender { args, cluster, patience, queues, next: 0, sent: 0, passed_over: 0 };
     let outcome = resender.resend_all(&letters);
@@ -129,16 +145,20 @@ impl Resender<'_> {
         let bookmark = format!("{}.resent", self.args.group);
         let starts = queues(self.cluster, &bookmark)?;
         for (key, ends) in offsets(self.cluster, &topics) {
+            let (_, partition) = key;
             let ends =
-                ends.map_err(|why| anyhow!("can't find the ends of partition {}: {why}", key.1))?;
+                ends.map_err(|why| anyhow!("can't find the ends of partition {partition}: {why}"))?;
             let wanted = match self.args.only {
-                Some((partition, offset)) if partition == key.1 => offset..offset.saturating_add(1),
+                Some(only) if only.partition == partition => {
+                    only.offset..only.offset.saturating_add(1)
+                }
                 Some(_) => continue,
-                None => starts.get(&key).and_then(|it| it.start).unwrap_or(0)..ends.latest,
+                None => starts.get(&key).and_then(|queue| queue.start).unwrap_or(0)..ends.latest,
             };
             let end = wanted.end.min(ends.latest);
             self.next = wanted.start.max(ends.earliest);
-            // Without the right to move the bookmark, each run would send the same letters.
+            // The progress is stored once before anything is sent. A user who lacks the right to
+            // store it would otherwise send the same dead letters in each run.
             if self.next < end {
                 self.remember(&bookmark, &key)?;
             }
@@ -158,21 +178,22 @@ impl Resender<'_> {
         }
     }
 
-    /// Sends the letters of one fetch.
+    /// Fetches dead letters once from the start of `offsets`, and sends their records back.
     fn resend_some(&mut self, (letters, partition): &Key, offsets: Range<i64>) -> Result<()> {
         let fetched = self.fetch(letters, *partition, offsets.start, CONSOLE_FETCH_BYTES)?;
         check(fetched.code.0, None)?;
         let mut found = Vec::new();
         let after = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |letter| {
-            let origin = origin_of(letter, *partition, &self.args.group);
-            found.extend(
-                origin.filter(|_| letter.offset < offsets.end).map(|it| entry_of(letter, it)),
-            );
+            if letter.offset < offsets.end
+                && let Some(origin) = origin_of(letter, *partition, &self.args.group)
+            {
+                found.push(entry_of(letter, origin));
+            }
             ControlFlow::Continue(())
         })?;
-        found
-            .chunk_by(|a, b| a.origin.topic == b.origin.topic)
-            .try_for_each(|it| self.resend(it))?;
+        for of_topic in found.chunk_by(|letter, next| letter.origin.topic == next.origin.topic) {
+            self.resend(of_topic)?;
+        }
         self.next = after.min(offsets.end);
         Ok(())
     }
@@ -193,17 +214,19 @@ impl Resender<'_> {
         })
     }
 
-    /// Sends letters of one topic.
+    /// Sends the records of dead letters back. All must come from the same topic.
     fn resend(&mut self, letters: &[Entry<Origin>]) -> Result<()> {
         let topic = &letters[0].origin.topic;
-        // A producer would create it again.
+        // The topic is looked up first, because producing to a deleted topic would create it again.
         let Some(leaders) = self.patience.retry(|| Leaders::find(self.cluster, topic, false))?
         else {
-            let (letters, topic) = (plural(letters.len(), "letter"), printable(topic));
+            let letters = plural(letters.len(), "letter");
+            let topic = printable(topic);
             complain(&format!("topic {topic} is gone, so {letters} can't be sent back"));
             return Ok(());
         };
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for letter in letters {
             self.patience.check_stop()?;
             if let Err(error) = leaders.check_partition(letter.origin.partition) {
@@ -223,7 +246,8 @@ impl Resender<'_> {
         self.send_all(&entries)
     }
 
-    /// Sends records of one topic. One that the topic refuses holds up no other.
+    /// Sends records to one topic. A record that the topic refuses is skipped, and doesn't hold up
+    /// the others.
     fn send_all(&mut self, mut entries: &[Entry<Origin>]) -> Result<()> {
         let mut codec = CODEC_NONE;
         while !entries.is_empty() {
@@ -231,8 +255,11 @@ impl Resender<'_> {
             if !code_of(&error).is_some_and(|code| REFUSALS.contains(&code)) {
                 return Err(error);
             }
-            // The record may only have fitted because its producer had compressed it.
-            if std::mem::replace(&mut codec, CODEC_ZSTD) == CODEC_ZSTD {
+            if codec == CODEC_NONE {
+                // A refused record is tried again with compression: it may only have fitted the
+                // first time because its producer had compressed it.
+                codec = CODEC_ZSTD;
+            } else {
                 let refused = entries.split_off_first().context("no record was sent")?;
                 self.pass_over(&refused.origin, &format!("{error:#}"));
                 codec = CODEC_NONE;
@@ -241,36 +268,41 @@ impl Resender<'_> {
         Ok(())
     }
 
-    /// Sends records in their order, and takes those off that are acknowledged.
+    /// Sends records in their order, and removes the acknowledged ones from the front of `entries`.
     fn send(&mut self, entries: &mut &[Entry<Origin>], codec: u8) -> Result<()> {
         let all = *entries;
         let options = SendOptions { topic: &all[0].origin.topic, needed_partition: None, codec };
         let mut sender = Sender::new(self.cluster, options, self.patience.clone(), Quiet)?;
-        let mut runs = all.chunk_by(|a, b| a.partition == b.partition);
+        let mut runs = all.chunk_by(|entry, next| entry.partition == next.partition);
         let outcome = runs.try_for_each(|run| sender.send(run.to_vec()));
         let (sent, rest) = all.split_at(sender.acknowledged());
-        self.next = sent.last().map_or(self.next, |last| last.origin.letter.1 + 1);
-        (self.sent, *entries) = (self.sent + sent.len(), rest);
+        self.next = sent.last().map_or(self.next, |last| last.origin.letter.offset + 1);
+        self.sent += sent.len();
+        *entries = rest;
         outcome
     }
 
     fn pass_over(&mut self, origin: &Origin, why: &str) {
-        let ((partition, offset), why) = (origin.letter, why.trim_end_matches('.'));
+        let LetterPosition { partition, offset } = origin.letter;
+        let why = why.trim_end_matches('.');
         self.passed_over += 1;
         complain(&format!("{why}; it is passed over, and --only {partition}:{offset} sends it"));
     }
 
-    /// Takes the record from its partition if the letter has no copy. `None` if it is gone.
+    /// The record to send for a dead letter. If the letter has no copy of the record, it is read
+    /// from its original partition. `None` if the record is gone or is skipped.
     fn filled(&mut self, letter: &Entry<Origin>) -> Result<Option<Entry<Origin>>> {
         if letter.key.is_some() || letter.value.is_some() {
             return Ok(Some(letter.clone()));
         }
-        let (origin, which) = (&letter.origin, Quiet.describe(&letter.origin));
-        let (fetched, mut found) =
-            (self.fetch(&origin.topic, origin.partition, origin.offset, 1)?, None);
+        let origin = &letter.origin;
+        let which = Quiet.describe(origin);
+        let fetched = self.fetch(&origin.topic, origin.partition, origin.offset, 1)?;
+        let mut found = None;
         fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {
-            let is_it = record.offset == origin.offset;
-            found = is_it.then(|| (entry_of(record, origin.clone()), record.timestamp));
+            if record.offset == origin.offset {
+                found = Some((entry_of(record, origin.clone()), record.timestamp));
+            }
             ControlFlow::Break(())
         })?;
         let Some((entry, timestamp)) = found else {
@@ -286,27 +318,34 @@ impl Resender<'_> {
         Ok(Some(entry))
     }
 
-    /// Whether the topic may have been made anew since the letter.
+    /// Whether the record at a dead letter's original offset may be a different one, because the
+    /// topic was deleted and created again since the letter was written.
     fn may_be_another(&mut self, origin: &Origin, timestamp: i64) -> Result<bool> {
-        if let Some((cluster, id)) = origin.source.as_deref().and_then(|it| it.rsplit_once('/')) {
+        if let Some((cluster, id)) = origin.source.as_deref().and_then(|ids| ids.rsplit_once('/')) {
             let names = std::slice::from_ref(&origin.topic);
             let now = self.patience.retry(|| self.cluster.metadata(Some(names)))?;
-            // A mirror's copy of the topic has an id of its own. There, only the times can tell.
+            // Topic ids are only compared within one cluster. A mirror's copy of a topic has an id
+            // of its own, so there the timestamps must decide.
             if now.cluster_id.as_deref() == Some(cluster) {
-                return Ok(now.topics.iter().all(|it| it.topic_id.simple().to_string() != id));
+                return Ok(now
+                    .topics
+                    .iter()
+                    .all(|topic| topic.topic_id.simple().to_string() != id));
             }
         }
         if self.queues.is_empty() {
             self.queues = self.patience.retry(|| queues(self.cluster, &self.args.group))?;
         }
         let queue = self.queues.get(&(topic(&origin.topic), origin.partition));
-        let mut find = |it: Position| {
-            self.patience.retry(|| it.find(self.cluster, &origin.topic, &[origin.partition], false))
+        let mut find = |position: Position| {
+            self.patience
+                .retry(|| position.find(self.cluster, &origin.topic, &[origin.partition], false))
         };
         Ok(match timestamp.saturating_sub(origin.died) {
             _ if queue.is_none() => true,
             ..=0 => false,
-            // It is only the producer's clock if the partition has records from before the letter.
+            // The record is slightly newer than its dead letter. If the partition also has records
+            // from before the letter, the producer's clock was merely ahead.
             1..=CLOCK_SKEW_MS => {
                 find(Position::Time(origin.died + 1))? == find(Position::BEGINNING)?
             }
@@ -315,17 +354,21 @@ impl Resender<'_> {
     }
 }
 
-/// `None` unless the record is a letter of this group.
+/// Reads the origin of a record from its dead letter's headers. `None` if `letter` is no dead
+/// letter of this group.
 fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
-    let (partition, offset) = (of_letter(letter, "partition")?, of_letter(letter, "offset")?);
-    let (topic, died) = (of_letter(letter, "topic")?, letter.timestamp);
+    let partition = of_letter(letter, "partition")?;
+    let offset = of_letter(letter, "offset")?;
+    let topic = of_letter(letter, "topic")?;
+    let died = letter.timestamp;
+    let position = LetterPosition { partition: lies_in, offset: letter.offset };
     let source = letter.header(LETTER_SOURCE).flatten().map(str::to_owned);
-    let origin =
-        Origin { topic, partition, offset, letter: (lies_in, letter.offset), died, source };
+    let origin = Origin { topic, partition, offset, letter: position, died, source };
     (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 
-/// The record to write, without the headers of a letter, and due at once.
+/// The record to send back. It lacks the headers that a dead letter adds, and the header that
+/// delays a delivery.
 fn entry_of(record: &Record<'_>, origin: Origin) -> Entry<Origin> {
     let is_own =
         |name: &[u8]| !name.starts_with(LETTER_PREFIX.as_bytes()) && name != DELIVER_AT.as_bytes();
@@ -340,7 +383,7 @@ fn entry_of(record: &Record<'_>, origin: Origin) -> Entry<Origin> {
     }
 }
 
-/// Prints no offsets.
+/// Receives the producer's acknowledgements, and prints none of them.
 struct Quiet;
 
 impl Receipts for Quiet {

@@ -94,7 +94,8 @@ pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
         _ => Target::Offset(to.to_offset.unwrap_or(if to.to_latest { i64::MAX } else { 0 })),
     };
     let reset = Reset::new(cluster, &args.group, args.queue)?;
-    let (committed, chosen) = (&reset.old, chosen(cluster, args, &reset.old, &target)?);
+    let committed = &reset.old;
+    let chosen = chosen(cluster, args, committed, &target)?;
     let new = reset.plan(cluster, &chosen, &target)?;
     if committed.is_empty() {
         let question = nearest::group(cluster, std::slice::from_ref(&args.group));
@@ -160,8 +161,9 @@ fn chosen(
 
 fn report_json(args: &ResetArgs, old: &Committed, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
     let objects = new.iter().map(|(key, offset)| {
+        let (topic, partition) = key;
         json!({
-            "topic": key.0.0.to_string(), "partition": key.1,
+            "topic": topic.as_str(), "partition": partition,
             "old": old.get(key), "new": offset, "set": args.execute,
         })
     });
@@ -175,7 +177,8 @@ fn report(
     has_members: bool,
 ) -> anyhow::Result<()> {
     let rows = new.iter().map(|(key, offset)| {
-        [printable(&key.0), key.1.to_string(), or_dash(old.get(key)), offset.to_string()]
+        let (topic, partition) = key;
+        [printable(topic), partition.to_string(), or_dash(old.get(key)), offset.to_string()]
     });
     let count = plural(new.len(), "offset");
     let group = printable(&args.group);

@@ -1,4 +1,4 @@
-//! The option that says which partitions are meant.
+//! The value of `--topic` in `hutong group reset-offsets`, which says which partitions are meant.
 
 /// A topic with all or some of its partitions, such as `orders` or `orders:0,3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,8 @@ mod tests {
 
     #[test]
     fn partitions_are_read() {
-        let read = |text: &str| text.parse::<Partitions>().map(|p| (p.topic, p.numbers));
+        let read =
+            |text: &str| text.parse::<Partitions>().map(|parsed| (parsed.topic, parsed.numbers));
         assert_eq!(read("orders"), Ok(("orders".to_owned(), vec![])));
         assert_eq!(read("orders:0,3"), Ok(("orders".to_owned(), vec![0, 3])));
         for wrong in ["", ":1", "a:", "a:x", "a:-1"] {
