@@ -38,7 +38,7 @@ pub struct AlterArgs {
     partitions: Option<i32>,
 }
 
-/// Makes all the changes, or none if the cluster refuses one.
+/// Changes a topic's settings and partitions. If the cluster refuses one change, none is made.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let changes = Vec::from_iter(changes(&args.config, &args.delete_config));
     alter(cluster, &args.name, &changes, args.partitions)?;
@@ -64,5 +64,6 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
 }
 
 fn asks_for_compaction(setting: &Setting) -> bool {
-    setting.key == "cleanup.policy" && setting.value.split(',').any(|it| it.trim() == "compact")
+    setting.key == "cleanup.policy"
+        && setting.value.split(',').any(|policy| policy.trim() == "compact")
 }

@@ -44,13 +44,14 @@ pub struct CreateArgs {
 /// Creates the topic, and prints how many partitions and replicas it got.
 pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
     let CreateArgs { ref name, partitions, replication_factor, validate_only, .. } = *args;
-    let settings = args.config.iter().map(|it| (&*it.key, &*it.value)).collect();
+    let settings = args.config.iter().map(|setting| (&*setting.key, &*setting.value)).collect();
     match create(
         cluster,
         &NewTopic { name, partitions, replication_factor, settings, validate_only },
     ) {
         Ok(made) => {
-            // With this error, the user may not read the topic's settings.
+            // A `topic_config_error_code` means that the user may not read the topic's settings, so
+            // they can't be checked.
             if !validate_only && made.topic_config_error_code == 0 {
                 warn_of_idle(cluster, Of::Topic(name), &args.config, |_| None);
             }

@@ -50,7 +50,7 @@ pub struct DescribeArgs {
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let asked = Some(args.names.as_slice()).filter(|names| !names.is_empty());
     let mut topics = cluster.metadata(asked)?.topics;
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|left, right| left.name.cmp(&right.name));
     for topic in &mut topics {
         if topic.error_code != 0 && asked.is_some() {
             bail!("can't describe topic {}: {}", name(topic), server_error(topic.error_code, None));
@@ -65,13 +65,20 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let groups = standings(cluster, listed.unwrap_or_default(), |_| true);
     let mut consumers = BTreeMap::<_, Vec<_>>::new();
     for group in &groups {
-        group.topics().into_iter().for_each(|it| consumers.entry(it).or_default().push(group));
+        for topic in group.topics() {
+            consumers.entry(topic).or_default().push(group);
+        }
     }
     let told = Told { offsets, sizes, settings, consumers, has_defaults: asked.is_some() };
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
-    print_each(topics.iter().map(Ok), args.json, |it| to_json(it, &told), |it| to_text(it, &told))
+    print_each(
+        topics.iter().map(Ok),
+        args.json,
+        |topic| to_json(topic, &told),
+        |topic| to_text(topic, &told),
+    )
 }
 
 /// The answers about the topics, besides their metadata.
@@ -92,8 +99,8 @@ impl Told<'_> {
         has_defaults: bool,
     ) -> Option<Vec<Described>> {
         let mut all = self.settings.get(&name(topic)).cloned().unwrap_or(Some(Vec::new()))?;
-        all.retain(|it| has_defaults || is_set(it));
-        all.sort_by_key(|it| !is_set(it));
+        all.retain(|setting| has_defaults || is_set(setting));
+        all.sort_by_key(|setting| !is_set(setting));
         Some(all)
     }
 
@@ -112,7 +119,7 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     text.push_str(&format!("  {partitions} of {}", plural(replicas(topic), "replica")));
     if let Some(size) = sizes.of_topic(topic) {
         text.push_str(&format!("  {}", human_bytes(size.bytes)));
-        text.extend(places(size).map(|places| format!(" ({places})")));
+        text.extend(storage_locations(size).map(|words| format!(" ({words})")));
     }
     if topic.is_internal {
         text.push_str("  internal");
@@ -123,25 +130,30 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     text.push('\n');
     let headings =
         ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", "SIZE", ""];
-    let rows = topic.partitions.iter().map(|it| {
-        partition_row(it, ends(topic, it, offsets), sizes.of_partition(topic, it.partition_index))
+    let rows = topic.partitions.iter().map(|partition| {
+        partition_row(
+            partition,
+            ends(topic, partition, offsets),
+            sizes.of_partition(topic, partition.partition_index),
+        )
     });
     text += &table(2, &headings, rows);
     let consumers = told.consumers(topic);
-    let rows = consumers.iter().map(|(it, lag)| {
-        [printable(&it.id), printable(&it.state), printable(&it.kind), or_dash(*lag)]
+    let rows = consumers.iter().map(|(group, lag)| {
+        [printable(&group.id), printable(&group.state), printable(&group.kind), or_dash(*lag)]
     });
-    text.extend(
-        (!consumers.is_empty()).then(|| table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows)),
-    );
+    if !consumers.is_empty() {
+        text += &table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows);
+    }
     match told.settings(topic, told.has_defaults) {
         Some(settings) => text + &settings::to_text(&settings),
         None => text + "  its settings need the right DESCRIBE_CONFIGS\n",
     }
 }
 
-/// Says where the records lie, if some are in the bucket.
-pub(super) fn places(size: Size) -> Option<String> {
+/// Says how many bytes of records are in the bucket and how many on disk. `None` if tiered storage
+/// has moved none to the bucket.
+pub(super) fn storage_locations(size: Size) -> Option<String> {
     let (bucket, disk) = (human_bytes(size.bucket_bytes), human_bytes(size.disk_bytes));
     (size.bucket_bytes > 0).then(|| format!("{bucket} in the bucket, {disk} on disk"))
 }
@@ -168,10 +180,10 @@ fn partition_row(
         known(partition.leader_epoch),
         ids(&partition.replica_nodes),
         ids(&partition.isr_nodes),
-        or_unknown(offsets.map(|it| it.earliest.to_string())),
-        or_unknown(offsets.map(|it| it.latest.to_string())),
-        or_unknown(size.map(|it| human_bytes(it.bytes))),
-        printable(&error(partition, ends).or(size.and_then(places)).unwrap_or_default()),
+        or_unknown(offsets.map(|ends| ends.earliest.to_string())),
+        or_unknown(offsets.map(|ends| ends.latest.to_string())),
+        or_unknown(size.map(|size| human_bytes(size.bytes))),
+        printable(&error(partition, ends).or(size.and_then(storage_locations)).unwrap_or_default()),
     ]
 }
 
@@ -201,25 +213,26 @@ fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
             "offline": numbers(&partition.offline_replicas),
             "earliest": known.map(|ends| ends.earliest),
             "latest": known.map(|ends| ends.latest),
-            "bytes": size.map(|it| it.bytes),
-            "disk_bytes": size.map(|it| it.disk_bytes),
-            "bucket_bytes": size.map(|it| it.bucket_bytes),
+            "bytes": size.map(|size| size.bytes),
+            "disk_bytes": size.map(|size| size.disk_bytes),
+            "bucket_bytes": size.map(|size| size.bucket_bytes),
             "error": error(partition, ends),
         })
     });
     let consumers = told
         .consumers(topic)
         .into_iter()
-        .map(|(it, lag)| json!({ "group": it.id, "state": it.state, "type": it.kind, "lag": lag }));
+        .map(|(Standing { id, state, kind, .. }, lag)| {
+json!({ "group": id, "state": state, "type": kind, "lag": lag }) });
     let size = sizes.of_topic(topic);
     json!({
         "name": name(topic),
         "id": topic.topic_id.to_string(),
         "internal": topic.is_internal,
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
-        "bytes": size.map(|it| it.bytes),
-        "disk_bytes": size.map(|it| it.disk_bytes),
-        "bucket_bytes": size.map(|it| it.bucket_bytes),
+        "bytes": size.map(|size| size.bytes),
+        "disk_bytes": size.map(|size| size.disk_bytes),
+        "bucket_bytes": size.map(|size| size.bucket_bytes),
         "partitions": partitions.collect::<Vec<_>>(),
         "configs": told.settings(topic, false).as_deref().map(settings::to_json),
         "configs_in_effect": told.settings(topic, true).as_deref().map(settings::to_json),

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::describe::places;
+use super::describe::storage_locations;
 use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
@@ -28,7 +28,7 @@ pub struct ListArgs {
 /// Lists the topics by name.
 pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let mut topics = cluster.metadata(None)?.topics;
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|left, right| left.name.cmp(&right.name));
     let sizes = Sizes::of_all(cluster, &topics);
     if args.json {
         let items = topics.iter().map(|topic| {
@@ -40,9 +40,9 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
                 "mirror": source_of(topic).is_some(),
                 "partitions": topic.partitions.len(),
                 "replication_factor": replicas(topic),
-                "bytes": size.map(|it| it.bytes),
-                "disk_bytes": size.map(|it| it.disk_bytes),
-                "bucket_bytes": size.map(|it| it.bucket_bytes),
+                "bytes": size.map(|size| size.bytes),
+                "disk_bytes": size.map(|size| size.disk_bytes),
+                "bucket_bytes": size.map(|size| size.bucket_bytes),
             })
         });
         return print_json(&items.collect());
@@ -50,13 +50,15 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if topics.is_empty() {
         return print("there are no topics\n");
     }
-    let rows = topics.iter().map(|it| {
-        let kind = if it.is_internal { "internal" } else { source_of(it).map_or("", |_| "mirror") };
-        let (count, size) = (it.partitions.len().to_string(), sizes.of_topic(it));
+    let rows = topics.iter().map(|topic| {
+        let kind =
+            if topic.is_internal { "internal" } else { source_of(topic).map_or("", |_| "mirror") };
+        let count = topic.partitions.len().to_string();
+        let size = sizes.of_topic(topic);
         let notes = (!kind.is_empty()).then(|| kind.to_owned()).into_iter();
-        let notes = Vec::from_iter(notes.chain(size.and_then(places))).join(", ");
-        let size = or_dash(size.map(|it| human_bytes(it.bytes)));
-        [name(it), count, replicas(it).to_string(), size, notes]
+        let notes = Vec::from_iter(notes.chain(size.and_then(storage_locations))).join(", ");
+        let size = or_dash(size.map(|size| human_bytes(size.bytes)));
+        [name(topic), count, replicas(topic).to_string(), size, notes]
     });
     print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""], rows))
 }

@@ -47,34 +47,52 @@ pub struct TrimArgs {
 /// Shows the new first offsets, and deletes what lies before them if `--execute` is given.
 pub fn run(cluster: &mut Cluster, args: &TrimArgs) -> Result<()> {
     let name = &args.name;
-    let (old, new) = work(cluster, args).with_context(|| format!("can't trim topic {name}"))?;
-    let rows = || new.iter().map(|(partition, new)| (partition, old[partition], new));
+    let Trim { old, new } =
+        plan_and_trim(cluster, args).with_context(|| format!("can't trim topic {name}"))?;
+    let rows = || new.iter().map(|(&partition, &new)| Row { partition, old: old[&partition], new });
     let set = args.execute;
-    let json = |(at, old, new)| json!({ "partition": at, "old": old, "new": new, "set": set });
-    let count = human_count(rows().map(|(_, old, new)| (new - old).max(0) as u64).sum());
+    let json = |Row { partition, old, new }| {
+        json!({
+            "partition": partition, "old": old, "new": new, "set": set,
+        })
+    };
+    let count = human_count(rows().map(|row| (row.new - row.old).max(0) as u64).sum());
     let last = match args.execute {
         true => format!("offsets deleted from topic {name}: {count}\n"),
         false => format!("nothing was changed; offsets that --execute deletes for good: {count}\n"),
     };
     let cells =
-        rows().map(|(number, old, new)| [number.to_string(), old.to_string(), new.to_string()]);
+        rows().map(|row| [row.partition.to_string(), row.old.to_string(), row.new.to_string()]);
     let text = || table(2, &["PARTITION", "EARLIEST", "NEW"], cells) + &last;
     print_as(args.json, || rows().map(json).collect(), text)
 }
 
-type Starts = BTreeMap<i32, i64>;
+/// The first offset of each partition, before and after a trim.
+struct Trim {
+    old: BTreeMap<i32, i64>,
+    new: BTreeMap<i32, i64>,
+}
 
-/// Returns the old and the new first offsets.
-fn work(cluster: &mut Cluster, args: &TrimArgs) -> Result<(Starts, Starts)> {
-    let (name, named) = (&args.name, &args.partitions);
+/// One partition in the command's output, with its first offset before and after the trim.
+struct Row {
+    partition: i32,
+    old: i64,
+    new: i64,
+}
+
+/// Finds the partitions' new first offsets. With `--execute`, it deletes the records before them.
+fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
+    let name = &args.name;
+    let named = &args.partitions;
     let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     check_policy(cluster, args)?;
-    let chosen = (0..leaders.count()).filter(|it| named.is_empty() || named.contains(it));
+    let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));
     let chosen = Vec::from_iter(chosen);
     let old = Position::BEGINNING.find(cluster, name, &chosen, false)?;
     let new = args.before.find(cluster, name, &chosen, false)?;
-    // A time in seconds that lacks its @ would otherwise delete everything.
+    // An offset beyond a partition's end is refused. A time in seconds that lacks its `@` would
+    // otherwise delete all records.
     if let Position::Offset(wanted) = args.before
         && let Some((partition, end)) = new.iter().find(|(_, end)| **end < wanted)
     {
@@ -86,10 +104,11 @@ fn work(cluster: &mut Cluster, args: &TrimArgs) -> Result<(Starts, Starts)> {
     if args.execute {
         trim(cluster, name, &new)?;
     }
-    Ok((old, new))
+    Ok(Trim { old, new })
 }
 
-/// Refuses a topic that the brokers would, so that a preview promises nothing in vain.
+/// Fails if the topic is only compacted. Brokers refuse to trim such a topic, so a run without
+/// `--execute` must not promise that.
 fn check_policy(cluster: &mut Cluster, args: &TrimArgs) -> Result<()> {
     let told = settings(cluster, std::slice::from_ref(&args.name))?.into_values().next().flatten();
     match told.as_deref().and_then(|all| value_of(all, "cleanup.policy")) {
