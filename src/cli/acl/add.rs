@@ -73,14 +73,24 @@ pub struct ConsumeArgs {
     group: Vec<String>,
 }
 
-/// A resource, and the operations on it.
-type Right<'a> = (ResourceKind, &'a str, &'a [Operation]);
+/// A resource, and the operations on it that an ACL command allows or denies.
+struct Right<'a> {
+    kind: ResourceKind,
+    name: &'a str,
+    operations: &'a [Operation],
+}
 
 impl RuleArgs {
     /// The ACLs that the command stands for.
     pub fn acls(&self, permission: Permission) -> Result<Vec<Acl>> {
         let resources = self.resources.all().into_iter();
-        self.common.acls(permission, resources.map(|it| (it.kind, it.name, &*self.operations)))
+        let operations = &self.operations;
+        let rights = resources.map(|resource| Right {
+            kind: resource.kind,
+            name: resource.name,
+            operations,
+        });
+        self.common.acls(permission, rights)
     }
 }
 
@@ -107,7 +117,7 @@ fn rights<'a>(
     names: &'a [String],
     operations: &'a [Operation],
 ) -> impl Iterator<Item = Right<'a>> {
-    names.iter().map(move |name| (kind, name.as_str(), operations))
+    names.iter().map(move |name| Right { kind, name, operations })
 }
 
 impl Common {
@@ -117,15 +127,21 @@ impl Common {
         rights: impl Iterator<Item = Right<'a>>,
     ) -> Result<Vec<Acl>> {
         let mut acls = Vec::new();
-        for (kind, name, operations) in rights {
+        for Right { kind, name, operations } in rights {
             let pattern = pattern(kind, name, self.prefixed)?;
             for &operation in operations {
                 check_operation(operation, kind)?;
-                acls.extend(self.from.iter().map(|host| {
-                    let (principal, name, host) =
-                        (self.principal.clone(), name.into(), host.into());
-                    Acl { principal, kind, pattern, name, host, operation, permission }
-                }));
+                for host in &self.from {
+                    acls.push(Acl {
+                        principal: self.principal.clone(),
+                        kind,
+                        pattern,
+                        name: name.into(),
+                        host: host.into(),
+                        operation,
+                        permission,
+                    });
+                }
             }
         }
         acls.iter().try_for_each(Acl::check).map_err(|why| UsageError(why.into()))?;
@@ -138,7 +154,11 @@ impl Common {
 /// Adds the ACLs, and prints those that the cluster took. Fails if it refused one.
 pub fn run(acls: &[Acl], cluster: &mut Cluster) -> Result<()> {
     let results = add_acls(cluster, acls)?;
-    report(acls.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(acl, _)| acl), "added")?;
+    report(
+        acls.iter().zip(&results).filter(|(_, result)| result.is_ok()).map(|(acl, _)| acl),
+        "added",
+    )?;
     let mut results = acls.iter().zip(results);
-    results.try_for_each(|(acl, it)| it.with_context(|| format!("can't add the ACL '{acl}'")))
+    results
+        .try_for_each(|(acl, result)| result.with_context(|| format!("can't add the ACL '{acl}'")))
 }

@@ -47,34 +47,39 @@ pub struct ExplainArgs {
     json: bool,
 }
 
-/// The answer to one question.
-struct Verdict<'a> {
+/// Whether a principal may do one operation on one resource, and why.
+struct Explanation<'a> {
     asked: Question<'a>,
     is_allowed: bool,
     reason: String,
     acl: Option<&'a Acl>,
 }
 
-/// Prints a verdict for each operation on each resource.
+/// Prints for each operation on each resource whether it is allowed, and why.
 pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
     let resources = args.resources.all();
     let acls = acls_on(cluster, &resources)?;
-    // The settings need another right than the ACLs do.
+    // Reading the settings needs another right than reading ACLs does. Without that right, they are
+    // treated as unknown.
     let settings = AccessSettings::read(cluster).unwrap_or_default();
-    let (principal, host) =
-        (&args.principal, &args.from.map_or(String::new(), |it| it.to_string()));
+    let principal = &args.principal;
+    let host = &args.from.map_or(String::new(), |address| address.to_string());
     let wants_all = args.operations.contains(&Operation::All);
-    let mut verdicts = Vec::new();
+    let mut explanations = Vec::new();
     for Resource { kind, name } in resources {
         for &operation in if wants_all { operations_on(kind) } else { &args.operations[..] } {
             check_operation(operation, kind)?;
             let asked = Question { principal, host, operation, kind, name };
-            verdicts.push(judge(asked, acls.as_ref(), &settings));
+            explanations.push(judge(asked, acls.as_ref(), &settings));
         }
     }
-    let json = || verdicts.iter().map(Verdict::acl_to_json).collect();
-    print_as(args.json, json, || verdicts.iter().map(Verdict::to_text).collect())?;
-    if verdicts.iter().all(|it| it.is_allowed) { Ok(()) } else { Err(FoundBad.into()) }
+    let json = || explanations.iter().map(Explanation::acl_to_json).collect();
+    print_as(args.json, json, || explanations.iter().map(Explanation::to_text).collect())?;
+    if explanations.iter().all(|explanation| explanation.is_allowed) {
+        Ok(())
+    } else {
+        Err(FoundBad.into())
+    }
 }
 
 /// The ACLs on these resources and on the cluster. `None` if ACLs are off.
@@ -93,8 +98,8 @@ fn judge<'a>(
     asked: Question<'a>,
     acls: Option<&'a BTreeSet<Acl>>,
     settings: &AccessSettings,
-) -> Verdict<'a> {
-    let allowed = |reason: String| Verdict { asked, is_allowed: true, reason, acl: None };
+) -> Explanation<'a> {
+    let allowed = |reason: String| Explanation { asked, is_allowed: true, reason, acl: None };
     let Some(acls) = acls else { return allowed(AclsOff.to_string()) };
     if settings.is_super(asked.principal) {
         return allowed("it is a super user".to_owned());
@@ -104,7 +109,7 @@ fn judge<'a>(
         let wider = Question { kind: ResourceKind::Cluster, name: CLUSTER_NAME, ..asked };
         let wider = judge(wider, Some(acls), settings);
         if wider.is_allowed {
-            return Verdict { asked, ..wider };
+            return Explanation { asked, ..wider };
         }
     }
     let (is_allowed, mut reason, acl) = match explain(acls, asked) {
@@ -121,7 +126,7 @@ fn judge<'a>(
     if !is_allowed && !settings.are_known() {
         reason.push_str(&format!("; the cluster doesn't tell super.users and {ALLOW_EVERYONE}"));
     }
-    Verdict { asked, is_allowed, reason, acl }
+    Explanation { asked, is_allowed, reason, acl }
 }
 
 fn counts_for_some_hosts(acl: &Acl, asked: Question<'_>) -> bool {
@@ -131,7 +136,7 @@ fn counts_for_some_hosts(acl: &Acl, asked: Question<'_>) -> bool {
         && acl.operations() & asked.operation.bit() != 0
 }
 
-impl Verdict<'_> {
+impl Explanation<'_> {
     fn to_text(&self) -> String {
         let Question { principal, operation, kind, name, .. } = self.asked;
         let verdict = if self.is_allowed { "allowed" } else { "denied" };
@@ -159,7 +164,9 @@ mod tests {
 
     #[test]
     fn settings_decide_where_no_acl_does_unless_they_are_hidden() {
-        let (operation, kind, none) = (Operation::Read, ResourceKind::Topic, BTreeSet::new());
+        let operation = Operation::Read;
+        let kind = ResourceKind::Topic;
+        let none = BTreeSet::new();
         let asked = Question { principal: "User:ann", host: "", operation, kind, name: "t" };
         for (name, value, is_allowed, reason) in [
             (ALLOW_EVERYONE, Some("true"), true, "has no ACL"),
@@ -168,9 +175,9 @@ mod tests {
             ("super.users", None, false, "doesn't tell super.users"),
         ] {
             let settings = AccessSettings([(name.to_owned(), value.map(str::to_owned))].into());
-            let verdict = judge(asked, Some(&none), &settings);
-            assert_eq!(verdict.is_allowed, is_allowed, "{name}");
-            assert!(verdict.reason.contains(reason), "{}", verdict.reason);
+            let explanation = judge(asked, Some(&none), &settings);
+            assert_eq!(explanation.is_allowed, is_allowed, "{name}");
+            assert!(explanation.reason.contains(reason), "{}", explanation.reason);
         }
     }
 }

@@ -59,10 +59,11 @@ pub fn read(
     principal: Option<&str>,
     resource: Option<Resource<'_>>,
 ) -> Result<BTreeSet<Acl>> {
-    access::acls(cluster, principal, resource.map(|it| (it.kind, it.name)))
+    access::acls(cluster, principal, resource.map(|resource| (resource.kind, resource.name)))
 }
 
-/// Prints what has happened to these ACLs, if there are any.
+/// Prints a line such as `2 ACLs added`, where `happened` is the verb, and a table of the ACLs. It
+/// prints nothing if there are none.
 pub fn report<'a>(acls: impl IntoIterator<Item = &'a Acl>, happened: &str) -> Result<()> {
     let acls: Vec<&Acl> = acls.into_iter().collect();
     match acls.len() {
@@ -73,13 +74,13 @@ pub fn report<'a>(acls: impl IntoIterator<Item = &'a Acl>, happened: &str) -> Re
 
 fn to_text<'a>(indent: usize, acls: impl IntoIterator<Item = &'a Acl>) -> String {
     let shown: &[Column<&Acl>] = &[
-        ("PRINCIPAL", |it| printable(&it.principal)),
-        ("PERMISSION", |it| it.permission.name().into()),
-        ("OPERATION", |it| it.operation.name().into()),
-        ("RESOURCE", |it| it.kind.name().into()),
-        ("NAME", |it| printable(&it.name)),
-        ("PATTERN", |it| it.pattern.name().into()),
-        ("FROM", |it| printable(&it.host)),
+        ("PRINCIPAL", |acl| printable(&acl.principal)),
+        ("PERMISSION", |acl| acl.permission.name().into()),
+        ("OPERATION", |acl| acl.operation.name().into()),
+        ("RESOURCE", |acl| acl.kind.name().into()),
+        ("NAME", |acl| printable(&acl.name)),
+        ("PATTERN", |acl| acl.pattern.name().into()),
+        ("FROM", |acl| printable(&acl.host)),
     ];
     columns(indent, &Vec::from_iter(acls), shown)
 }

@@ -39,7 +39,7 @@ pub struct AclArgs {
     command: AclCommand,
 }
 
-// Commands with arguments of their own are described at those.
+// A command that has its own struct of arguments gets its help text from that struct.
 #[derive(Debug, Subcommand)]
 enum AclCommand {
     #[command(

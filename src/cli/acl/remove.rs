@@ -14,7 +14,7 @@ use hutong_client::connection::check;
 use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
-/// How many ACLs one request removes. Brokers limit that.
+/// How many ACLs one request removes at most, since brokers limit the size of such a request.
 const PER_REQUEST: usize = 100;
 
 #[derive(Debug, Args)]
@@ -70,7 +70,7 @@ impl RemoveArgs {
     }
 }
 
-/// Finds the ACLs, and removes exactly those.
+/// Lists the ACLs that match the options, and removes exactly those.
 pub fn run(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
     let own = read(cluster, Some(&args.principal), None)?;
     let acls: Vec<&Acl> = own.iter().filter(|acl| args.names(acl)).collect();
@@ -90,9 +90,14 @@ pub fn run(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
 
 fn remove(cluster: &mut Cluster, acls: &[&Acl]) -> Result<()> {
     let results = remove_acls(cluster, acls)?;
-    report(acls.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(acl, _)| *acl), "removed")?;
+    report(
+        acls.iter().zip(&results).filter(|(_, result)| result.is_ok()).map(|(acl, _)| *acl),
+        "removed",
+    )?;
     let mut results = acls.iter().zip(results);
-    results.try_for_each(|(acl, it)| it.with_context(|| format!("can't remove the ACL '{acl}'")))
+    results.try_for_each(|(acl, result)| {
+        result.with_context(|| format!("can't remove the ACL '{acl}'"))
+    })
 }
 
 /// Removes exactly these ACLs, even while ACLs are off. Returns the outcome for each.
@@ -109,7 +114,10 @@ pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()
 
 fn outcome(result: &DeleteAclsFilterResult) -> Result<()> {
     check(result.error_code, result.error_message.as_ref())?;
-    result.matching_acls.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+    result
+        .matching_acls
+        .iter()
+        .try_for_each(|acl| check(acl.error_code, acl.error_message.as_ref()))
 }
 
 fn filter(acl: &Acl) -> DeleteAclsFilter {

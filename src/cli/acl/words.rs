@@ -9,8 +9,8 @@ use hutong_protocol::security::acl::{
 };
 use hutong_protocol::security::names::principal_of;
 
-// The resources that a command is about. clap makes a group of these options, which has the name of
-// the type.
+// The resources that an ACL command is about. clap makes a group of these options, which is named
+// `Resources` like the struct.
 #[derive(Debug, Args)]
 pub struct Resources {
     /// A topic, or '*' for all; may be given again for others
@@ -35,12 +35,12 @@ pub struct Resource<'a> {
 }
 
 impl Resource<'_> {
-    /// The cluster itself.
+    /// The resource that stands for the cluster itself in an ACL.
     pub const CLUSTER: Self = Resource { kind: ResourceKind::Cluster, name: CLUSTER_NAME };
 }
 
 impl Resources {
-    /// Each resource with its kind.
+    /// All resources that the options name.
     pub fn all(&self) -> Vec<Resource<'_>> {
         let named = [
             (ResourceKind::Topic, &self.topic),
@@ -56,11 +56,13 @@ impl Resources {
 
 /// Reads a principal. Without a type such as `User:` or `Group:`, it is a user's name.
 pub fn principal(text: &str) -> Result<String, &'static str> {
-    // Names from tokens may have colons, too, as in `system:serviceaccount:shop`.
+    // A user's name from an OAuth token may have colons too, as in `system:serviceaccount:shop`. So
+    // only a capitalized word before a colon is a type.
     let is_type =
         |word: &str| word.starts_with(char::is_uppercase) && word.chars().all(char::is_alphabetic);
     let name = bare(text);
-    let has_other_type = name == text && text.split_once(':').is_some_and(|(it, _)| is_type(it));
+    let has_other_type =
+        name == text && text.split_once(':').is_some_and(|(prefix, _)| is_type(prefix));
     let principal = if has_other_type { text.to_owned() } else { principal_of(name) };
     is_principal(&principal).then_some(principal).ok_or("the name is empty or too long")
 }
@@ -68,7 +70,8 @@ pub fn principal(text: &str) -> Result<String, &'static str> {
 /// Reads an operation, such as `DESCRIBE_CONFIGS`, `describe-configs` or `DescribeConfigs`.
 pub fn operation(text: &str) -> Result<Operation, String> {
     let letters = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_lowercase();
-    let found = Operation::VALUES.iter().find(|it| letters(it.name()) == letters(text));
+    let found =
+        Operation::VALUES.iter().find(|operation| letters(operation.name()) == letters(text));
     found.copied().ok_or_else(|| format!("the operations are {}", names(Operation::VALUES)))
 }
 
@@ -119,7 +122,7 @@ pub fn check_operation(operation: Operation, kind: ResourceKind) -> Result<(), U
 }
 
 fn names(operations: &[Operation]) -> String {
-    operations.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")
+    operations.iter().map(|operation| operation.name()).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
