@@ -89,7 +89,7 @@ pub struct ClientArgs {
     name: String,
 }
 
-/// Makes a CA. It never replaces one, because its key couldn't be got back.
+/// Makes a CA. An existing CA is never replaced, because its key couldn't be recovered.
 pub fn ca(args: &CaArgs) -> Result<()> {
     let files = Pair::new(&args.dir, CA);
     if let Some(path) = files.existing() {
@@ -119,7 +119,9 @@ pub fn client(args: &ClientArgs) -> Result<()> {
 impl Signing {
     fn sign(&self, name: &str, mut params: CertificateParams) -> Result<()> {
         let files = Pair::new(&self.dir, name);
-        if let Some(path) = files.existing().filter(|_| !self.force) {
+        if !self.force
+            && let Some(path) = files.existing()
+        {
             bail!("{} exists: use another name, or replace it with --force", path.display());
         }
         let (issuer, end) = issuer(&self.dir)?;
@@ -130,16 +132,27 @@ impl Signing {
     }
 }
 
-/// A node's certificate and key, and the certificate of a new CA whose key is thrown away.
-pub fn with_own_ca(hosts: &[String], days: u16) -> Result<[String; 3]> {
-    let ((ca, ca_key), mut node) = (new_ca(days)?, params("node", hosts, days)?);
-    (node.extended_key_usages, node.not_after) = (vec![ServerAuth, ClientAuth], ca.not_after);
-    let (key, root) = (new_leaf(&mut node)?, ca.self_signed(&ca_key)?.pem());
-    Ok([node.signed_by(&key, &Issuer::new(ca, ca_key))?.pem(), key.serialize_pem(), root])
+/// A node's certificate and key, and the certificate of the CA that has signed it, all in PEM.
+pub struct NodeWithCa {
+    pub certificate: String,
+    pub key: String,
+    pub ca: String,
+}
+
+/// Makes a node's certificate, signed by a new CA whose key is thrown away.
+pub fn with_own_ca(hosts: &[String], days: u16) -> Result<NodeWithCa> {
+    let (ca, ca_key) = new_ca(days)?;
+    let mut node = params("node", hosts, days)?;
+    node.extended_key_usages = vec![ServerAuth, ClientAuth];
+    node.not_after = ca.not_after;
+    let key = new_leaf(&mut node)?;
+    let root = ca.self_signed(&ca_key)?.pem();
+    let certificate = node.signed_by(&key, &Issuer::new(ca, ca_key))?.pem();
+    Ok(NodeWithCa { certificate, key: key.serialize_pem(), ca: root })
 }
 
 fn new_ca(days: u16) -> Result<(CertificateParams, KeyPair)> {
-    // Clients find a CA by its name, so two CAs in one file must not have the same.
+    // Clients find a CA by its name, so two CAs in one file must have different names.
     let name = format!("Hutong CA {:08x}", u32::from_be_bytes(random().map_err(Error::msg)?));
     let mut params = params(&name, &[], days)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -149,7 +162,7 @@ fn new_ca(days: u16) -> Result<(CertificateParams, KeyPair)> {
 }
 
 fn new_leaf(params: &mut CertificateParams) -> Result<KeyPair> {
-    // Strict clients, such as Python's, insist on these extensions.
+    // Strict TLS clients, such as Python's, refuse a certificate without these three extensions.
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![DigitalSignature];
     params.use_authority_key_identifier_extension = true;
@@ -157,20 +170,25 @@ fn new_leaf(params: &mut CertificateParams) -> Result<KeyPair> {
 }
 
 fn params(name: &str, hosts: &[String], days: u16) -> Result<CertificateParams> {
-    let (mut params, now) = (CertificateParams::new(hosts)?, OffsetDateTime::now_utc());
+    let mut params = CertificateParams::new(hosts)?;
+    let now = OffsetDateTime::now_utc();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (now - CLOCK_SKEW, now + Duration::days(days.into()));
+    params.not_before = now - CLOCK_SKEW;
+    params.not_after = now + Duration::days(days.into());
     Ok(params)
 }
 
-/// The CA of a directory, and when it ends.
+/// Reads the CA of a directory, and returns it with the time at which it expires.
 fn issuer(dir: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime)> {
     let files = Pair::new(dir, CA);
-    let (dir, file, key_file) = (dir.display(), files.certificate.display(), files.key.display());
+    let dir = dir.display();
+    let file = files.certificate.display();
+    let key_file = files.key.display();
     ensure!(files.existing().is_some(), "{dir} has no CA: 'hutong cert create-ca {dir}' makes one");
     let key = KeyPair::from_pem(Pem::read(&files.key)?.text()).ok();
     let key = key.with_context(|| format!("{key_file} must be a key in PEM, not encrypted"))?;
-    // While a CA is being replaced, the file has two.
+    // While a CA is being replaced, `ca.crt` has two certificates. The one that matches the key
+    // signs.
     for der in Pem::read(&files.certificate)?.certificates_der()? {
         let Ok((_, ca)) = x509_parser::parse_x509_certificate(&der) else { continue };
         if ca.is_ca() && *ca.public_key().subject_public_key.data == *key.public_key_raw() {
@@ -201,10 +219,11 @@ fn name(text: &str) -> Result<String, String> {
 pub fn host(text: &str) -> Result<String, &'static str> {
     let host = text.trim().trim_matches(['[', ']']).trim_end_matches('.');
     let is_label = |label: &str| {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        let is_allowed =
+            |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
         !label.is_empty() && label.chars().all(is_allowed)
     };
-    // Digits alone are a mistyped address.
+    // A host without any letter is taken as a mistyped IP address, and not as a name.
     let is_name = host.strip_prefix("*.").unwrap_or(host).split('.').all(is_label)
         && host.contains(char::is_alphabetic);
     match host.parse::<IpAddr>() {

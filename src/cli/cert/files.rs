@@ -14,12 +14,12 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// The paths of the pair with this name.
+    /// The paths of the certificate and the key with this name in a directory.
     pub fn new(dir: &Path, name: &str) -> Pair {
         Pair { certificate: dir.join(format!("{name}.crt")), key: dir.join(format!("{name}.key")) }
     }
 
-    /// One of the files, if any exists.
+    /// The path of the certificate or of the key, if either file exists.
     pub fn existing(&self) -> Option<&PathBuf> {
         [&self.certificate, &self.key].into_iter().find(|path| path.symlink_metadata().is_ok())
     }

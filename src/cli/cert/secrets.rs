@@ -1,5 +1,6 @@
-//! `hutong cert create-secrets`, with which the chart makes its secrets. A template would make new
-//! ones at each rendering, and the image has no other program.
+//! `hutong cert create-secrets`, with which the Helm chart makes its Kubernetes secrets. A Helm
+//! template would make new secrets at each rendering, and the container image has no other program
+//! that could make them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,14 +9,14 @@ use anyhow::{Context, Error, Result, bail};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::create::{host, with_own_ca};
+use super::create::{NodeWithCa, host, with_own_ca};
 use crate::cli::output::print;
 use hutong_client::login::random;
 use hutong_protocol::model::text::printable;
 use hutong_tls::https;
 use hutong_tls::pem::Pem;
 
-/// Where a pod has its service account.
+/// The directory in which Kubernetes mounts a pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DAYS: u16 = 3650;
@@ -41,10 +42,10 @@ pub struct SecretsArgs {
     random_password: Option<String>,
 }
 
-/// Makes the secrets that are missing.
+/// Creates those of the named Kubernetes secrets that don't exist yet.
 pub fn run(args: &SecretsArgs) -> Result<()> {
     for name in &args.certificate {
-        let [certificate, key, ca] = with_own_ca(&args.host, DAYS)?;
+        let NodeWithCa { certificate, key, ca } = with_own_ca(&args.host, DAYS)?;
         create(name, &json!({"tls.crt": certificate, "tls.key": key, "ca.crt": ca}))?;
     }
     if let Some(name) = &args.random_password {
@@ -61,14 +62,16 @@ fn create(name: &str, data: &Value) -> Result<()> {
         let text = std::fs::read_to_string(Path::new(ACCOUNT).join(file));
         text.with_context(|| format!("give the pod a service account, which has {ACCOUNT}/{file}"))
     };
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = variable("KUBERNETES_SERVICE_HOST")?;
+    let port = variable("KUBERNETES_SERVICE_PORT")?;
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     let url = format!("https://{host}:{port}/api/v1/namespaces/{}/secrets", read("namespace")?);
     let roots = Pem::read(&Path::new(ACCOUNT).join("ca.crt"))?.certificates_der()?;
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data
     });
-    // As on loopback, no proxy leads to this server.
+    // The client ignores proxy settings, as it does for loopback: the Kubernetes API server is
+    // reached directly.
     let mut response = https::agent(Some(roots), true, TIMEOUT)
         .post(&url)
         .header("Authorization", format!("Bearer {}", read("token")?.trim()))

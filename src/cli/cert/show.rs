@@ -43,7 +43,8 @@ struct Facts {
     not_before: String,
     not_after: String,
     valid_now: bool,
-    /// Negative once it has expired.
+    /// The whole days until the certificate expires. It is negative once the certificate has
+    /// expired.
     days_left: i64,
     sha256: String,
 }
@@ -68,7 +69,11 @@ fn facts(der: &[u8]) -> Result<Facts> {
     Ok(Facts {
         subject: subject_of(der).map_err(Error::msg)?,
         issuer: certificate.issuer().to_string(),
-        hosts: names.iter().flat_map(|it| &it.value.general_names).filter_map(host).collect(),
+        hosts: names
+            .iter()
+            .flat_map(|extension| &extension.value.general_names)
+            .filter_map(host)
+            .collect(),
         uses: uses(&certificate)?,
         not_before: iso_8601(validity.not_before.to_datetime()),
         not_after: iso_8601(validity.not_after.to_datetime()),
@@ -83,8 +88,8 @@ fn uses(certificate: &X509Certificate<'_>) -> Result<Vec<&'static str>> {
         return Ok(vec!["CA"]);
     }
     let named = certificate.extended_key_usage()?.map(|extension| extension.value);
-    let server = named.is_none_or(|it| it.server_auth).then_some("server");
-    let client = named.is_none_or(|it| it.client_auth).then_some("client");
+    let server = named.is_none_or(|usage| usage.server_auth).then_some("server");
+    let client = named.is_none_or(|usage| usage.client_auth).then_some("client");
     Ok(server.into_iter().chain(client).collect())
 }
 
