@@ -19,7 +19,7 @@ pub fn allowed() -> Vec<usize> {
     allowed_cpus().unwrap_or_default()
 }
 
-/// Checks of these CPUs.
+/// Checks the layout, the quota, the frequency governor and the clock source of these CPUs.
 pub fn checks(cpus: &[usize]) -> Vec<Check> {
     let mut checks = vec![layout(cpus), quota(cpus.len())];
     checks.extend(governor(cpus));
@@ -56,7 +56,8 @@ fn model() -> Option<String> {
 
 fn numa_nodes() -> usize {
     let Ok(entries) = fs::read_dir("/sys/devices/system/node") else { return 0 };
-    let is_node = |name: &str| name.strip_prefix("node").is_some_and(|n| n.parse::<u32>().is_ok());
+    let is_node =
+        |name: &str| name.strip_prefix("node").is_some_and(|number| number.parse::<u32>().is_ok());
     entries.flatten().filter(|entry| is_node(&entry.file_name().to_string_lossy())).count()
 }
 
@@ -72,7 +73,7 @@ fn cores(cpus: &[usize]) -> usize {
 
 /// The numbers as ranges, such as `0-3,8`.
 fn ranges(numbers: &[usize]) -> String {
-    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+    let runs = numbers.chunk_by(|number, next| number + 1 == *next).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
         _ => run[0].to_string(),
     });

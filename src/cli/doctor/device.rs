@@ -13,7 +13,7 @@ use hutong_node::os::file_system::Mount;
 
 const NAME: &str = "disk.device";
 
-/// What /sys says about a block device.
+/// The properties of a block device, as /sys reports them.
 #[derive(Debug, Default, Serialize)]
 struct Device {
     #[serde(rename = "device")]
@@ -58,7 +58,8 @@ fn find(directory: &Path, mount: Option<&Mount>) -> Option<Device> {
     if major(number) != 0 {
         return read_device(number);
     }
-    let source = mount.map(|mount| mount.source.as_str()).filter(|s| s.starts_with("/dev/"))?;
+    let source =
+        mount.map(|mount| mount.source.as_str()).filter(|source| source.starts_with("/dev/"))?;
     read_device(fs::metadata(source).ok()?.rdev())
 }
 

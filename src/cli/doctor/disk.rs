@@ -60,7 +60,8 @@ where
     let path = scratch.path();
     let (tell, told) = sync_channel(1);
     start_executor("doctor", cpu, move || async move {
-        // Nobody receives this any more if it took too long.
+        // Sending fails if the measurement took so long that the command has stopped waiting for
+        // it.
         let _ = tell.send(measure(path).await);
     })?;
     match told.recv_timeout(time_max) {
@@ -95,9 +96,11 @@ fn to_checks(runs: &Runs) -> Vec<Check> {
     checks
 }
 
-/// The two limits of a rented disk: bytes by large reads, and operations by small writes.
+/// The two limits of a cloud volume: its bytes per second, measured with large reads, and its
+/// operations per second, measured with small writes.
 fn limits(runs: &Runs) -> Check {
-    // These runs follow others that reach the same limit, so the disk has saved nothing for them.
+    // The runs that give the limits follow others that reach the same limits, so a cloud volume has
+    // no burst credit left for them.
     let operations = runs.dsync.last().map_or(0.0, Run::per_second) as u64;
     let bytes = (runs.reads.per_second() * runs.reads.plan.block_bytes as f64) as u64;
     let value = format!("{}/s, {} operations/s", human_bytes(bytes), human_count(operations));

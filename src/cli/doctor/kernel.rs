@@ -11,7 +11,7 @@ use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
 use hutong_node::os::host::status_field;
 
 /// The first kernel version whose io_uring has all that the broker uses.
-const KERNEL_MIN: Version = Version(5, 11);
+const KERNEL_MIN: Version = Version::new(5, 11);
 
 /// The broker needs descriptors for client connections, segment files and rings.
 const OPEN_FILES_GOOD: u64 = 65_536;
@@ -22,7 +22,16 @@ const CAP_IPC_LOCK_BIT: u32 = 14;
 
 /// The first two numbers of a kernel's version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version(pub u32, pub u32);
+pub struct Version {
+    pub major: u32,
+    pub minor: u32,
+}
+
+impl Version {
+    pub const fn new(major: u32, minor: u32) -> Version {
+        Version { major, minor }
+    }
+}
 
 /// The version of the kernel that runs.
 pub fn kernel_version() -> Option<Version> {
@@ -30,11 +39,11 @@ pub fn kernel_version() -> Option<Version> {
 }
 
 fn parse_version(release: &str) -> Option<Version> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    Some(Version(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    let mut numbers = release.split(|letter: char| !letter.is_ascii_digit());
+    Some(Version::new(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-/// Which kernel runs here.
+/// Checks that the kernel is new enough for io_uring.
 pub fn version() -> Check {
     let name = "kernel.version";
     let release = match uname() {
@@ -42,7 +51,7 @@ pub fn version() -> Check {
         Err(error) => return Check::unknown(name, error),
     };
     let data = json!({ "release": release });
-    let Version(major, minor) = KERNEL_MIN;
+    let Version { major, minor } = KERNEL_MIN;
     let is_old = parse_version(&release).is_some_and(|version| version < KERNEL_MIN);
     let advice = format!("io_uring needs Linux {major}.{minor} or later");
     Check::ok(name, release).warn_if(is_old, advice).with(data)
@@ -51,7 +60,8 @@ pub fn version() -> Check {
 /// Whether a ring can be set up and, if not, what forbids it.
 pub fn io_uring(io: Io) -> Check {
     let name = "kernel.io_uring";
-    // Some seccomp filters kill a process that tries.
+    // With `--io epoll`, io_uring isn't tried, since some seccomp filters kill a process that calls
+    // it.
     if io == Io::Epoll {
         return Check::ok(name, "not tried: epoll and disk threads are asked for");
     }
@@ -87,9 +97,9 @@ pub fn memlock(shards: usize, io: Io) -> Check {
         Ok((soft, _)) => soft,
         Err(error) => return Check::unknown(name, error),
     };
-    // Kernels in between don't count rings as locked memory.
-    let is_free =
-        kernel_version().is_some_and(|version| (Version(5, 12)..Version(6, 14)).contains(&version));
+    // Linux 5.12 to 6.13 doesn't count io_uring rings as locked memory.
+    let is_free = kernel_version()
+        .is_some_and(|version| (Version::new(5, 12)..Version::new(6, 14)).contains(&version));
     let counted = if is_free || io == Io::Epoll { 0 } else { shards as u64 };
     judge_memlock(soft, may_lock_all(), counted, io).with(json!({
         "soft_bytes": (soft != RLIM_INFINITY).then_some(soft),
@@ -154,8 +164,8 @@ mod tests {
 
     #[test]
     fn versions_are_read() {
-        assert_eq!(parse_version("6.18.44-fc-v669"), Some(Version(6, 18)));
-        assert_eq!(parse_version("5.15.0-91-generic"), Some(Version(5, 15)));
+        assert_eq!(parse_version("6.18.44-fc-v669"), Some(Version::new(6, 18)));
+        assert_eq!(parse_version("5.15.0-91-generic"), Some(Version::new(5, 15)));
         assert_eq!(parse_version("strange"), None);
     }
 

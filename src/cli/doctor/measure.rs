@@ -37,15 +37,15 @@ const READ_TIME: Duration = Duration::from_millis(450);
 /// The byte that the file is filled with. Some devices and virtual disks write zeros in no time.
 const FILLING: u8 = 0x5a;
 
-/// The results of all runs.
+/// The results of all disk measurements of `hutong doctor`.
 pub struct Runs {
-    /// 4 KiB O_DSYNC writes, one run for each depth.
+    /// The runs of 4 KiB O_DSYNC writes, one for each number of writes in flight.
     pub dsync: Vec<Run>,
-    /// 4 KiB writes, each with an fdatasync after it.
+    /// The run of 4 KiB writes that are each followed by an fdatasync.
     pub fdatasync: Run,
-    /// 64 KiB O_DSYNC writes.
+    /// The run of 64 KiB O_DSYNC writes.
     pub large: Run,
-    /// 128 KiB reads, one after another.
+    /// The run of sequential 128 KiB reads.
     pub reads: Run,
 }
 
@@ -174,14 +174,14 @@ async fn work(
     Ok(nanos)
 }
 
-/// A buffer to write.
+/// A buffer of this size for the test writes, filled with a byte other than zero.
 pub fn filled(bytes: usize) -> Rc<DiskBuffer> {
     let mut buffer = DiskBuffer::take(bytes);
     buffer.bytes_mut().fill(FILLING);
     Rc::new(buffer)
 }
 
-/// Whether the disk did all of an operation.
+/// Fails if the disk has read or written fewer bytes than were asked for.
 pub fn complete(done: usize, asked: usize) -> io::Result<()> {
     if done == asked {
         return Ok(());

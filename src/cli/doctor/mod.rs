@@ -36,9 +36,10 @@ use report::{Check, Level};
 
 /// Where `hutong serve` keeps its data by default.
 const DIRECTORY_DEFAULT: &str = "hutong-data";
-/// Direct writes have multiples of this size.
+/// The size of a write with O_DIRECT is a multiple of this number of bytes.
 const WRITE_UNIT_BYTES: u64 = ENTRY_ALIGN_BYTES as u64;
-/// The broker aims for no larger writes.
+/// The largest write that `--write-bytes` allows: the size that the broker aims for in one journal
+/// entry.
 const WRITE_BYTES_MAX: u64 = ENTRY_BYTES_TARGET as u64;
 
 #[derive(Debug, Args)]
@@ -86,8 +87,8 @@ pub struct DoctorArgs {
 
 /// Checks everything and prints the results. Fails if a result is bad.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
-    let Place { directory, there } = place(args.directory.as_deref())?;
-    // A refusal is reported by the checks.
+    let DataDirectory { directory, there } = find_directory(args.directory.as_deref())?;
+    // If the kernel refuses io_uring, a later check reports that.
     let _ = choose_io(args.io);
     let checks = match (args.pace()?, &args.bucket) {
         (_, Some(address)) => vec![match args.store.open(address)?.probe(PROBE_TIMEOUT) {
@@ -108,7 +109,8 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
 }
 
 impl DoctorArgs {
-    /// The writes to do, if nothing else is asked for.
+    /// The rate, size and duration of the writes that `--writes` asks for. `None` without that
+    /// option.
     fn pace(&self) -> anyhow::Result<Option<Pace>> {
         let Some(per_second) = self.writes else { return Ok(None) };
         let ByteSize(bytes) = self.write_bytes;
@@ -122,20 +124,20 @@ impl DoctorArgs {
     }
 }
 
-/// The directory that is examined.
-struct Place {
+/// The data directory that `hutong doctor` examines, which need not exist yet.
+struct DataDirectory {
     directory: PathBuf,
     /// The directory itself, or the existing one in which it will be created.
     there: PathBuf,
 }
 
-fn place(named: Option<&Path>) -> anyhow::Result<Place> {
+fn find_directory(named: Option<&Path>) -> anyhow::Result<DataDirectory> {
     let wanted = named.unwrap_or(Path::new(DIRECTORY_DEFAULT));
     let find =
         |path: &Path| path.canonicalize().with_context(|| format!("can't find {}", path.display()));
     if wanted.is_dir() {
         let there = find(wanted)?;
-        return Ok(Place { directory: there.clone(), there });
+        return Ok(DataDirectory { directory: there.clone(), there });
     }
     let parent = match wanted.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -145,7 +147,7 @@ fn place(named: Option<&Path>) -> anyhow::Result<Place> {
     match wanted.file_name() {
         Some(name) if !wanted.exists() && parent.is_dir() => {
             let there = find(parent)?;
-            Ok(Place { directory: there.join(name), there })
+            Ok(DataDirectory { directory: there.join(name), there })
         }
         _ => {
             let why = format!("{} is no directory, nor is it in one", wanted.display());
@@ -164,10 +166,13 @@ fn examine(directory: &Path, io: Io) -> anyhow::Result<Vec<Check>> {
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
     checks.extend(match read_facts(directory) {
-        Ok(Some(it)) => storage::checks(directory, shards.min(it.groups as u16), it.segment_bytes),
+        Ok(Some(facts)) => {
+            storage::checks(directory, shards.min(facts.groups as u16), facts.segment_bytes)
+        }
         _ => storage::checks(directory, shards, segment_bytes),
     });
-    // The measurement needs these, too. Without them it would fail for the same reason.
+    // The disk measurement is skipped if a check that it depends on has failed, since it would fail
+    // for the same reason.
     let needed = ["kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
     let missing = |check: &Check| check.level == Level::Bad && needed.contains(&&*check.name);
     if !checks.iter().any(missing) {

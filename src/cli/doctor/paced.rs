@@ -1,9 +1,9 @@
 //! A paced writer: durable writes at fixed times, whatever the disk does.
 //!
-//! It shows the tail of the disk alone, at the rate and size with which a broker writes. If the
-//! broker's own tail is longer, the reason isn't the disk. Two times are told for each write. One
-//! begins when the write was due, and the other when it began. They differ if this thread woke up
-//! late, which is the machine's part of the tail.
+//! It shows the tail latency of the disk alone, at the rate and size with which a broker writes. If
+//! the broker's own tail latency is higher, the reason isn't the disk. Two times are reported for
+//! each write: one from when the write was due, and one from when it began. They differ if this
+//! thread woke up late, which is the machine's share of the latency.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -31,7 +31,7 @@ const HELD: f64 = 0.98;
 const QUANTILES: [(&str, f64); 5] =
     [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
-/// The writes to do.
+/// The rate, the size and the duration of the writes that `hutong doctor --writes` does.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     pub per_second: u32,
@@ -39,7 +39,7 @@ pub struct Pace {
     pub time: Duration,
 }
 
-/// The writes that were done.
+/// The latencies of the writes that `hutong doctor --writes` has done.
 pub struct Paced {
     pace: Pace,
     elapsed: Duration,
@@ -111,7 +111,8 @@ impl Paced {
         self.since_due.borrow().len() as f64 / self.elapsed.as_secs_f64().max(1e-9)
     }
 
-    /// One line for the disk, and one for the disk and this thread together.
+    /// The results of the paced writes: the latency of the disk alone, the latency including this
+    /// thread's delay, and a warning if the rate wasn't reached.
     pub fn to_checks(&self) -> Vec<Check> {
         let Pace { per_second, block_bytes, .. } = self.pace;
         let wanted = format!(

@@ -13,7 +13,7 @@ use crate::cli::output::table;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// There is nothing to do.
+    /// The check has found nothing to improve.
     Ok,
     /// The broker runs, but this host could make it faster or give it more room.
     Warn,
@@ -36,18 +36,18 @@ impl Level {
 pub struct Check {
     /// The check's name, as `area.thing`. Names don't change, because scripts may look for them.
     pub name: String,
-    /// How good the result is.
+    /// Whether the check's result is fine, deserves a warning, or is bad.
     pub level: Level,
-    /// The result, for people.
+    /// The check's result as text for people.
     pub value: String,
-    /// What to do about the result, if it isn't ok.
+    /// Advice on how to improve the result, if it isn't fine.
     pub advice: Option<String>,
     /// The numbers behind `value`, for scripts.
     pub data: Value,
 }
 
 impl Check {
-    /// A result that is fine.
+    /// The result of a check that has found nothing to improve.
     pub fn ok(name: &str, value: impl Into<String>) -> Check {
         let (name, value) = (name.to_owned(), value.into());
         Check { name, level: Level::Ok, value, advice: None, data: Value::Null }
@@ -68,7 +68,7 @@ impl Check {
         Check::ok(name, format!("unknown: {why}"))
     }
 
-    /// Makes it a warning with this advice, if it could be better.
+    /// Turns a check's result into a warning with this advice, if `is_poor` is true.
     pub fn warn_if(self, is_poor: bool, advice: impl Into<String>) -> Check {
         if is_poor { Check::warn(&self.name, self.value, advice) } else { self }
     }
@@ -86,7 +86,8 @@ pub fn worst(checks: &[Check]) -> Level {
 
 /// The checks as a table. The advice comes below the table, so that the columns stay aligned.
 pub fn to_text(directory: &Path, checks: &[Check]) -> String {
-    let row = |it: &Check| [it.level.name().to_owned(), it.name.clone(), it.value.clone()];
+    let row =
+        |check: &Check| [check.level.name().to_owned(), check.name.clone(), check.value.clone()];
     let table = table(0, &["", "CHECK", "FOUND"], checks.iter().map(row));
     let mut text = format!("data directory: {}\n\n{table}", directory.display());
     for check in checks {

@@ -12,7 +12,7 @@ pub struct ScratchFile {
 }
 
 impl ScratchFile {
-    /// Creates one on the file system of this directory.
+    /// Creates a scratch file on the file system of this directory.
     pub fn create(directory: &Path) -> io::Result<ScratchFile> {
         let path = directory.join(format!(".hutong-doctor-{}", std::process::id()));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
@@ -42,7 +42,7 @@ mod tests {
         let mut text = String::new();
         File::open(scratch.path()).unwrap().read_to_string(&mut text).unwrap();
         assert_eq!(text, "hello");
-        // This only succeeds if the directory is empty.
+        // Removing the directory only succeeds if the scratch file has left no name in it.
         fs::remove_dir(&directory).unwrap();
     }
 }

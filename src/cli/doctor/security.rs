@@ -46,7 +46,8 @@ fn listeners(directory: &Path) -> Check {
 
 fn catalog_mode(directory: &Path, catalog: &Path) -> Check {
     const NAME: &str = "security.catalog";
-    let lets_all_in = |path: &Path| path.metadata().is_ok_and(|it| it.mode() & 0o001 != 0);
+    let lets_all_in =
+        |path: &Path| path.metadata().is_ok_and(|metadata| metadata.mode() & 0o001 != 0);
     if lets_all_in(directory) && lets_all_in(catalog) {
         let advice = format!("it has the keys of all users: chmod 700 {}", directory.display());
         return Check::warn(NAME, "its directory is open to all users of this host", advice);

@@ -21,7 +21,8 @@ use crate::cli::output::human_bytes;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD};
 
-/// A smaller block that many disks accept. The broker itself always uses `ENTRY_ALIGN_BYTES`.
+/// The smallest block that many disks accept for O_DIRECT. The broker itself always writes
+/// multiples of `ENTRY_ALIGN_BYTES`.
 const SECTOR_BYTES: usize = 512;
 
 /// All checks of the directory that need no measurement.
@@ -71,7 +72,7 @@ fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static st
         return (if is_memory { Level::Bad } else { Level::Warn }, weakness);
     }
     match kind {
-        "xfs" if kernel.is_some_and(|Version(major, _)| major == 6) => (
+        "xfs" if kernel.is_some_and(|version| version.major == 6) => (
             Level::Warn,
             "on Linux 6, XFS hands a write that changes a file's time to a worker thread, which \
              costs microseconds: ext4 doesn't, nor does Linux 7 with the mount option lazytime",
@@ -95,7 +96,7 @@ fn space(directory: &Path, shards: u64, segment_bytes: u64) -> Check {
         Ok(found) => found,
         Err(error) => return Check::unknown(name, error.desc()),
     };
-    // These fields have 32 bits on some targets.
+    // The fields of `statvfs` have only 32 bits on some targets.
     #[allow(clippy::unnecessary_cast)]
     let (unit, free, all) =
         (found.fragment_size() as u64, found.blocks_available() as u64, found.blocks() as u64);
@@ -140,18 +141,19 @@ fn direct(directory: &Path) -> Check {
     let data = json!({
         "works": page.is_ok(),
         "smallest_bytes": unit,
-        "memory_align_bytes": said.map(|(memory, _)| memory),
-        "offset_align_bytes": said.map(|(_, offset)| offset),
+        "memory_align_bytes": said.map(|alignment| alignment.memory),
+        "offset_align_bytes": said.map(|alignment| alignment.offset),
     });
     let check = match page {
         Ok(()) => {
-            let kernel = said.map_or_else(String::new, |(memory, offset)| {
+            let kernel = said.map_or_else(String::new, |DirectAlignment { memory, offset }| {
                 format!("; the kernel says memory {memory}, offsets {offset}")
             });
             Check::ok(name, format!("works in units of {unit} bytes{kernel}"))
         }
         Err(_)
-            if open_direct(&scratch).is_err_and(|it| it.raw_os_error() == Some(libc::EINVAL)) =>
+            if open_direct(&scratch)
+                .is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) =>
         {
             let advice = "the node writes through the page cache, which costs CPU and memory: put \
                           the data on ext4 or XFS, in a container as a volume";
@@ -184,8 +186,15 @@ fn write_direct(scratch: &ScratchFile, block: usize) -> io::Result<()> {
     file.write_all_at(bytes, block as u64)
 }
 
-/// The alignment that O_DIRECT needs in memory and in the file, as the kernel says since Linux 6.1.
-fn alignment(file: &File) -> Option<(u32, u32)> {
+/// The alignment in bytes that O_DIRECT needs for buffers in memory and for offsets in a file.
+#[derive(Clone, Copy)]
+struct DirectAlignment {
+    memory: u32,
+    offset: u32,
+}
+
+/// Asks the kernel for a file's O_DIRECT alignment. Kernels before Linux 6.1 don't report it.
+fn alignment(file: &File) -> Option<DirectAlignment> {
     let mut found = MaybeUninit::<libc::statx>::zeroed();
     // SAFETY: the path is an empty C string, which with AT_EMPTY_PATH means the descriptor, and
     // the kernel writes no more than one `statx` to `found`, which outlives the call.
@@ -202,7 +211,10 @@ fn alignment(file: &File) -> Option<(u32, u32)> {
     // SAFETY: all zeros is a valid `statx`, and the kernel wrote over it.
     let found = unsafe { found.assume_init() };
     let told = found.stx_mask & libc::STATX_DIOALIGN != 0 && found.stx_dio_offset_align != 0;
-    told.then_some((found.stx_dio_mem_align, found.stx_dio_offset_align))
+    told.then_some(DirectAlignment {
+        memory: found.stx_dio_mem_align,
+        offset: found.stx_dio_offset_align,
+    })
 }
 
 #[cfg(test)]
@@ -221,13 +233,13 @@ mod tests {
 
     #[test]
     fn file_systems_are_judged() {
-        assert_eq!(filesystem("ext4", Version(6, 8)), Level::Ok);
-        assert_eq!(filesystem("xfs", Version(5, 15)), Level::Ok);
-        assert_eq!(filesystem("xfs", Version(6, 18)), Level::Warn);
-        assert_eq!(filesystem("xfs", Version(7, 0)), Level::Ok);
-        assert_eq!(filesystem("tmpfs", Version(6, 8)), Level::Bad);
-        assert_eq!(filesystem("nfs4", Version(6, 8)), Level::Warn);
-        assert_eq!(filesystem("btrfs", Version(6, 8)), Level::Warn);
+        assert_eq!(filesystem("ext4", Version::new(6, 8)), Level::Ok);
+        assert_eq!(filesystem("xfs", Version::new(5, 15)), Level::Ok);
+        assert_eq!(filesystem("xfs", Version::new(6, 18)), Level::Warn);
+        assert_eq!(filesystem("xfs", Version::new(7, 0)), Level::Ok);
+        assert_eq!(filesystem("tmpfs", Version::new(6, 8)), Level::Bad);
+        assert_eq!(filesystem("nfs4", Version::new(6, 8)), Level::Warn);
+        assert_eq!(filesystem("btrfs", Version::new(6, 8)), Level::Warn);
     }
 
     #[test]
