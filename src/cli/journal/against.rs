@@ -17,7 +17,8 @@ use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
-/// The last lines of a comparison. Without them, "equal" would seem to cover all stored records.
+/// The last lines that a comparison of two nodes prints. Without them, "equal" would seem to cover
+/// all stored records.
 pub const SCOPE: &str = "Only journal entries were compared. Settled records were not: each node \
                          settles and compacts by itself.\n\
                          'hutong journal verify DIR' checks those of a stopped node.\n";
@@ -60,9 +61,9 @@ pub fn check_kept<'a>(
 pub struct Against<'a> {
     remote: &'a mut JournalClient,
     group: RaftGroupId,
-    /// All entries before this position are committed on this side for sure.
+    /// All entries of the local journal before this position are known to be committed.
     committed: Position,
-    /// The next place to ask for. `None` before the first request.
+    /// The place in the other node's journal to ask for next. `None` before the first request.
     place: Option<JournalPlace>,
     theirs: VecDeque<EntrySum>,
     /// Where the other node's journal began at its last answer.
@@ -71,7 +72,7 @@ pub struct Against<'a> {
     at_end: bool,
     /// Whether the other node's next entry is damaged.
     damaged_there: bool,
-    /// The result so far.
+    /// The result of comparing the entries so far.
     pub compared: Compared,
     /// Whether the result is certain, so that more entries would change nothing.
     pub is_done: bool,
@@ -86,11 +87,12 @@ pub struct Compared {
     from: Option<Position>,
     /// The journals are equal up to here, as far as both have the entries.
     equal_to: Position,
-    verdict: Verdict,
+    agreement: Agreement,
 }
 
+/// Whether two copies of a journal agree, or else how they differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum Verdict {
+enum Agreement {
     #[default]
     Equal,
     /// The other node has no replica of the group.
@@ -100,7 +102,8 @@ enum Verdict {
         here: EntrySum,
         there: EntrySum,
     },
-    /// The entries on this side were never committed. Others took their place.
+    /// The local entries were never committed, and the other node has different ones in their
+    /// place.
     Replaced {
         here: EntrySum,
         there: EntrySum,
@@ -135,7 +138,7 @@ impl<'a> Against<'a> {
         }
         let Some(there) = self.theirs.front().copied() else {
             // Either the other node has no more entries to tell of, or its next one is damaged.
-            self.end(if self.at_end { Verdict::Equal } else { Verdict::DamagedThere });
+            self.end(if self.at_end { Agreement::Equal } else { Agreement::DamagedThere });
             return Ok(());
         };
         let may_be_gone = self.compared.from.is_none() || here.position < self.their_start;
@@ -149,21 +152,23 @@ impl<'a> Against<'a> {
             self.compared.from.get_or_insert(here.position);
             self.compared.equal_to = end;
         } else if here.position >= self.committed && here.term < there.term {
-            self.end(Verdict::Replaced { here, there });
+            self.end(Agreement::Replaced { here, there });
         } else {
-            self.end(Verdict::Differs { here, there });
+            self.end(Agreement::Differs { here, there });
         }
         Ok(())
     }
 
     /// Notes that this side has deleted its next entries meanwhile, so that later ones follow.
     pub fn skip(&mut self) {
-        (self.place, self.at_end, self.damaged_there) = (None, false, false);
+        self.place = None;
+        self.at_end = false;
+        self.damaged_there = false;
         self.theirs.clear();
     }
 
-    fn end(&mut self, verdict: Verdict) {
-        self.compared.verdict = verdict;
+    fn end(&mut self, agreement: Agreement) {
+        self.compared.agreement = agreement;
         self.is_done = true;
     }
 
@@ -174,7 +179,7 @@ impl<'a> Against<'a> {
         while self.theirs.is_empty() && !self.at_end && !self.damaged_there {
             let place = *self.place.get_or_insert(begin);
             let Some(sums) = self.remote.sums(place)? else {
-                self.end(Verdict::NotKept);
+                self.end(Agreement::NotKept);
                 return Ok(false);
             };
             self.damaged_there = sums.is_damaged;
@@ -193,34 +198,34 @@ impl<'a> Against<'a> {
 impl Compared {
     /// Whether the journals are equal as far as both have the entries.
     pub fn is_equal(&self) -> bool {
-        matches!(self.verdict, Verdict::Equal | Verdict::Replaced { .. } | Verdict::NotKept)
+        matches!(self.agreement, Agreement::Equal | Agreement::Replaced { .. } | Agreement::NotKept)
     }
 
     /// Whether the other node has a replica of the group.
     pub fn is_kept(&self) -> bool {
-        self.verdict != Verdict::NotKept
+        self.agreement != Agreement::NotKept
     }
 
-    /// The result as a line for people.
+    /// The result of the comparison as a line of text.
     pub fn to_text(&self) -> String {
         let Compared { against, entries, equal_to, .. } = self;
         let same = match self.from {
             Some(from) => format!("entries {entries} are equal, positions {from} to {equal_to}"),
             None => "there is no entry that both have".to_owned(),
         };
-        let told = match &self.verdict {
-            Verdict::Equal => same,
-            Verdict::NotKept => "has no replica of this group".to_owned(),
-            Verdict::DamagedThere => {
+        let told = match &self.agreement {
+            Agreement::Equal => same,
+            Agreement::NotKept => "has no replica of this group".to_owned(),
+            Agreement::DamagedThere => {
                 format!("BAD: it has no whole entry behind position {equal_to}; {same}")
             }
-            Verdict::Differs { here, there } => format!(
+            Agreement::Differs { here, there } => format!(
                 "DIFFERS from position {} on: here {}, there {}; {same}",
                 here.position.min(there.position),
                 sum_to_text(here),
                 sum_to_text(there),
             ),
-            Verdict::Replaced { here, there } => format!(
+            Agreement::Replaced { here, there } => format!(
                 "{same}; what lies here from position {} on was never committed ({}, there {}), \
                  and is cut off when this node starts",
                 here.position,
@@ -231,16 +236,16 @@ impl Compared {
         format!("  against {against}: {told}\n")
     }
 
-    /// The result for scripts.
+    /// The result of the comparison as JSON.
     pub fn to_json(&self) -> Value {
-        let (verdict, differs_at) = match &self.verdict {
-            Verdict::Equal => ("equal", None),
-            Verdict::NotKept => ("not kept", None),
-            Verdict::DamagedThere => ("damaged there", Some(self.equal_to)),
-            Verdict::Differs { here, there } => {
+        let (verdict, differs_at) = match &self.agreement {
+            Agreement::Equal => ("equal", None),
+            Agreement::NotKept => ("not kept", None),
+            Agreement::DamagedThere => ("damaged there", Some(self.equal_to)),
+            Agreement::Differs { here, there } => {
                 ("differs", Some(here.position.min(there.position)))
             }
-            Verdict::Replaced { here, .. } => ("replaced", Some(here.position)),
+            Agreement::Replaced { here, .. } => ("replaced", Some(here.position)),
         };
         json!({
             "against": self.against,

@@ -36,10 +36,11 @@ pub struct Blocks {
     bytes: u64,
     blocks: u64,
     damaged: u64,
-    /// Without the batches that are deleted, or that a newer file has replaced.
+    /// The live batches and records. Those that are deleted, or that a newer file has replaced, are
+    /// left out.
     needed: Count,
     missing: Vec<Value>,
-    /// The first problem.
+    /// The first problem that was found in the dense files.
     pub bad: Option<BadPlace>,
     /// Each block, if only one file was read.
     pub shown: Option<Vec<Value>>,
@@ -60,8 +61,8 @@ impl Blocks {
             all.bytes += bytes;
         }
         let written = std::mem::take(&mut settled.written);
-        for blocks in written.chunk_by(|a, b| a.1.file == b.1.file) {
-            let file = blocks[0].1.file;
+        for blocks in written.chunk_by(|(_, block), (_, next)| block.file == next.file) {
+            let (_, Block { file, .. }) = blocks[0];
             let blocks = if is_wanted(file) { blocks } else { &[] };
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
             read_blocks(blocks, &mut read, |key, block, found| {
@@ -87,11 +88,15 @@ impl Blocks {
     ) {
         self.blocks += 1;
         let needed: Vec<&Block> = settled.manifest.parts_of(key, &block).collect();
-        let (first, last, mut held) = (block.first.0, block.next.0 - 1, None::<Count>);
+        let first = block.first.0;
+        let last = block.next.0 - 1;
+        let mut held = None::<Count>;
         match extent {
             Ok(extent) => {
                 held.get_or_insert_default().add(&extent[block.batches(&extent)]);
-                needed.iter().for_each(|part| self.needed.add(&extent[part.batches(&extent)]));
+                for part in &needed {
+                    self.needed.add(&extent[part.batches(&extent)]);
+                }
             }
             Err(why) => {
                 self.damaged += 1;
@@ -111,7 +116,8 @@ impl Blocks {
                 "topic": topic, "partition": partition,
                 "key": key.0, "first_offset": first, "last_offset": last,
                 "max_timestamp": (block.bytes > 0).then_some(block.max_timestamp),
-                "batches": held.map(|it| it.batches), "records": held.map(|it| it.records),
+                "batches": held.map(|count| count.batches),
+                "records": held.map(|count| count.records),
                 "needed": !needed.is_empty(), "crc_ok": held.is_some(),
             }));
         }
@@ -132,7 +138,7 @@ impl Blocks {
         counted.unwrap_or_default() + &missing_to_text(&self.missing)
     }
 
-    /// The result for scripts.
+    /// The result of reading the dense files as JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "files": self.files,
@@ -185,8 +191,15 @@ mod tests {
     /// Checks a block for offsets 10 to 19 whose own checksum is right.
     fn checked(batches: &[Vec<u8>]) -> Result<(), String> {
         let extent = batches.concat();
-        let (first, next, bytes) = (Offset(10), Offset(20), extent.len() as u32);
-        let block = Block { first, next, max_timestamp: 5, at: 0, bytes, file: DenseId(1) };
+        let bytes = extent.len() as u32;
+        let block = Block {
+            first: Offset(10),
+            next: Offset(20),
+            max_timestamp: 5,
+            at: 0,
+            bytes,
+            file: DenseId(1),
+        };
         check(&block, &extent)
     }
 

@@ -1,5 +1,5 @@
-//! What a journal's segments hold, which partitions it belongs to, and how much of it is still
-//! needed.
+//! Adds up the contents of a journal's segments: the bytes of each partition, and how many of them
+//! are live.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,8 @@ pub struct SegmentContents {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
     pub bytes: u64,
-    /// The size of the batches from which a consumer may still request a record, and that aren't
-    /// settled.
+    /// The size of the live batches: those from which a consumer may still request a record, and
+    /// that haven't moved to a dense file.
     pub needed: u64,
 }
 
@@ -36,7 +36,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Adds the next entry.
+    /// Adds a journal entry to the totals of its segment.
     pub fn add(&mut self, entry: &Entry<'_>, state: &GroupState) {
         let header = &entry.header;
         let segment = self.segments.entry(header.position.0 / self.segment_bytes).or_default();
@@ -54,7 +54,7 @@ impl Contents {
         }
     }
 
-    /// What all segments together hold of a partition.
+    /// The bytes of a partition's batches in all segments together.
     pub fn share(&self, key: PartitionKey) -> Share {
         let shares = self.segments.values().filter_map(|segment| segment.shares.get(&key));
         shares.fold(Share::default(), |all, share| Share {

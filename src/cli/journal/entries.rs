@@ -1,4 +1,4 @@
-//! Single entries, as `inspect --entries` shows them.
+//! Single journal entries, as `hutong journal inspect --entries` shows them.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
-/// An entry for scripts. The caller has checked its checksum.
+/// A journal entry as JSON. The caller has verified the entry's checksum.
 pub fn to_json(entry: &Entry<'_>, segment_bytes: u64, catalog: &Catalog) -> Value {
     let header = &entry.header;
     let runs: Vec<Value> =
@@ -118,13 +118,14 @@ fn name(command: &Command) -> String {
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
         Command::SetTransactionVersion(_) => "set transaction version",
-        // The text of a change has no salts and no keys.
+        // The text of a change to users or ACLs is safe to print: it has no salts and no keys.
         Command::Access(change) => return change.to_string(),
     };
     name.to_owned()
 }
 
-/// One line for each entry, and one for each further run in it.
+/// A table with a line for each journal entry, and an extra line for each further run of records in
+/// an entry.
 pub fn to_text(entries: &[Value]) -> String {
     let headings = ["POSITION", "INDEX", "TERM", "APPENDED (MS)", "BYTES", "CRC", "HOLDS"];
     let mut rows = Vec::new();
@@ -153,11 +154,11 @@ fn batches(run: &Value) -> String {
 }
 
 fn run_to_text(run: &Value) -> String {
-    let place = || format!("{}-{}", words(&run["topic"]), run["partition"]);
+    let partition = || format!("{}-{}", words(&run["topic"]), run["partition"]);
     match run["kind"].as_str() {
         Some("records") => format!(
             "{}: offsets {} to {}, {}, {}{}",
-            place(),
+            partition(),
             run["base_offset"],
             run["last_offset"],
             batches(run),
@@ -166,17 +167,17 @@ fn run_to_text(run: &Value) -> String {
         ),
         Some("transactions") => printable(&records_to_text(run)),
         Some("queues") => {
-            let told = list(&run["records"]).iter().map(|it| {
-                let (subscription, key) = (&it["subscription"], &it["partition_key"]);
-                format!("queue {subscription} of partition key {key} {}", words(&it["record"]))
+            let told = list(&run["records"]).iter().map(|record| {
+                let (subscription, key) = (&record["subscription"], &record["partition_key"]);
+                format!("queue {subscription} of partition key {key} {}", words(&record["record"]))
             });
             told.collect::<Vec<_>>().join("; ")
         }
         Some("padding") => format!("padding: {}", human_bytes(run["bytes"].as_u64().unwrap_or(0))),
-        Some("log start") => format!("{}: begins at offset {}", place(), run["log_start"]),
+        Some("log start") => format!("{}: begins at offset {}", partition(), run["log_start"]),
         Some("consumer groups") => {
-            let told = list(&run["records"]).iter().map(|it| {
-                format!("consumer group {}: {}", words(&it["group"]), words(&it["record"]))
+            let told = list(&run["records"]).iter().map(|record| {
+                format!("consumer group {}: {}", words(&record["group"]), words(&record["record"]))
             });
             printable(&told.collect::<Vec<_>>().join("; "))
         }

@@ -64,7 +64,7 @@ pub struct InspectArgs {
     json: bool,
 }
 
-/// Shows each group.
+/// Prints the contents of each Raft group's journal on a stopped node.
 pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
     let stopped = Stopped::open(&args.directory)?;
     let facts = stopped.dir.facts();
@@ -129,6 +129,7 @@ fn inspect_group(
     let blocks = args.blocks.map(read).unwrap_or_default();
     let bad = bad.or(blocks.bad).or_else(|| settled.problem());
     let end = walked.ok();
+    let checkpoint_facts = state.checkpoint.as_ref().and_then(|facts| facts.as_ref().ok());
     json!({
         "group": group.0,
         "bad": bad.as_ref().map(BadPlace::to_json),
@@ -136,7 +137,7 @@ fn inspect_group(
         "last_index": end.as_ref().map(|end| end.last.index.0),
         "last_term": end.as_ref().map(|end| end.last.term.0),
         "torn_tail_bytes": end.as_ref().and_then(|end| end.cut).map(|cut| cut.bytes),
-        "checkpoint": state.checkpoint.as_ref().and_then(|c| c.as_ref().ok()).map(checkpoint),
+        "checkpoint": checkpoint_facts.map(checkpoint),
         "vote": state.vote.as_ref().ok().map(|vote| json!({
             "term": vote.term.0,
             "voted_for": vote.voted_for.map(|node| node.0),
@@ -182,7 +183,8 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
         let held = contents.segments.get(&segment.0).unwrap_or(&empty);
         let mut topics = BTreeMap::<String, Share>::new();
         for (key, share) in &held.shares {
-            let topic = topics.entry(topic_partition(catalog, *key).0).or_default();
+            let (name, _) = topic_partition(catalog, *key);
+            let topic = topics.entry(name).or_default();
             topic.bytes += share.bytes;
             topic.needed += share.needed;
         }

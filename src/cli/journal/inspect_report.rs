@@ -7,7 +7,7 @@ use super::fields::{bytes, list, number, words};
 use super::settled::missing_to_text;
 use crate::cli::output::{Column, columns, plural};
 
-/// The whole report.
+/// The report of `hutong journal inspect` as text, with a section for each group.
 pub fn to_text(report: &Value) -> String {
     let text = format!(
         "{}  node {}  cluster {}  {}, segments of {}\n",
@@ -85,48 +85,51 @@ fn age_to_text(seconds: u64) -> String {
 }
 
 const SEGMENTS: &[Column<Value>] = &[
-    ("SEGMENT", |it| number(&it["segment"])),
-    ("FIRST INDEX", |it| number(&it["first_index"])),
-    ("ENTRIES", |it| number(&it["entries"])),
-    ("BYTES", |it| bytes(&it["bytes"])),
-    ("RECORDS", |it| bytes(&it["record_bytes"])),
-    ("NEEDED", |it| bytes(&it["needed_bytes"])),
+    ("SEGMENT", |segment| number(&segment["segment"])),
+    ("FIRST INDEX", |segment| number(&segment["first_index"])),
+    ("ENTRIES", |segment| number(&segment["entries"])),
+    ("BYTES", |segment| bytes(&segment["bytes"])),
+    ("RECORDS", |segment| bytes(&segment["record_bytes"])),
+    ("NEEDED", |segment| bytes(&segment["needed_bytes"])),
     ("NEEDED BY", needed_by),
 ];
 
 const DENSE_FILES: &[Column<Value>] = &[
-    ("DENSE FILE", |it| number(&it["file"])),
-    ("CLASS", |it| words(&it["class"])),
-    ("BYTES", |it| bytes(&it["bytes"])),
-    ("RECORDS", |it| bytes(&it["record_bytes"])),
-    ("NEEDED", |it| bytes(&it["needed_bytes"])),
-    ("NEEDED BLOCKS", |it| number(&it["needed_blocks"])),
+    ("DENSE FILE", |file| number(&file["file"])),
+    ("CLASS", |file| words(&file["class"])),
+    ("BYTES", |file| bytes(&file["bytes"])),
+    ("RECORDS", |file| bytes(&file["record_bytes"])),
+    ("NEEDED", |file| bytes(&file["needed_bytes"])),
+    ("NEEDED BLOCKS", |file| number(&file["needed_blocks"])),
 ];
 
 const BLOCKS: &[Column<Value>] = &[
-    ("BLOCK AT", |it| number(&it["at"])),
-    ("BYTES", |it| bytes(&it["bytes"])),
-    ("CRC", |it| if it["crc_ok"] == true { "ok" } else { "BAD" }.to_owned()),
-    ("NEEDED", |it| if it["needed"] == true { "yes" } else { "no" }.to_owned()),
-    ("BATCHES", |it| number(&it["batches"])),
-    ("RECORDS", |it| number(&it["records"])),
-    ("HOLDS", |it| {
-        let (topic, partition) = (words(&it["topic"]), number(&it["partition"]));
-        format!("{topic}-{partition}: offsets {} to {}", it["first_offset"], it["last_offset"])
+    ("BLOCK AT", |block| number(&block["at"])),
+    ("BYTES", |block| bytes(&block["bytes"])),
+    ("CRC", |block| if block["crc_ok"] == true { "ok" } else { "BAD" }.to_owned()),
+    ("NEEDED", |block| if block["needed"] == true { "yes" } else { "no" }.to_owned()),
+    ("BATCHES", |block| number(&block["batches"])),
+    ("RECORDS", |block| number(&block["records"])),
+    ("HOLDS", |block| {
+        let (topic, partition) = (words(&block["topic"]), number(&block["partition"]));
+        format!(
+            "{topic}-{partition}: offsets {} to {}",
+            block["first_offset"], block["last_offset"]
+        )
     }),
 ];
 
 const PARTITIONS: &[Column<Value>] = &[
-    ("TOPIC", |it| words(&it["topic"])),
-    ("PARTITION", |it| number(&it["partition"])),
-    ("START", |it| number(&it["log_start"])),
-    ("END", |it| number(&it["log_end"])),
-    ("BYTES", |it| bytes(&it["bytes"])),
-    ("NEEDED FROM", |it| number(&it["needed_from"])),
-    ("SEGMENT", |it| number(&it["needed_from_segment"])),
-    ("PINS", |it| bytes(&it["pins_bytes"])),
-    ("JOURNAL FROM", |it| number(&it["journal_from"])),
-    ("SETTLED", |it| bytes(&it["settled_bytes"])),
+    ("TOPIC", |partition| words(&partition["topic"])),
+    ("PARTITION", |partition| number(&partition["partition"])),
+    ("START", |partition| number(&partition["log_start"])),
+    ("END", |partition| number(&partition["log_end"])),
+    ("BYTES", |partition| bytes(&partition["bytes"])),
+    ("NEEDED FROM", |partition| number(&partition["needed_from"])),
+    ("SEGMENT", |partition| number(&partition["needed_from_segment"])),
+    ("PINS", |partition| bytes(&partition["pins_bytes"])),
+    ("JOURNAL FROM", |partition| number(&partition["journal_from"])),
+    ("SETTLED", |partition| bytes(&partition["settled_bytes"])),
 ];
 
 fn needed_by(segment: &Value) -> String {

@@ -12,7 +12,7 @@ use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
-/// One group of the first node, and the result of comparing it.
+/// The result of comparing one Raft group's journal on two running nodes.
 struct Walked {
     group: RaftGroupId,
     /// The position where the first node has no valid entry.

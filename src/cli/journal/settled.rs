@@ -1,4 +1,5 @@
-//! A group's dense files as their directories describe them, and the offsets that they lack.
+//! A Raft group's dense files, which hold the records that have left its journal, as the files'
+//! directories describe them. It also finds the offsets that no file has.
 
 use std::ops::Range;
 
@@ -14,41 +15,46 @@ use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// The settled records of one group.
+/// The records of one Raft group that have moved from its journal into dense files.
 pub struct Settled<'a> {
     pub state: &'a GroupState,
     pub catalog: &'a Catalog,
-    /// Without the blocks that are no longer needed.
+    /// The index of the dense files' live blocks. Blocks before a partition's log start are left
+    /// out.
     pub manifest: Manifest,
-    /// All blocks, in the order in which they lie in the files.
+    /// All blocks of the dense files, live or not, in the order in which they lie in the files.
     pub written: Vec<(PartitionKey, Block)>,
 }
 
 impl<'a> Settled<'a> {
-    /// Reads the directories, and no blocks.
+    /// Reads the directories of a group's dense files, but none of their blocks.
     pub fn open(
         state: &'a GroupState,
         catalog: &'a Catalog,
         source: &mut dyn SegmentSource,
     ) -> Settled<'a> {
         let mut written = Vec::new();
-        let mut manifest =
-            Manifest::open_with(&state.files, source, |it| written.extend(&it.blocks));
-        // Without its journal nobody knows where a group's partitions begin.
+        let mut manifest = Manifest::open_with(&state.files, source, |directory| {
+            written.extend(&directory.blocks)
+        });
+        // Only the group's journal says where its partitions begin. If it can't be read, all blocks
+        // are taken as live.
         if state.recovered.is_ok() {
             manifest.trim(|key| Some(state.partitions.by_key(key)?.log_start()));
         }
         Settled { state, catalog, manifest, written }
     }
 
-    /// The offsets that neither the journal nor a block has.
+    /// The ranges of offsets that a partition should have, but that are in neither the journal, a
+    /// dense file nor the bucket.
     fn missing(&self) -> impl Iterator<Item = (PartitionKey, Range<Offset>)> {
-        self.state.sorted_partitions().into_iter().flat_map(|it| {
+        self.state.sorted_partitions().into_iter().flat_map(|partition| {
             let missing = self.manifest.missing(
-                it.key,
-                it.log_start().max(self.state.packs.end(it.key))..it.journal_from(),
+                partition.key,
+                partition.log_start().max(self.state.packs.end(partition.key))
+                    ..partition.journal_from(),
             );
-            missing.into_iter().map(move |offsets| (it.key, offsets))
+            missing.into_iter().map(move |offsets| (partition.key, offsets))
         })
     }
 
@@ -73,7 +79,7 @@ impl<'a> Settled<'a> {
         Some(BadPlace::in_dense(group, *file, what))
     }
 
-    /// The missing offsets, for scripts.
+    /// The ranges of offsets that no dense file has, as JSON.
     pub fn missing_to_json(&self) -> Vec<Value> {
         let told = self.missing().map(|(key, offsets)| {
             let (topic, partition) = topic_partition(self.catalog, key);
@@ -85,7 +91,7 @@ impl<'a> Settled<'a> {
         told.collect()
     }
 
-    /// The files, for scripts. Of one without a readable directory only the size is known.
+    /// The dense files as JSON. For a file without a readable directory, only the size is known.
     pub fn files_to_json(&self) -> Vec<Value> {
         let told = self.state.files.dense.iter().map(|(id, bytes)| {
             let file = self.manifest.files().get(id);
@@ -110,9 +116,9 @@ impl<'a> Settled<'a> {
 
 /// A line for each range of [`Settled::missing_to_json`].
 pub fn missing_to_text(missing: &[Value]) -> String {
-    let lines = missing.iter().map(|it| {
-        let (topic, partition) = (words(&it["topic"]), &it["partition"]);
-        let (first, last) = (&it["first_offset"], &it["last_offset"]);
+    let lines = missing.iter().map(|range| {
+        let (topic, partition) = (words(&range["topic"]), &range["partition"]);
+        let (first, last) = (&range["first_offset"], &range["last_offset"]);
         format!("  MISSING: offsets {first} to {last} of {topic}-{partition}\n")
     });
     lines.collect()

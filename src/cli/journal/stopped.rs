@@ -22,29 +22,39 @@ use hutong_node::disk::segment_source::DirSource;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Chain;
 
-/// A data directory that no process uses. None can, as long as this value lives.
+/// A data directory that no node uses. No node can start on it as long as this value lives.
 pub struct Stopped {
     pub dir: DataDir,
 }
 
-/// One group, as far as its files can be read.
+/// The state of one Raft group on a stopped node, as far as its files can be read.
 pub struct GroupState {
     pub files: GroupFiles,
     /// The group's vote, or what is wrong with its file.
     pub vote: Result<Vote, String>,
-    /// `None` if there is no checkpoint yet.
+    /// The facts of the group's checkpoint, or why it can't be read. `None` if there is no
+    /// checkpoint yet.
     pub checkpoint: Option<Result<CheckpointFacts, String>>,
     pub partitions: Partitions,
     pub packs: packs::Store,
     /// Where the journal ends, or why the node wouldn't start with it.
     pub recovered: Result<Recovered, String>,
-    /// The part of its files that the node once had.
+    /// The journal data that the node once had and has lost, if any.
     pub loss: Option<Loss>,
     entries: VecDeque<AppendedEntry>,
     catalog: Option<Catalog>,
 }
 
-/// What a group's checkpoint says about itself.
+/// The state that replaying a group's journal yields. It is empty if the journal can't be read.
+#[derive(Default)]
+struct JournalContents {
+    catalog: Option<Catalog>,
+    partitions: Partitions,
+    packs: packs::Store,
+    entries: VecDeque<AppendedEntry>,
+}
+
+/// The last entry that a group's checkpoint covers, and the checkpoint's age.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointFacts {
     pub applied: Chain,
@@ -52,10 +62,10 @@ pub struct CheckpointFacts {
 }
 
 impl Stopped {
-    /// Opens the directory.
+    /// Opens and locks a data directory.
     ///
     /// # Errors
-    /// A message. A running node that uses the directory is an error, too.
+    /// Fails if the directory can't be read, or if a running node uses it.
     pub fn open(path: &Path) -> anyhow::Result<Stopped> {
         Ok(Stopped { dir: DataDir::open_stopped(path)? })
     }
@@ -68,8 +78,9 @@ impl Stopped {
         DirSource::new(self.dir.path())
     }
 
-    /// The state of all groups and the catalog at the end of their journals. The journals of the
-    /// groups in `senseless` aren't applied: their checksums are right, but not what they hold.
+    /// The state of all groups, and the catalog, at the end of their journals. The journals of the
+    /// groups in `senseless` aren't applied, because their contents are invalid although their
+    /// checksums are right.
     pub fn state(&self, senseless: &[RaftGroupId]) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
         let here = self.dir.groups_here()?.into_iter();
         let groups = here.map(|group| self.group(group, senseless.contains(&group)));
@@ -97,13 +108,19 @@ impl Stopped {
             false => replay_group(self.node(), segment_bytes, &files, &mut self.source()),
         };
         let loss = replayed.as_ref().ok().and_then(|found| loss_of(&files, found));
-        let (recovered, (catalog, partitions, packs, entries)) = match replayed {
-            Ok(found) => (
-                Ok(found.recovered),
-                (found.catalog, found.partitions, found.stores.packs, found.entries),
-            ),
-            Err(problem) => (Err(problem), Default::default()),
+        let (recovered, contents) = match replayed {
+            Ok(found) => {
+                let contents = JournalContents {
+                    catalog: found.catalog,
+                    partitions: found.partitions,
+                    packs: found.stores.packs,
+                    entries: found.entries,
+                };
+                (Ok(found.recovered), contents)
+            }
+            Err(problem) => (Err(problem), JournalContents::default()),
         };
+        let JournalContents { catalog, partitions, packs, entries } = contents;
         let vote = VoteFile::decode(&files.vote).map(|file| file.vote);
         let checkpoint = self.checkpoint(&files);
         Ok(GroupState {
@@ -134,12 +151,12 @@ impl GroupState {
     fn apply_rest(&mut self, catalog: Option<&Catalog>) {
         for entry in std::mem::take(&mut self.entries) {
             for item in entry.control {
-                if let ControlItem::State(it) = &item
-                    && it.kind == StateKind::Packs
+                if let ControlItem::State(state) = &item
+                    && state.kind == StateKind::Packs
                 {
-                    packs::Record::decode_all(&it.batch.records)
-                        .flatten()
-                        .for_each(|it| _ = self.packs.apply(&it));
+                    for record in packs::Record::decode_all(&state.batch.records).flatten() {
+                        let _ = self.packs.apply(&record);
+                    }
                 } else if let ControlItem::LogStart { partition, offset, .. } = item
                     && let Some(partition) = self.partitions.by_key_mut(partition)
                 {

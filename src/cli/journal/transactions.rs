@@ -34,9 +34,10 @@ fn record_to_json(record: &Record, catalog: &Catalog) -> Value {
             json!({ "transactional_id": **id, "record": "adds", "parts": names.collect::<Value>() })
         }
         Record::Expired { id } => json!({ "transactional_id": **id, "record": "expired" }),
-        Record::Opened(it) => json!({
-            "transactional_id": *it.id, "record": "opens here", "number": it.number,
-            "producer_id": it.producer.id, "epoch": it.producer.epoch, "home": it.coordinator.0,
+        Record::Opened(opened) => json!({
+            "transactional_id": *opened.id, "record": "opens here", "number": opened.number,
+            "producer_id": opened.producer.id, "epoch": opened.producer.epoch,
+            "home": opened.coordinator.0,
         }),
         Record::Ended { producer_id, commit } => json!({
             "record": if *commit { "commits here" } else { "aborts here" },
@@ -88,6 +89,7 @@ fn record_to_text(record: &Value) -> String {
 
 /// The markers of a run, each with a comma before it.
 pub fn markers_to_text(run: &Value) -> String {
-    let told = |it: &Value| format!(", {} marker at {}", words(&it["outcome"]), it["offset"]);
+    let told =
+        |marker: &Value| format!(", {} marker at {}", words(&marker["outcome"]), marker["offset"]);
     list(&run["markers"]).iter().map(told).collect()
 }

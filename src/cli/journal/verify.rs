@@ -78,14 +78,18 @@ pub struct VerifyArgs {
 /// Checks all groups and prints the results. Fails if anything is bad.
 pub fn run(args: &VerifyArgs) -> anyhow::Result<()> {
     verify(args).map_err(|error| {
-        // Questions about journals have no refusal, so a node closes the connection instead.
+        // The nodes' protocol can't refuse a request about journals, so a node closes the
+        // connection of a user who lacks the right.
         let cause = error.root_cause().downcast_ref::<io::Error>().map(io::Error::kind);
-        match cause.filter(|_| args.against.is_some()) {
-            Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => anyhow::anyhow!(
+        let was_closed =
+            matches!(cause, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset));
+        if was_closed && args.against.is_some() {
+            anyhow::anyhow!(
                 "{error}; if ACLs are on, the user needs CLUSTER_ACTION: 'hutong acl allow USER \
                  cluster-action --cluster'"
-            ),
-            _ => error,
+            )
+        } else {
+            error
         }
     })
 }
@@ -104,20 +108,23 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     if let Some(remote) = &remote {
         remote.check_shape(facts.segment_bytes)?;
     }
-    let groups = stopped.dir.groups_here()?.into_iter().map(|it| stopped.dir.group_files(it));
+    let groups = stopped.dir.groups_here()?.into_iter().map(|group| stopped.dir.group_files(group));
     let groups = groups.collect::<anyhow::Result<Vec<_>>>()?;
-    let (mut checked, source) = (Vec::new(), &mut Watched::new(&stopped, &groups));
+    let mut checked = Vec::new();
+    let source = &mut Watched::new(&stopped, &groups);
     for files in &groups {
         checked.push(check_group(&stopped, files, source, remote.as_mut())?);
     }
-    let senseless = checked.iter().filter(|it| it.is_senseless).map(|it| it.group);
+    let senseless = checked.iter().filter(|result| result.is_senseless).map(|result| result.group);
     let (states, catalog) = stopped.state(&senseless.collect::<Vec<_>>())?;
-    // Dense files come last. They may take hours, in which the other node trims its journals.
+    // Dense files are checked last. That may take hours, in which the node of `--against` would
+    // trim the journals that are to be compared.
     for (state, checked) in states.iter().zip(&mut checked) {
         let mut settled = Settled::open(state, &catalog, &mut stopped.source());
         checked.settled = Blocks::read(&mut settled, None, source);
         let group = checked.group;
-        let loss = state.loss.map(|it| BadPlace::of_group(group, format!("group {group}: {it}")));
+        let loss =
+            state.loss.map(|loss| BadPlace::of_group(group, format!("group {group}: {loss}")));
         checked.bad = checked.bad.take().or(loss).or(checked.settled.bad.take());
     }
     if let Some(remote) = &remote {
@@ -142,11 +149,13 @@ struct Checked {
     bytes: u64,
     batches: u64,
     records: u64,
-    last: (LogIndex, Term),
+    last_index: LogIndex,
+    last_term: Term,
     cut: Option<Cut>,
     settled: Blocks,
     bad: Option<BadPlace>,
-    /// Whether something is wrong that has a right checksum. Applying the journal might panic.
+    /// Whether the journal has invalid contents with a right checksum. Applying such a journal
+    /// might panic.
     is_senseless: bool,
     /// The result of comparing the group with that of another node.
     compared: Option<Compared>,
@@ -173,7 +182,8 @@ fn check_group(
     let walked = walk(stopped.node(), segment_bytes, files, source, |entry| {
         checked.entry(entry);
         if let (Some(against), Ok(())) = (&mut against, &asked) {
-            let (position, term) = (entry.header.position, entry.header.term);
+            let position = entry.header.position;
+            let term = entry.header.term;
             asked = against.entry(EntrySum { position, term, crc: entry.crc }, entry.end());
         }
         if let Some(checkpoint) = &checkpoint
@@ -195,7 +205,7 @@ fn check_group(
         checked.found_bad(bad_checkpoint(files.group, &what));
     }
     asked?;
-    checked.compared = against.map(|it| it.compared);
+    checked.compared = against.map(|against| against.compared);
     Ok(checked)
 }
 
@@ -212,7 +222,8 @@ impl Checked {
             bytes: 0,
             batches: 0,
             records: 0,
-            last: Default::default(),
+            last_index: LogIndex::default(),
+            last_term: Term::default(),
             cut: None,
             settled: Blocks::default(),
             bad: None,
@@ -239,7 +250,8 @@ impl Checked {
         let position = entry.header.position;
         self.entries += 1;
         self.bytes += entry.end().0 - position.0;
-        self.last = (entry.header.index, entry.header.term);
+        self.last_index = entry.header.index;
+        self.last_term = entry.header.term;
         let mut runs = 0;
         for (run, data) in entry.runs() {
             runs += 1;
@@ -290,7 +302,9 @@ impl Checked {
         if run.base_offset.0 != next {
             return Err(format!("offset {next} should follow, and {} does", run.base_offset));
         }
-        let (mut end, mut next, mut batches) = (0, next, 0);
+        let mut next = next;
+        let mut end = 0;
+        let mut batches = 0;
         for (range, batch) in record_batch::batches(records) {
             if !record_batch::crc_matches(&records[range.clone()]) {
                 return Err(format!("the crc of the record batch at offset {next} is wrong"));
@@ -299,7 +313,9 @@ impl Checked {
                 let found = batch.base_offset;
                 return Err(format!("a record batch says offset {found} and lies at {next}"));
             }
-            (end, next, batches) = (range.end, batch.last_offset().saturating_add(1), batches + 1);
+            end = range.end;
+            next = batch.last_offset().saturating_add(1);
+            batches += 1;
             self.records += u64::try_from(batch.record_count).unwrap_or(0);
         }
         self.batches += u64::from(batches);
@@ -336,8 +352,8 @@ impl Checked {
             human_bytes(self.bytes),
             human_count(self.batches),
             human_count(self.records),
-            self.last.0,
-            self.last.1
+            self.last_index,
+            self.last_term
         );
         if let Some(cut) = self.cut {
             text.push_str(&format!(
@@ -363,8 +379,8 @@ impl Checked {
             "bytes": self.bytes,
             "batches": self.batches,
             "records": self.records,
-            "last_index": self.last.0.0,
-            "last_term": self.last.1.0,
+            "last_index": self.last_index.0,
+            "last_term": self.last_term.0,
             "torn_tail": self.cut.map(|cut| json!({
                 "position": cut.position.0,
                 "entries": cut.entries,

@@ -12,7 +12,7 @@ use hutong_core::replica::vote::VoteFile;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
-/// Where a problem is, and what it is.
+/// A problem in a group's files, with the place where it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadPlace {
     pub group: RaftGroupId,
@@ -27,11 +27,16 @@ impl BadPlace {
     /// A problem with an entry.
     pub fn at(group: RaftGroupId, segment: SegmentId, position: Position, what: &str) -> BadPlace {
         let problem = format!("group {group}, segment {segment}, position {position}: {what}");
-        let (segment, position) = (Some(segment), Some(position));
-        BadPlace { group, segment, position, dense_file: None, problem }
+        BadPlace {
+            group,
+            segment: Some(segment),
+            position: Some(position),
+            dense_file: None,
+            problem,
+        }
     }
 
-    /// A problem with one of the group's other files.
+    /// A problem with a group as a whole, or with its vote or checkpoint file.
     pub fn of_group(group: RaftGroupId, problem: String) -> BadPlace {
         BadPlace { group, segment: None, position: None, dense_file: None, problem }
     }
@@ -48,7 +53,7 @@ impl BadPlace {
         BadPlace { group, segment: Some(segment), position, dense_file: None, problem }
     }
 
-    /// The problem for scripts.
+    /// The problem as JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "group": self.group.0,
@@ -63,7 +68,7 @@ impl BadPlace {
 /// Passes every entry that still exists to `visit`, in order.
 ///
 /// # Errors
-/// The first place that can't be trusted. All entries before it have been visited.
+/// Returns the first damaged place in the journal. All entries before that place have been visited.
 pub fn walk(
     node: NodeId,
     segment_bytes: u64,
@@ -88,8 +93,8 @@ pub fn walk(
     })
     .map_err(|error| BadPlace::of_recovery(group, &error))?;
     match begun_at {
-        // Without the chain's beginning, recovery accepts the first valid entry that it finds. That
-        // must be the segment's first entry.
+        // Without the beginning of the checksum chain, recovery accepts the first valid entry that
+        // it finds. If that isn't the segment's first entry, the entries before it are damaged.
         Some(position) if position != from => {
             let what = format!("damaged entry: the first whole one lies at position {position}");
             Err(BadPlace::at(group, first, from, &what))
@@ -135,7 +140,7 @@ mod tests {
         }
     }
 
-    /// A journal whose first segments were deleted. Each of the others has two entries.
+    /// A journal whose first segments were deleted. Each remaining segment holds up to two entries.
     fn trimmed() -> (Disk, GroupFiles) {
         let segments = Segments::new(SEGMENT_BYTES, SegmentId(FIRST), SegmentId(FIRST));
         let append = Position(FIRST * SEGMENT_BYTES);
@@ -180,7 +185,8 @@ mod tests {
 
     fn visited(disk: &mut Disk, files: &GroupFiles) -> (Vec<u64>, Option<BadPlace>) {
         let mut seen = Vec::new();
-        let walked = walk(NODE, SEGMENT_BYTES, files, disk, |it| seen.push(it.header.index.0));
+        let walked =
+            walk(NODE, SEGMENT_BYTES, files, disk, |entry| seen.push(entry.header.index.0));
         (seen, walked.err())
     }
 

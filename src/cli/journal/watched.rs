@@ -6,7 +6,7 @@ use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_node::disk::segment_source::DirSource;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
-/// A source that counts.
+/// A reader of a stopped node's files that counts the bytes it reads, and shows the progress.
 pub struct Watched {
     source: DirSource,
     progress: Progress,
@@ -15,7 +15,7 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// The source for work that reads all files of these groups.
+    /// A reader whose progress is complete when all files of these groups have been read.
     pub fn new(stopped: &Stopped, groups: &[GroupFiles]) -> Watched {
         let segments: u64 = groups.iter().map(|files| files.segments.len() as u64).sum();
         let dense: u64 = groups.iter().flat_map(|files| &files.dense).map(|(_, bytes)| bytes).sum();
