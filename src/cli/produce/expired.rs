@@ -12,20 +12,23 @@ use hutong_client::records::now_ms;
 use hutong_client::settings::value_of;
 use hutong_client::topic::settings::settings;
 
-/// It warns once.
+/// Warns, once at most, of a record that is older than its topic's retention.
 #[derive(Default)]
 pub struct Expired {
-    /// How long the topic keeps records, once that was asked. The inner `None` is for good.
+    /// The topic's retention in milliseconds, once it has been read. The inner `None` means that
+    /// records are kept for ever, or that the setting can't be read.
     retention_ms: Option<Option<i64>>,
     has_warned: bool,
 }
 
 impl Expired {
-    /// Looks at records that are about to be sent.
+    /// Checks the timestamps of records that are about to be sent.
     pub fn check(&mut self, args: &ProduceArgs, cluster: &mut Cluster, entries: &[Entry]) {
+        if self.has_warned {
+            return;
+        }
         let dated = entries.iter().filter_map(|entry| Some((entry.timestamp?, entry.origin)));
-        let Some((timestamp, origin)) = dated.min_by_key(|it| it.0).filter(|_| !self.has_warned)
-        else {
+        let Some((timestamp, origin)) = dated.min_by_key(|(timestamp, _)| *timestamp) else {
             return;
         };
         let kept = *self.retention_ms.get_or_insert_with(|| retention_ms(cluster, &args.topic));
@@ -48,7 +51,8 @@ impl Expired {
     }
 }
 
-/// `None` also if the user may not know it.
+/// A topic's `retention.ms`. `None` if the topic doesn't delete records by their producers'
+/// timestamps, or if the user may not read its settings.
 fn retention_ms(cluster: &mut Cluster, topic: &String) -> Option<i64> {
     let settings = settings(cluster, std::slice::from_ref(topic)).ok()?.into_values().next()??;
     let deletes = value_of(&settings, "cleanup.policy")?.contains("delete")

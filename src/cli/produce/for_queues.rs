@@ -1,5 +1,5 @@
-//! The options `--delay` and `--priority`. Each is a header, which only counts if the topic's
-//! settings say so.
+//! The options `--delay` and `--priority` of `hutong produce`. Each adds a header to the records,
+//! which only has an effect if the topic's settings allow it.
 
 use anyhow::{Result, ensure};
 
@@ -20,10 +20,14 @@ pub fn headers(args: &ProduceArgs) -> impl Iterator<Item = NewHeader> {
     due.into_iter().chain(priority).map(header)
 }
 
-/// Refuses options that the topic would ignore. A user who may not see its settings is believed.
+/// Fails if the topic would ignore `--delay` or `--priority`. The check is skipped if the user may
+/// not read the topic's settings.
 pub fn check_topic(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
     let delay_ms = args.delay.map_or(0, |delay| delay.as_millis() as u64);
-    let priorities = args.priority.filter(|it| *it > 0).map_or(0, |it| u64::from(it) + 1);
+    let priorities = args
+        .priority
+        .filter(|priority| *priority > 0)
+        .map_or(0, |priority| u64::from(priority) + 1);
     let needs = [
         ("--delay", "hutong.delay.max.ms", delay_ms),
         ("--priority", "hutong.priorities", priorities),

@@ -22,12 +22,12 @@ pub type Entry = hutong_client::produce::Entry<Origin>;
 pub struct Origin {
     /// An index into the command's files.
     file: usize,
-    /// Counted from 1 in each file.
+    /// The number of the record's line or piece, counted from 1 in each file.
     pub line: u64,
 }
 
 impl Origin {
-    /// The place as an error names it.
+    /// The words for a record's place in an error message, such as `line 3 of orders.txt`.
     pub fn describe(self, args: &ProduceArgs) -> String {
         let file = name(&args.files[self.file]);
         let unit = if args.delimiter.is_some() { "record" } else { "line" };
@@ -44,7 +44,7 @@ fn name(file: &Path) -> String {
     if is_stdin(file) { "standard input".into() } else { file.display().to_string() }
 }
 
-/// Finds a mistyped name before any record is sent.
+/// Checks that all input files exist, so that a mistyped name is found before any record is sent.
 pub fn check_files(args: &ProduceArgs) -> Result<()> {
     for file in args.files.iter().filter(|file| !is_stdin(file)) {
         let found = file.metadata().with_context(|| format!("can't read file {}", name(file)))?;
@@ -55,10 +55,9 @@ pub fn check_files(args: &ProduceArgs) -> Result<()> {
 
 /// Hands out the records of all files, up to the first one that can't be read.
 pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
-    let sizes = args
-        .files
-        .iter()
-        .map(|path| Some(path.metadata().ok().filter(|it| it.is_file() && !is_stdin(path))?.len()));
+    let sizes = args.files.iter().map(|path| {
+        Some(path.metadata().ok().filter(|metadata| metadata.is_file() && !is_stdin(path))?.len())
+    });
     let mut meter = Meter { all: sizes.sum(), read: 0, progress: Progress::new() };
     for (file, path) in args.files.iter().enumerate() {
         let mut pieces =
@@ -89,25 +88,31 @@ pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
 /// Whether a line begins a JSON document, and the next one continues it.
 fn goes_on_as_json(first: &[u8], second: &[u8]) -> bool {
     let is_open =
-        |text: &[u8]| serde_json::from_slice::<IgnoredAny>(text).map_err(|it| it.is_eof());
+        |text: &[u8]| serde_json::from_slice::<IgnoredAny>(text).map_err(|error| error.is_eof());
     matches!(first.trim_ascii_start(), [b'{' | b'[', ..])
         && is_open(first).err() == Some(true)
         && is_open(&[first, b"\n", second].concat()).err() != Some(false)
 }
 
-/// Shows how much of the files is read. The sender is at most its queue behind that.
+/// Shows how much of the input files is read. The sending lags behind that by at most the size of
+/// the queue.
 struct Meter {
-    /// `None` if an input is a pipe or a terminal.
+    /// The total size of the input in bytes. `None` if an input is a pipe or a terminal.
     all: Option<u64>,
     read: u64,
     progress: Progress,
 }
 
-struct Metered<'a>(Box<dyn Read>, &'a mut Meter);
+/// An input that reports the bytes read from it to the progress line.
+struct Metered<'a> {
+    input: Box<dyn Read>,
+    meter: &'a mut Meter,
+}
 
 impl Read for Metered<'_> {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        let (count, meter) = (self.0.read(into)?, &mut *self.1);
+        let count = self.input.read(into)?;
+        let meter = &mut *self.meter;
         meter.read += count as u64;
         if let Some(all) = meter.all {
             meter.progress.show(|| format!("read {}", part_of(meter.read, all)));
@@ -133,7 +138,7 @@ fn open<'a>(
     let input: Box<dyn Read> =
         if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(File::open(path)?) };
     let bytes_max = if args.json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX };
-    Pieces::new(Box::new(Metered(input, meter)), cut(args), bytes_max)
+    Pieces::new(Box::new(Metered { input, meter }), cut(args), bytes_max)
 }
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {

@@ -18,7 +18,8 @@ use hutong_protocol::model::words::plain;
 pub const CURE: &str = "--json takes objects such as {\"key\":\"a\",\"value\":\"b\"}; without \
                         --json each line is a value, as 'jq -c' writes them";
 
-/// The parser quotes the input, which may be huge.
+/// An error message of the JSON parser is cut to this length, since it quotes the input, which may
+/// be huge.
 const QUOTED_CHARS_MAX: usize = 200;
 
 /// A field as it is written. Large numbers and the order of an object's fields stay as they are.
@@ -90,7 +91,7 @@ pub fn entry(text: &[u8]) -> Result<Entry> {
     Ok(Entry {
         key: bytes("key", object.key, object.key_base64)?,
         value: bytes("value", object.value.flatten(), object.value_base64)?,
-        headers: object.headers.map(|it| headers(it.get())).transpose()?.unwrap_or_default(),
+        headers: object.headers.map(|raw| headers(raw.get())).transpose()?.unwrap_or_default(),
         timestamp: object.timestamp.map(timestamp).transpose()?.flatten(),
         partition: object.partition,
         ..Entry::default()
@@ -113,16 +114,17 @@ fn headers(text: &str) -> Result<Vec<NewHeader>> {
         };
         return pairs.iter().map(header).collect();
     }
-    let header = |it: Header<'_>| {
+    let header = |object: Header<'_>| {
         Ok((
-            named(bytes("key", it.key, it.key_base64)?)?,
-            bytes("value", it.value, it.value_base64)?,
+            named(bytes("key", object.key, object.key_base64)?)?,
+            bytes("value", object.value, object.value_base64)?,
         ))
     };
     serde_json::from_str::<Vec<_>>(text).map_err(unreadable)?.into_iter().map(header).collect()
 }
 
-/// A number counts milliseconds, however small it is, so that a copy of a topic is exact.
+/// Reads a record's timestamp. A number is always taken as milliseconds, however small it is, so
+/// that a copy of a topic is exact.
 fn timestamp(field: &RawValue) -> Result<Option<i64>> {
     let text = field.get().trim_matches('"');
     match text.parse().ok().or_else(|| calendar(text)) {
@@ -148,14 +150,14 @@ fn bytes(name: &str, field: Raw<'_>, base64: Option<String>) -> Result<Option<Ve
     }
 }
 
-/// JSON in one line.
+/// The JSON text without the white space outside its strings.
 fn without_spaces(json: &str) -> Vec<u8> {
     let mut nesting = Nesting::default();
-    let counts = |byte: &u8| {
+    let is_kept = |byte: &u8| {
         nesting.step(*byte);
         nesting.is_in_string || !byte.is_ascii_whitespace()
     };
-    json.bytes().filter(counts).collect()
+    json.bytes().filter(is_kept).collect()
 }
 
 fn unreadable(error: serde_json::Error) -> Error {

@@ -139,7 +139,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     for_queues::check_topic(&args, &mut cluster).with_context(failed)?;
     let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
     let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
-    if let Some(question) = question.filter(|it| !it.is_empty()) {
+    if let Some(question) = question.filter(|question| !question.is_empty()) {
         complain(&format!("topic {topic} doesn't exist yet{question}"));
     }
     let mut sender = Sender::new(&mut cluster, options, patience, printer).with_context(failed)?;
@@ -147,7 +147,8 @@ pub fn run(args: ProduceArgs) -> Result<()> {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }
     let queue = Arc::new(Queue::default());
-    let (filled, options) = (Arc::clone(&queue), Arc::clone(&args));
+    let filled = Arc::clone(&queue);
+    let options = Arc::clone(&args);
     std::thread::Builder::new()
         .spawn(move || filled.end(input::read(&options, |entry| filled.push(entry))))
         .context("can't start a thread")?;

@@ -8,11 +8,12 @@ use anyhow::{Result, bail, ensure};
 use super::json::CURE;
 use crate::cli::output::human_bytes;
 
-/// How far a stream is read.
+/// A reader of JSON objects, with its place in the input.
 #[derive(Default)]
 pub struct Objects {
-    /// How many line feeds there were so far, and before the last object.
+    /// How many line feeds the input has had so far.
     feeds: u64,
+    /// How many line feeds came before the last object.
     feeds_before: u64,
     is_in_array: bool,
 }
@@ -26,7 +27,7 @@ pub struct Nesting {
 }
 
 impl Nesting {
-    /// Takes the next byte.
+    /// Updates the nesting depth and the string state with the next byte of the JSON text.
     pub fn step(&mut self, byte: u8) {
         match (byte, self.is_in_string) {
             _ if std::mem::take(&mut self.is_escaped) => {}
@@ -45,9 +46,11 @@ impl Objects {
         self.feeds_before + 1
     }
 
-    /// The next object. It doesn't wait for a byte behind it.
+    /// Reads the next JSON object. It returns at the object's last byte, without waiting for more
+    /// input.
     pub fn take(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Option<Vec<u8>>> {
-        let (mut object, mut nesting) = (Vec::new(), Nesting::default());
+        let mut object = Vec::new();
+        let mut nesting = Nesting::default();
         loop {
             let bytes = input.fill_buf()?;
             if bytes.is_empty() {
@@ -83,7 +86,8 @@ impl Objects {
             b'\n' => self.feeds += 1,
             b'[' if !self.is_in_array => self.is_in_array = true,
             b']' if self.is_in_array => self.is_in_array = false,
-            // The last three are a byte-order mark. Files that were joined have it in their middle.
+            // The bytes 0xef, 0xbb and 0xbf are a byte-order mark. Concatenated files have such
+            // marks in their middle.
             b' ' | b'\t' | b'\r' | b',' | 0xef | 0xbb | 0xbf => {}
             _ => bail!("it is no JSON object: {CURE}"),
         }

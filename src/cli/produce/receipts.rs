@@ -6,7 +6,7 @@ use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, print};
 use hutong_client::produce::Receipts;
 
-/// Hears from the sender what became of the input.
+/// Receives the producer's acknowledgements, and prints the records' offsets for `--print-offsets`.
 pub struct Printer<'a> {
     pub args: &'a ProduceArgs,
     pub print_offsets: bool,
@@ -27,7 +27,7 @@ impl Receipts for Printer<'_> {
             let offset = if base_offset < 0 { -1 } else { base_offset.saturating_add(delta) };
             format!("{} {partition} {offset}\n", origin.line)
         };
-        // The records matter more than the list of them, so sending goes on.
+        // If the offsets can't be printed, the records are still sent.
         if let Err(error) = print(&origins.iter().zip(0..).map(line).collect::<String>()) {
             self.print_offsets = false;
             if !error.is::<StdoutClosed>() {

@@ -11,25 +11,26 @@ use crate::cli::output::human_bytes;
 const READ_BYTES: usize = 64 << 10;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Where a piece ends.
+/// Where the input of `hutong produce` is cut into pieces, each of which becomes a record.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Cut<'a> {
-    /// At the line ends of a text as editors save it.
+    /// A piece ends at the end of a line, which is LF or CR LF.
     Lines,
-    /// At the end of each JSON object. The objects may stand in arrays.
+    /// Each JSON object is a piece. The objects may stand in arrays.
     Objects,
-    /// At these bytes.
+    /// A piece ends at this delimiter.
     At(&'a [u8]),
     /// The whole stream is one piece, even if it is empty.
     Nowhere,
 }
 
-/// The pieces of a stream.
+/// A reader that cuts an input into the pieces that become records.
 pub struct Pieces<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     cut: Cut<'a>,
     bytes_max: usize,
-    /// A terminal would wait for more if it were read again after its end.
+    /// Whether the input has ended. It isn't read again then, because a terminal would wait for
+    /// more.
     has_ended: bool,
     is_first: bool,
     objects: Objects,
@@ -38,7 +39,8 @@ pub struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    /// A piece of more than `bytes_max` will be an error.
+    /// Prepares to cut an input into pieces. A piece of more than `bytes_max` bytes will be an
+    /// error.
     pub fn new(
         input: Box<dyn Read + 'a>,
         cut: Cut<'a>,
@@ -58,7 +60,7 @@ impl<'a> Pieces<'a> {
         })
     }
 
-    /// The next piece, without what ends it.
+    /// The next piece of the input, without its delimiter.
     pub fn take(&mut self) -> Result<Option<Vec<u8>>> {
         if self.has_ended {
             return Ok(None);
@@ -110,7 +112,8 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// Takes off what editors add to a line. Files that were joined have marks in their middle.
+/// Removes the carriage returns and the byte-order mark that editors add to a line. Concatenated
+/// files have such marks in their middle.
 fn plain_line(mut line: Vec<u8>) -> Result<Vec<u8>> {
     ensure!(
         !line.contains(&0),

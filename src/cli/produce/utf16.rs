@@ -8,7 +8,8 @@ const DECODED_BYTES: usize = 16 << 10;
 
 /// Decodes a stream that begins with a byte-order mark of UTF-16. Any other stays as it is.
 pub fn decoded_if_marked<'a>(mut input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
-    // A typed line may have one byte, so a second one is only waited for inside a mark.
+    // A typed line may have only one byte, so a second byte is only waited for if the first may
+    // begin a byte-order mark.
     let mut front = Vec::new();
     input.by_ref().take(1).read_to_end(&mut front)?;
     match front[..] {
@@ -33,7 +34,8 @@ struct Decoded<'a> {
     decoder: Decoder,
     ready: Cursor<Vec<u8>>,
     has_ended: bool,
-    /// The error waits until the text before it is read, so that it names the right line.
+    /// Whether the input has invalid UTF-16. The error is returned only after the text before it is
+    /// read, so that it names the right line.
     is_malformed: bool,
 }
 
@@ -46,7 +48,8 @@ impl Read for Decoded<'_> {
             if self.has_ended {
                 break;
             }
-            let (bytes, mut text) = (self.input.fill_buf()?, vec![0; DECODED_BYTES]);
+            let bytes = self.input.fill_buf()?;
+            let mut text = vec![0; DECODED_BYTES];
             self.has_ended = bytes.is_empty();
             let (outcome, read, written) =
                 self.decoder.decode_to_utf8_without_replacement(bytes, &mut text, self.has_ended);
