@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::cli::output::{human_count, table};
-use crate::cli::top::page::Page;
+use crate::cli::top::snapshot::Snapshot;
 use hutong_node::metrics::families;
 use hutong_protocol::model::text::printable;
 
 /// How many partitions of a group the text shows. These are the ones that lag furthest behind.
 const PARTITIONS_SHOWN: usize = 5;
 
-/// A consumer group.
+/// The members and the lag of one consumer group in a report of `hutong top`.
 pub struct ConsumerRates {
     pub id: String,
     pub members: f64,
@@ -22,7 +22,7 @@ pub struct ConsumerRates {
     /// second.
     pub lag: f64,
     pub growth: f64,
-    /// It is empty if there are too many partitions to show each.
+    /// The lag in each partition. It is empty if the broker has too many partitions to report each.
     pub partitions: Vec<PartitionLag>,
 }
 
@@ -37,13 +37,13 @@ pub struct PartitionLag {
 }
 
 impl ConsumerRates {
-    /// All groups in the order of their ids. `before` is a page of the same process, taken
-    /// `seconds` earlier.
-    pub fn between(before: Option<&Page>, now: &Page, seconds: f64) -> Vec<ConsumerRates> {
+    /// All consumer groups in the order of their ids. `before` is a sample of the same broker
+    /// process, taken `seconds` earlier.
+    pub fn between(before: Option<&Snapshot>, now: &Snapshot, seconds: f64) -> Vec<ConsumerRates> {
         const PARTITION: [&str; 3] = ["consumer_group", "topic", "partition"];
         let old: BTreeMap<[&str; 3], f64> = before
             .into_iter()
-            .flat_map(|page| page.labelled(families::CONSUMER_LAG, PARTITION))
+            .flat_map(|snapshot| snapshot.labelled(families::CONSUMER_LAG, PARTITION))
             .collect();
         let mut partitions: BTreeMap<&str, Vec<PartitionLag>> = BTreeMap::new();
         for (labels, lag) in now.labelled(families::CONSUMER_LAG, PARTITION) {
@@ -53,13 +53,13 @@ impl ConsumerRates {
             let lag = PartitionLag { topic, partition, lag, growth };
             partitions.entry(group).or_default().push(lag);
         }
-        let of_groups = |page: &'_ Page, family| -> BTreeMap<String, f64> {
-            let samples = page.labelled(family, ["consumer_group"]);
+        let of_groups = |snapshot: &'_ Snapshot, family| -> BTreeMap<String, f64> {
+            let samples = snapshot.labelled(family, ["consumer_group"]);
             samples.map(|([id], value)| (id.to_owned(), value)).collect()
         };
         let counts = of_groups(now, families::CONSUMER_PARTITIONS);
         let lags = of_groups(now, families::CONSUMER_TOTAL_LAG);
-        let old = before.map(|page| of_groups(page, families::CONSUMER_TOTAL_LAG));
+        let old = before.map(|snapshot| of_groups(snapshot, families::CONSUMER_TOTAL_LAG));
         let groups = of_groups(now, families::CONSUMER_MEMBERS).into_iter();
         let rates = groups.map(|(id, members)| {
             let lag = lags.get(&id).copied().unwrap_or_default();
@@ -92,7 +92,7 @@ pub fn text(groups: &[ConsumerRates]) -> String {
         ]);
         let mut behind: Vec<&PartitionLag> =
             group.partitions.iter().filter(|partition| partition.lag > 0.0).collect();
-        behind.sort_by(|a, b| b.lag.total_cmp(&a.lag));
+        behind.sort_by(|left, right| right.lag.total_cmp(&left.lag));
         for partition in behind.into_iter().take(PARTITIONS_SHOWN) {
             rows.push([
                 String::new(),
@@ -141,7 +141,7 @@ pub fn json(groups: &[ConsumerRates]) -> Value {
 mod tests {
     use super::*;
 
-    fn page(lags: &[(i32, i64)]) -> Page {
+    fn snapshot(lags: &[(i32, i64)]) -> Snapshot {
         let samples = lags.iter().map(|(partition, lag)| {
             let labels = json!({
                 "consumer_group": "g", "topic": "t", "partition": partition.to_string()
@@ -152,19 +152,20 @@ mod tests {
             let samples = json!([{ "labels": { "consumer_group": "g" }, "value": value }]);
             json!({ "type": "gauge", "samples": samples })
         };
+        let total = lags.iter().map(|(_, lag)| lag).sum();
         let body = json!({ "metrics": {
             "hutong_consumer_group_lag_records":
                 { "type": "gauge", "samples": samples.collect::<Vec<_>>() },
             "hutong_consumer_group_members": of_group(2),
             "hutong_consumer_group_partitions": of_group(lags.len() as i64),
-            "hutong_consumer_group_total_lag_records": of_group(lags.iter().map(|it| it.1).sum()),
+            "hutong_consumer_group_total_lag_records": of_group(total),
         }});
-        Page::from_json(&body.to_string())
+        Snapshot::from_json(&body.to_string())
     }
 
     #[test]
     fn groups_are_told_with_their_lag_and_how_it_grows() {
-        let (before, now) = (page(&[(0, 100), (1, 0)]), page(&[(0, 40), (1, 7), (2, 0)]));
+        let (before, now) = (snapshot(&[(0, 100), (1, 0)]), snapshot(&[(0, 40), (1, 7), (2, 0)]));
         let groups = ConsumerRates::between(Some(&before), &now, 2.0);
         let told = json(&groups);
         assert_eq!((&told[0]["lag"], &told[0]["members"]), (&json!(47), &json!(2)));

@@ -1,18 +1,20 @@
-//! The users of a node's disk in a report, and the limit that the disk has reached.
+//! The disk section of `hutong top`: how much each kind of work uses a node's disk, and which of
+//! its limits the disk has reached.
 
 use serde::Serialize;
 
 use crate::cli::output::table;
-use crate::cli::top::page::Page;
+use crate::cli::top::snapshot::Snapshot;
 use crate::cli::top::view::{bytes_per_second, per_second};
 use hutong_node::metrics::families::{self, Family};
 use hutong_protocol::model::text::printable;
 
-/// The disk, with the names that scripts see.
+/// The use of a node's disk during one interval. The field names are those of `hutong top --json`.
 #[derive(Serialize)]
 pub struct DiskRates {
     users: Vec<UserRates>,
-    /// The limit at which the disk was, if it was at one for half of the time.
+    /// The limit that the disk has reached, `bytes` or `operations`, if it was at a limit for at
+    /// least half of the interval.
     limit: Option<&'static str>,
 }
 
@@ -24,8 +26,9 @@ struct UserRates {
 }
 
 impl DiskRates {
-    /// `rate` tells how much the counter with a label grew per second.
-    pub fn new(now: &Page, rate: impl Fn(&Family, (&str, &str)) -> f64) -> DiskRates {
+    /// Computes the disk's rates. `rate` returns how much the counter with a given label grew per
+    /// second.
+    pub fn new(now: &Snapshot, rate: impl Fn(&Family, (&str, &str)) -> f64) -> DiskRates {
         let of_user = |user: String| UserRates {
             byte_rate: rate(families::DISK_BYTES, ("user", &user)),
             operation_rate: rate(families::DISK_OPERATIONS, ("user", &user)),
@@ -40,12 +43,16 @@ impl DiskRates {
         }
     }
 
-    /// A row for each user that was busy. `None` if none was.
+    /// A table with a row for each kind of work that used the disk. `None` if the disk was idle.
     pub fn text(&self) -> Option<String> {
-        let mut busy = self.users.iter().filter(|it| it.byte_rate > 0.0).peekable();
+        let mut busy = self.users.iter().filter(|rates| rates.byte_rate > 0.0).peekable();
         busy.peek()?;
-        let rows = busy.map(|it| {
-            [printable(&it.user), bytes_per_second(it.byte_rate), per_second(it.operation_rate)]
+        let rows = busy.map(|rates| {
+            [
+                printable(&rates.user),
+                bytes_per_second(rates.byte_rate),
+                per_second(rates.operation_rate),
+            ]
         });
         let limit = self.limit.map(|limit| format!("the disk is at its limit of {limit}\n"));
         Some(table(0, &["DISK USER", "BYTES", "OPERATIONS/S"], rows) + &limit.unwrap_or_default())

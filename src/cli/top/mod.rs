@@ -1,13 +1,13 @@
 //! The `hutong top` command: what a broker does right now, in the terminal or for scripts.
 //!
-//! It reads the broker's metrics endpoint at intervals and shows what happened in between. [`page`]
-//! reads the response, [`rates`] computes the differences, and [`view`] draws them.
+//! It reads the broker's metrics endpoint at intervals and shows what happened in between.
+//! [`snapshot`] reads the response, [`rates`] computes the differences, and [`view`] draws them.
 
 mod consumers;
 mod disk;
-mod page;
 mod rates;
 mod screen;
+mod snapshot;
 mod transactions;
 mod view;
 
@@ -22,8 +22,8 @@ use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
 use hutong_node::config::PAGE_PORT_DEFAULT;
 use hutong_protocol::model::units::duration;
-use page::Page;
 use rates::Rates;
+use snapshot::Snapshot;
 
 /// The port that the manual gives to `--metrics`.
 const METRICS_PORT: u16 = 9644;
@@ -34,7 +34,7 @@ const METRICS_PORT: u16 = 9644;
     about = "Show what a broker does right now: rates, queues, and the time of each stage",
     long_about = "Show what a broker does right now: rates, queues, journals, and how long produce \
                   requests take in each stage, from the queue to the socket.\n\n\
-                  It asks the broker's address of --metrics, or its page if that needs no login. \
+                  It asks the broker's address of --metrics, or its web UI if that needs no login. \
                   Each report covers the interval before it. When standard output is not a \
                   terminal, reports follow one another as plain text.\n\n\
                   Examples:\n\n  \
@@ -43,7 +43,7 @@ const METRICS_PORT: u16 = 9644;
                   hutong top --once --json --interval 5"
 )]
 pub struct TopArgs {
-    /// The address of the broker's metrics or of its page [default: 127.0.0.1:9644, or else
+    /// The address of the broker's metrics or of its web UI [default: 127.0.0.1:9644, or else
     /// 127.0.0.1:9088]
     #[arg(value_name = "HOST:PORT")]
     at: Option<Endpoint>,
@@ -62,13 +62,13 @@ pub struct TopArgs {
 }
 
 fn interval(text: &str) -> Result<f64, String> {
-    text.parse().or_else(|_| duration(text).map(|it| it.as_secs_f64()))
+    text.parse().or_else(|_| duration(text).map(|interval| interval.as_secs_f64()))
 }
 
-/// Shows one report, or reports until it is interrupted.
+/// Shows one report, or one report after the other until the command is interrupted.
 ///
 /// # Errors
-/// A message, if the broker can't be reached, went away, or is no broker.
+/// Fails if the broker can't be reached or goes away, or if the address isn't that of a broker.
 pub fn run(args: &TopArgs) -> anyhow::Result<()> {
     if !(0.1..=3600.0).contains(&args.interval) {
         let why = format!("--interval is {}; it must be from 0.1 to 3600 seconds", args.interval);
@@ -81,10 +81,10 @@ pub fn run(args: &TopArgs) -> anyhow::Result<()> {
         let has_metrics = TcpStream::connect(("127.0.0.1", METRICS_PORT)).is_ok();
         usual(if has_metrics { METRICS_PORT } else { PAGE_PORT_DEFAULT })
     });
-    let mut before = Page::ask(&at)?;
+    let mut before = Snapshot::ask(&at)?;
     loop {
         std::thread::sleep(interval.saturating_sub(before.taken.elapsed()));
-        let now = Page::ask(&at)?;
+        let now = Snapshot::ask(&at)?;
         let rates = Rates::between(&before, &now);
         if args.json && args.once {
             print_json(&view::json(&rates))?;

@@ -1,4 +1,4 @@
-//! What happened between two pages of metrics.
+//! Computes the rates and latencies of a broker from two samples of its metrics.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use serde::{Serialize, Serializer};
 
 use crate::cli::top::consumers::ConsumerRates;
 use crate::cli::top::disk::DiskRates;
-use crate::cli::top::page::Page;
+use crate::cli::top::snapshot::Snapshot;
 use crate::cli::top::transactions::TransactionRates;
 use hutong_node::metrics::families::{self, Family};
 
 /// The stages of a produce request, in the order in which it passes them.
 const STAGES: [&str; 7] = ["queue", "flush", "commit", "order", "release", "socket", "total"];
 
-/// The data of one report.
+/// The figures of one report of `hutong top`, for the time between two samples of the metrics.
 pub struct Rates {
     pub version: String,
     pub node: String,
@@ -30,16 +30,25 @@ pub struct Rates {
     pub groups: Vec<GroupRates>,
     pub transactions: TransactionRates,
     pub consumer_groups: Vec<ConsumerRates>,
-    /// Responses with errors: the shard, the API, the error, and how many there were per second.
-    pub errors: Vec<(String, String, String, f64)>,
+    /// The rates of responses with errors, by shard, API and error.
+    pub errors: Vec<ErrorRate>,
 }
 
-/// One shard, with the names that scripts see. The fields that end in `_rate` are per second.
+/// How many responses per second of one shard and API had one error.
+pub struct ErrorRate {
+    pub shard: String,
+    pub api: String,
+    pub error: String,
+    pub rate: f64,
+}
+
+/// The activity of one shard. The field names are those of `hutong top --json`, and those that end
+/// in `_rate` are per second.
 #[derive(Serialize)]
 pub struct ShardRates {
     pub shard: String,
     pub up: bool,
-    /// How much of a CPU it used. 1 is the most that a shard can use.
+    /// The share of a CPU that the shard used, from 0 to 1.
     pub cpu: f64,
     pub connections: Gauge,
     pub request_rate: f64,
@@ -54,12 +63,13 @@ pub struct ShardRates {
     pub pending_responses: Gauge,
     pub turn_rate: f64,
     pub error_rate: f64,
-    /// How long things took, in nanoseconds: first the stages, then turns and journal writes.
+    /// Named latency histograms in nanoseconds: first the stages of produce requests, then the
+    /// shard's turns and its journal writes.
     #[serde(skip)]
     pub times: Vec<(String, Histogram<u64>)>,
 }
 
-/// One group, with the names that scripts see.
+/// The activity of one Raft group. The field names are those of `hutong top --json`.
 #[derive(Serialize)]
 pub struct GroupRates {
     pub group: String,
@@ -98,18 +108,18 @@ impl Serialize for Gauges {
     }
 }
 
-/// Two pages to compare. `before` is `None` if the process was restarted in between, and then
-/// everything counts as new.
+/// Two samples of a broker's metrics to compare. `before` is `None` if the broker was restarted in
+/// between, and all counters then start from zero.
 struct Between<'a> {
-    before: Option<&'a Page>,
-    now: &'a Page,
+    before: Option<&'a Snapshot>,
+    now: &'a Snapshot,
     seconds: f64,
 }
 
 impl Rates {
-    /// What happened from `before` to `now`.
-    pub fn between(before: &Page, now: &Page) -> Rates {
-        let started = |page: &Page| page.number(families::START_TIME, &[]);
+    /// The report for the time between the samples `before` and `now`.
+    pub fn between(before: &Snapshot, now: &Snapshot) -> Rates {
+        let started = |snapshot: &Snapshot| snapshot.number(families::START_TIME, &[]);
         let same = started(before) == started(now);
         let took = now.taken.duration_since(before.taken);
         let between =
@@ -140,14 +150,14 @@ impl Rates {
 impl Between<'_> {
     /// How much a counter grew per second.
     fn rate(&self, family: &Family, labels: &[(&str, &str)]) -> f64 {
-        let before = self.before.map_or(0.0, |page| page.number(family, labels));
+        let before = self.before.map_or(0.0, |snapshot| snapshot.number(family, labels));
         ((self.now.number(family, labels) - before) / self.seconds).max(0.0)
     }
 
-    /// The durations that were recorded between the two pages.
+    /// The durations that a histogram has recorded between the two samples.
     fn times(&self, family: &Family, labels: &[(&str, &str)]) -> Option<Histogram<u64>> {
         let mut times = self.now.histogram(family, labels)?;
-        if let Some(before) = self.before.and_then(|page| page.histogram(family, labels))
+        if let Some(before) = self.before.and_then(|snapshot| snapshot.histogram(family, labels))
             && times.subtract(&before).is_err()
         {
             return None;
@@ -227,14 +237,19 @@ impl Between<'_> {
         }
     }
 
-    fn errors(&self, shard: &str) -> Vec<(String, String, String, f64)> {
+    fn errors(&self, shard: &str) -> Vec<ErrorRate> {
         let mut errors = Vec::new();
         for api in self.now.values(families::ERRORS, "api", &[("shard", shard)]) {
             let labels = [("shard", shard), ("api", api.as_str())];
             for error in self.now.values(families::ERRORS, "error", &labels) {
                 let rate = self.rate(families::ERRORS, &[labels[0], labels[1], ("error", &error)]);
                 if rate > 0.0 {
-                    errors.push((shard.to_string(), api.clone(), error, rate));
+                    errors.push(ErrorRate {
+                        shard: shard.to_string(),
+                        api: api.clone(),
+                        error,
+                        rate,
+                    });
                 }
             }
         }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::output::{human_age, human_count, table};
-use crate::cli::top::page::Page;
+use crate::cli::top::snapshot::Snapshot;
 use crate::cli::top::view::per_second;
 use hutong_node::metrics::families::{self, Family};
 
-/// The fields whose names end in `_rate` are per second.
+/// The transactions of a node in a report of `hutong top`. The fields whose names end in `_rate`
+/// are per second.
 #[derive(Default, PartialEq, Serialize)]
 pub struct TransactionRates {
     ids: u64,
@@ -23,8 +24,9 @@ pub struct TransactionRates {
 }
 
 impl TransactionRates {
-    /// `rate` tells how much a counter grew per second.
-    pub fn new(now: &Page, rate: impl Fn(&Family) -> f64) -> TransactionRates {
+    /// Computes a node's figures on transactions. `rate` returns how much a counter grew per
+    /// second.
+    pub fn new(now: &Snapshot, rate: impl Fn(&Family) -> f64) -> TransactionRates {
         let count = |family| now.number(family, &[]) as u64;
         let ages = now.labelled(families::OLDEST_TRANSACTION, []).map(|(_, seconds)| seconds);
         TransactionRates {

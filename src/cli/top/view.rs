@@ -1,4 +1,4 @@
-//! A report as text for people and as JSON for scripts.
+//! Shows a report of `hutong top` as text for people and as JSON for scripts.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::cli::output::{
     Column, columns, human_age, human_bytes, human_count, human_duration, or_dash, table,
 };
 use crate::cli::top::consumers;
-use crate::cli::top::rates::{Gauge, Gauges, GroupRates, Rates, ShardRates};
+use crate::cli::top::rates::{ErrorRate, Gauge, Gauges, GroupRates, Rates, ShardRates};
 use hutong_protocol::model::text::printable;
 
 /// The percentiles that are shown, and their headings.
@@ -20,7 +20,7 @@ const PERCENTILES: [(&str, f64); 4] =
 const BARS: usize = 23;
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The report as lines.
+/// A report of `hutong top` as text.
 pub fn text(rates: &Rates, at: &str) -> String {
     let mut text = format!(
         "hutong {} node {} at {at}, up {}: the last {:.1} s\n",
@@ -59,21 +59,23 @@ pub fn bytes_per_second(rate: f64) -> String {
 }
 
 const SHARDS: &[Column<ShardRates>] = &[
-    ("SHARD", |it| printable(&it.shard)),
-    ("CPU", |it| format!("{:.0}%", it.cpu * 100.0)),
-    ("CLIENTS", |it| human_count(it.connections.0 as u64)),
-    ("REQUESTS/S", |it| per_second(it.request_rate)),
-    ("IN", |it| bytes_per_second(it.received_byte_rate)),
-    ("OUT", |it| bytes_per_second(it.sent_byte_rate)),
-    ("APPENDED/S", |it| per_second(it.appended_record_rate)),
-    ("FETCHED/S", |it| per_second(it.fetched_record_rate)),
-    ("CACHED", |it| or_dash(it.cache_hit_share.map(|share| format!("{:.0}%", share * 100.0)))),
-    ("WRITES/S", |it| per_second(it.journal_write_rate)),
-    ("WRITTEN", |it| bytes_per_second(it.journal_byte_rate)),
-    ("QUEUED", |it| human_bytes(it.queued_bytes.0 as u64)),
-    ("WAITING", |it| human_count(it.pending_responses.0 as u64)),
-    ("TURNS/S", |it| per_second(it.turn_rate)),
-    ("ERRORS/S", |it| per_second(it.error_rate)),
+    ("SHARD", |shard| printable(&shard.shard)),
+    ("CPU", |shard| format!("{:.0}%", shard.cpu * 100.0)),
+    ("CLIENTS", |shard| human_count(shard.connections.0 as u64)),
+    ("REQUESTS/S", |shard| per_second(shard.request_rate)),
+    ("IN", |shard| bytes_per_second(shard.received_byte_rate)),
+    ("OUT", |shard| bytes_per_second(shard.sent_byte_rate)),
+    ("APPENDED/S", |shard| per_second(shard.appended_record_rate)),
+    ("FETCHED/S", |shard| per_second(shard.fetched_record_rate)),
+    ("CACHED", |shard| {
+        or_dash(shard.cache_hit_share.map(|share| format!("{:.0}%", share * 100.0)))
+    }),
+    ("WRITES/S", |shard| per_second(shard.journal_write_rate)),
+    ("WRITTEN", |shard| bytes_per_second(shard.journal_byte_rate)),
+    ("QUEUED", |shard| human_bytes(shard.queued_bytes.0 as u64)),
+    ("WAITING", |shard| human_count(shard.pending_responses.0 as u64)),
+    ("TURNS/S", |shard| per_second(shard.turn_rate)),
+    ("ERRORS/S", |shard| per_second(shard.error_rate)),
 ];
 
 fn shards(shards: &[ShardRates]) -> String {
@@ -81,7 +83,7 @@ fn shards(shards: &[ShardRates]) -> String {
         true => SHARDS.iter().map(|(_, cell)| cell(shard)).collect(),
         false => vec![printable(&shard.shard), "does not answer".to_string()],
     });
-    table(0, &Vec::from_iter(SHARDS.iter().map(|column| column.0)), rows)
+    table(0, &Vec::from_iter(SHARDS.iter().map(|(heading, _)| *heading)), rows)
 }
 
 /// One line for each stage of each shard: percentiles, and a histogram that reaches from 1 us to 10
@@ -135,20 +137,20 @@ fn bars(times: &Histogram<u64>) -> String {
 }
 
 const GROUPS: &[Column<GroupRates>] = &[
-    ("GROUP", |it| printable(&it.group)),
-    ("SHARD", |it| printable(&it.shard)),
-    ("ROLE", |it| if it.leads { "leader" } else { "follower" }.to_string()),
-    ("TERM", |it| human_count(it.term.0 as u64)),
-    ("PARTITIONS", |it| human_count(it.partitions.0 as u64)),
-    ("APPEND", |it| human_count(named(&it.positions, "append"))),
-    ("GROWS", |it| bytes_per_second(it.append_byte_rate)),
-    ("FLUSH LAG", |it| human_bytes(named(&it.lag_bytes, "flush"))),
-    ("COMMIT LAG", |it| human_bytes(named(&it.lag_bytes, "commit"))),
-    ("REPLICAS LACK", |it| replicas_lack(&it.replica_lag_entries)),
-    ("JOURNAL", |it| human_bytes(it.journal_bytes.0 as u64)),
-    ("QUEUED", |it| human_count(it.queued_batches.0 as u64)),
-    ("WAITING", |it| waiting(&it.pending_responses)),
-    ("EXPIRED/S", |it| per_second(it.expired_rate)),
+    ("GROUP", |group| printable(&group.group)),
+    ("SHARD", |group| printable(&group.shard)),
+    ("ROLE", |group| if group.leads { "leader" } else { "follower" }.to_string()),
+    ("TERM", |group| human_count(group.term.0 as u64)),
+    ("PARTITIONS", |group| human_count(group.partitions.0 as u64)),
+    ("APPEND", |group| human_count(named(&group.positions, "append"))),
+    ("GROWS", |group| bytes_per_second(group.append_byte_rate)),
+    ("FLUSH LAG", |group| human_bytes(named(&group.lag_bytes, "flush"))),
+    ("COMMIT LAG", |group| human_bytes(named(&group.lag_bytes, "commit"))),
+    ("REPLICAS LACK", |group| replicas_lack(&group.replica_lag_entries)),
+    ("JOURNAL", |group| human_bytes(group.journal_bytes.0 as u64)),
+    ("QUEUED", |group| human_count(group.queued_batches.0 as u64)),
+    ("WAITING", |group| waiting(&group.pending_responses)),
+    ("EXPIRED/S", |group| per_second(group.expired_rate)),
 ];
 
 fn named(Gauges(numbers): &Gauges, name: &str) -> u64 {
@@ -161,7 +163,7 @@ fn replicas_lack(Gauges(lags): &Gauges) -> String {
     worst.map_or("-".to_string(), |lag| human_count(lag as u64))
 }
 
-/// For example `12 durable, 3 received`.
+/// The numbers of pending responses by their acknowledgement level, as in `12 durable, 3 received`.
 fn waiting(Gauges(pending): &Gauges) -> String {
     let some = pending.iter().filter(|(_, count)| *count > 0.0);
     let texts =
@@ -171,7 +173,7 @@ fn waiting(Gauges(pending): &Gauges) -> String {
 }
 
 fn errors(rates: &Rates) -> String {
-    let rows = rates.errors.iter().map(|(shard, api, error, rate)| {
+    let rows = rates.errors.iter().map(|ErrorRate { shard, api, error, rate }| {
         [printable(shard), printable(api), printable(error), per_second(*rate)]
     });
     table(0, &["SHARD", "API", "ERROR", "PER SECOND"], rows)
@@ -193,7 +195,7 @@ pub fn json(rates: &Rates) -> Value {
         "groups": rates.groups,
         "transactions": rates.transactions,
         "consumer_groups": consumers::json(&rates.consumer_groups),
-        "errors": rates.errors.iter().map(|(shard, api, error, rate)| {
+        "errors": rates.errors.iter().map(|ErrorRate { shard, api, error, rate }| {
             json!({ "shard": shard, "api": api, "error": error, "rate": rate })
         }).collect::<Vec<_>>(),
     })
@@ -215,10 +217,10 @@ fn shard_json(shard: &ShardRates) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::top::page::Page;
+    use crate::cli::top::snapshot::Snapshot;
     use hutong_node::metrics::json::encode;
 
-    fn page(requests: u64, times: &[(u64, u64)], started: f64) -> Page {
+    fn snapshot(requests: u64, times: &[(u64, u64)], started: f64) -> Snapshot {
         let mut histogram = Histogram::<u64>::new_with_bounds(100, 60_000_000_000, 2).unwrap();
         for (nanos, count) in times {
             histogram.record_n(*nanos, *count).unwrap();
@@ -234,13 +236,13 @@ mod tests {
             "hutong_stage_seconds": shard(
                 json!({ "labels": { "shard": "0", "stage": "flush" }, "hdr": encode(&histogram) })),
         }});
-        Page::from_json(&body.to_string())
+        Snapshot::from_json(&body.to_string())
     }
 
     #[test]
     fn a_report_tells_what_happened_in_between() {
-        let before = page(100, &[(1_000_000, 50)], 5.0);
-        let now = page(400, &[(1_000_000, 50), (20_000, 99), (3_000_000, 1)], 5.0);
+        let before = snapshot(100, &[(1_000_000, 50)], 5.0);
+        let now = snapshot(400, &[(1_000_000, 50), (20_000, 99), (3_000_000, 1)], 5.0);
         let report = json(&Rates::between(&before, &now));
         let flush = &report["shards"][0]["nanoseconds"]["flush"];
         assert_eq!(flush["count"], 100);
@@ -254,8 +256,8 @@ mod tests {
     #[test]
     fn a_broker_that_was_started_again_begins_at_zero() {
         let report = json(&Rates::between(
-            &page(1_000_000, &[(1_000, 500)], 5.0),
-            &page(10, &[(1_000, 2)], 6.0),
+            &snapshot(1_000_000, &[(1_000, 500)], 5.0),
+            &snapshot(10, &[(1_000, 2)], 6.0),
         ));
         assert_eq!(report["shards"][0]["nanoseconds"]["flush"]["count"], 2);
         assert!(report["shards"][0]["request_rate"].as_f64().unwrap() > 0.0);

@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(9900);
 const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
 /// All metrics at one moment.
-pub struct Page {
+pub struct Snapshot {
     /// When the request was sent.
     pub taken: Instant,
     metrics: BTreeMap<String, Metric>,
@@ -47,24 +47,24 @@ struct Sample {
     hdr: Option<String>,
 }
 
-impl Page {
+impl Snapshot {
     /// Reads a broker's metrics.
     ///
     /// # Errors
     /// A message with the address, if nobody listens there or it is no broker's metrics endpoint.
-    pub fn ask(at: &Endpoint) -> Result<Page> {
+    pub fn ask(at: &Endpoint) -> Result<Snapshot> {
         let taken = Instant::now();
         let body = get(at, "/snapshot.json")?;
         let answer: Answer = serde_json::from_slice(&body)
             .map_err(|error| anyhow!("{at} did not answer as a broker does: {error}"))?;
-        Ok(Page { taken, metrics: answer.metrics })
+        Ok(Snapshot { taken, metrics: answer.metrics })
     }
 
-    /// A page from the body of a response.
+    /// Reads the metrics from the body of a response.
     #[cfg(test)]
-    pub fn from_json(body: &str) -> Page {
+    pub fn from_json(body: &str) -> Snapshot {
         let answer: Answer = serde_json::from_str(body).unwrap();
-        Page { taken: Instant::now(), metrics: answer.metrics }
+        Snapshot { taken: Instant::now(), metrics: answer.metrics }
     }
 
     fn samples<'a>(
@@ -122,7 +122,7 @@ fn get(at: &Endpoint, path: &str) -> Result<Vec<u8>> {
     // Plain HTTP needs no CAs, and an agent for loopback uses no proxy.
     let agent = https::agent(Some(Vec::new()), true, TIMEOUT);
     let request = agent.get(format!("http://{at}{path}")).header("Connection", "close");
-    // The page wants this of all requests for data.
+    // The web UI requires this header in all requests for data.
     let request = request.header("Hutong-Session", "none");
     let request = request.config().timeout_connect(Some(CONNECT_TIMEOUT)).build();
     let mut response = request.call().map_err(|error| explain(at, error))?;
