@@ -1,4 +1,4 @@
-//! The broker settings that say whether ACLs count and who the super users are.
+//! The broker settings that say whether ACLs are enforced and who the super users are.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,20 @@ use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
 use hutong_client::settings::{Of, alter, validate};
 
-/// Whether ACLs count.
+/// The setting that says whether ACLs are enforced.
 pub const AUTHORIZER: &str = "hutong.authorizer";
-/// Whether a resource without any ACL is open to everybody.
+/// The setting that says whether a resource without any ACL is open to everybody.
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-/// Principals with semicolons between them.
+/// The setting that lists the principals of the super users, separated by semicolons.
 pub const SUPER_USERS: &str = "super.users";
-/// A node's own `--super-users`.
+/// The setting in which a node reports its own `--super-users` option.
 const NODE_SUPER_USERS: &str = "hutong.node.super.users";
 
-/// The resource type of brokers in requests about configs. The empty name means all of them.
+/// The resource type of brokers in requests about configs. With an empty name, the resource stands
+/// for all brokers.
 const RESOURCE_BROKER: i8 = 4;
 
-/// The settings by name. Apache Kafka hides their values.
+/// The values of the settings that control access, by name. Apache Kafka hides these values.
 #[derive(Default)]
 pub struct AccessSettings(pub BTreeMap<String, Option<String>>);
 
@@ -44,18 +45,18 @@ impl AccessSettings {
             check(result.error_code, result.error_message.as_ref())
                 .context("can't read the cluster's settings (DESCRIBE_CONFIGS)")?;
             for config in result.configs {
-                values.insert(config.name.to_string(), config.value.map(|it| it.to_string()));
+                values.insert(config.name.to_string(), config.value.map(|value| value.to_string()));
             }
         }
         Ok(AccessSettings(values))
     }
 
-    /// Whether the cluster has told these settings, as Hutong does.
+    /// Whether the cluster has reported its access settings. Hutong does, and Apache Kafka doesn't.
     pub fn are_known(&self) -> bool {
         self.0.contains_key(AUTHORIZER)
     }
 
-    /// Fails unless clients can change these settings.
+    /// Fails unless the cluster lets clients change its access settings.
     pub fn check_changeable(&self) -> Result<()> {
         ensure!(
             self.are_known(),
@@ -72,18 +73,19 @@ impl AccessSettings {
 
     /// Whether a principal is a super user of the cluster, or of the node that was asked.
     pub fn is_super(&self, principal: &str) -> bool {
-        self.listed(SUPER_USERS).any(|it| it == principal) || self.is_super_of_node(principal)
+        self.listed(SUPER_USERS).any(|listed| listed == principal)
+            || self.is_super_of_node(principal)
     }
 
     /// Whether the node that was asked has a principal in its `--super-users`.
     pub fn is_super_of_node(&self, principal: &str) -> bool {
-        self.listed(NODE_SUPER_USERS).any(|it| it == principal)
+        self.listed(NODE_SUPER_USERS).any(|listed| listed == principal)
     }
 
     /// Whether a principal is the only super user of the cluster, and the node has no other.
     pub fn is_last_super(&self, principal: &str) -> bool {
         let mut all = self.listed(SUPER_USERS).chain(self.listed(NODE_SUPER_USERS));
-        self.is_super(principal) && all.all(|it| it == principal)
+        self.is_super(principal) && all.all(|listed| listed == principal)
     }
 
     /// Adds a principal to the cluster's super users, or takes it out.
@@ -97,7 +99,7 @@ impl AccessSettings {
     }
 
     fn supers(&self, principal: &str, is_super: bool) -> String {
-        let others = self.listed(SUPER_USERS).filter(|it| *it != principal);
+        let others = self.listed(SUPER_USERS).filter(|listed| *listed != principal);
         Vec::from_iter(others.chain(is_super.then_some(principal))).join(";")
     }
 

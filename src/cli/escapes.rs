@@ -2,7 +2,7 @@
 
 use std::str::{Chars, FromStr};
 
-/// At least one byte, typed with escapes such as `\t`.
+/// A separator of one or more bytes, which the user types with escapes such as `\t`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Separator(pub Vec<u8>);
 
@@ -10,7 +10,8 @@ impl FromStr for Separator {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Separator, String> {
-        let (mut rest, mut bytes) = (text.chars(), Vec::new());
+        let mut rest = text.chars();
+        let mut bytes = Vec::new();
         while let Some(first) = rest.next() {
             put_unescaped(&mut bytes, first, &mut rest)?;
         }

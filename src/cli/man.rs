@@ -25,7 +25,8 @@ pub struct ManArgs {
 /// Writes the pages of `program` and of all commands below it.
 pub fn run(args: &ManArgs, program: Command) -> anyhow::Result<()> {
     let mut program = program.disable_help_subcommand(true);
-    // This gives each command its full name and the options of the commands above it.
+    // Building the command tree gives each command its full name and the options of the commands
+    // above it.
     program.build();
     let dir = args.dir.display();
     let pages = std::fs::create_dir_all(&args.dir)
@@ -36,7 +37,8 @@ pub fn run(args: &ManArgs, program: Command) -> anyhow::Result<()> {
 
 fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
     let source = concat!("hutong ", env!("CARGO_PKG_VERSION"));
-    // A date would make each build differ. Without the quotes, the next field would take its place.
+    // The man pages have no date, which would make each build differ. The date is an empty pair of
+    // quotes, since the next field would otherwise take its place.
     Man::new(command.clone())
         .date("\"\"")
         .source(source)

@@ -10,28 +10,29 @@
 //!   idempotently
 //! - `consume/`: `hutong consume`: a thread for each leader fetches and prints, and the main thread
 //!   is the group's member
-//! - `escapes`: the escapes in the formats and separators of these two
-//! - `limits`: the limits of these two
-//! - `retry`: how long these two keep trying
+//! - `escapes`: the escapes in the formats and separators of `produce` and `consume`
+//! - `limits`: the limits of `produce` and `consume`
+//! - `retry`: how long `produce` and `consume` keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
 //! - `settings`: the settings of topics, groups and the cluster, as users type and see them
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
-//! - `apply/`: `hutong apply` brings all of these to what a file says, and `export` writes one
+//! - `apply/`: `hutong apply` brings topics, settings, users, ACLs and quotas to what a file says,
+//!   and `hutong export` writes such a file
 //! - `cert/`: `hutong cert` makes and shows certificates
 //! - `cluster_cmd/`: `hutong cluster` shows and changes the nodes and groups of a cluster
 //! - `top/`: `hutong top` shows what a broker's metrics endpoint reports
 //! - `doctor/`: `hutong doctor` checks the host, and changes nothing
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
-//! - `bucket`: `hutong bucket` shows who needs what in a bucket
+//! - `bucket`: `hutong bucket` shows which clusters and backups need the objects in a bucket
 //! - `mirror/`: `hutong mirror` copies topics from another cluster
 //! - `patterns`: patterns for the names of topics
 //! - `man`: man pages
 //! - `moment`, `position`: times and places in a partition, as users type them
 //! - `nearest`: the topic or group that a misspelt name may stand for
-//! - `progress`: how far long work has come, on a terminal
+//! - `progress`: shows the progress of long work on a terminal
 //! - `output`: aligned columns, and readable sizes and times
 
 mod access_settings;
@@ -109,8 +110,8 @@ struct Cli {
     command: Command,
 }
 
-// Each command, also on the levels below, is described at its arguments, because a doc comment on a
-// variant would replace that.
+// Each command and subcommand has its help text at its struct of arguments. The variants have no
+// doc comments, because clap would use those instead.
 #[derive(Debug, Subcommand)]
 enum Command {
     Serve(Box<ServeArgs>),
@@ -168,7 +169,8 @@ pub fn main() -> ExitCode {
     let code = match run(cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // If whoever read our output has gone, as `head` does, there is nobody left to tell.
+            // A closed standard output, as after `| head`, needs no message, and `FoundBad` was
+            // already reported.
             let told = error.is::<StdoutClosed>() || error.is::<FoundBad>();
             if !told {
                 complain(&format!("{error:#}"));
@@ -226,10 +228,11 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
     }
 }
 
-/// Prints the message as one line, whatever it holds, because scripts read standard error by lines.
+/// Prints a warning or an error on standard error. It is always one line, whatever the message
+/// holds, because scripts read standard error by lines.
 fn complain(message: &str) {
     let line = printable(&message.split_whitespace().collect::<Vec<_>>().join(" "));
-    // The system's words say all that its number does.
+    // The suffix "(os error N)" is removed, since the error's text already says the same.
     let line = line.split(" (os error ").enumerate().map(|(at, part)| match at {
         0 => part,
         _ => part.split_once(')').map_or(part, |(_, rest)| rest),
@@ -239,8 +242,8 @@ fn complain(message: &str) {
     logging::say(&format!("hutong: {line}"));
 }
 
-/// Prints what clap returned as an error. That may be the text of `--help` or `--version`. A real
-/// error becomes a sentence.
+/// Prints the result of a command line that clap didn't parse into a command. That is the text of
+/// `--help` or `--version`, or a usage error, which becomes one sentence.
 fn answer_parse_error(error: &clap::Error) -> ExitCode {
     use clap::error::ErrorKind::{
         DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand, DisplayVersion,
@@ -290,7 +293,11 @@ mod tests {
         assert_eq!(told.len(), cli.get_subcommands().count(), "no two say the same: {told:?}");
         let mut all = vec![&cli];
         while let Some(command) = all.pop() {
-            assert!(about(command).is_some_and(|it| !it.contains('\n')), "{}", command.get_name());
+            assert!(
+                about(command).is_some_and(|text| !text.contains('\n')),
+                "{}",
+                command.get_name()
+            );
             all.extend(command.get_subcommands());
         }
     }

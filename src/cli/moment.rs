@@ -14,7 +14,7 @@ pub struct Moment(pub i64);
 impl FromStr for Moment {
     type Err = String;
 
-    /// Reads a date with or without a time, a count since 1970, an age, or `now`.
+    /// Reads a date with or without a time, seconds or milliseconds since 1970, an age, or `now`.
     fn from_str(text: &str) -> Result<Moment, String> {
         let text = text.trim();
         if let Some(ms) = text.strip_prefix('@').and_then(with_unit) {
@@ -22,7 +22,8 @@ impl FromStr for Moment {
         }
         let digits = text.strip_prefix('@').unwrap_or(text);
         if let Some(count) = number(digits) {
-            // An @ doesn't settle it, because `--before` needs that for any time in digits.
+            // Digits that spell a date are ambiguous even after an `@`, because `--before` needs
+            // the `@` for any time in digits.
             if let Some(date) = as_date(digits) {
                 let unit = if looks_like_seconds(count) { "s" } else { "ms" };
                 return Err(format!(
@@ -52,7 +53,7 @@ pub fn looks_like_seconds(count: i64) -> bool {
     (1_000_000_000..10_000_000_000).contains(&count)
 }
 
-/// The milliseconds of a count that names its unit.
+/// Reads a number with the suffix `s` or `ms`, and returns it in milliseconds.
 fn with_unit(text: &str) -> Option<i64> {
     match text.strip_suffix("ms") {
         Some(digits) => number(digits),
@@ -60,11 +61,12 @@ fn with_unit(text: &str) -> Option<i64> {
     }
 }
 
-/// The date of this century that these digits spell, in the form that [`calendar`] reads.
+/// The date of this century that digits such as `2026112208` spell, in the form that [`calendar`]
+/// reads.
 fn as_date(digits: &str) -> Option<String> {
     let (century, time) = match (digits.get(..2)?, digits.len()) {
         ("20", 8 | 10 | 12 | 14 | 17) => ("", digits.len() - 8),
-        // A year in two digits. Seconds since 1970 don't begin like this before 2036.
+        // The year may have two digits. Seconds since 1970 don't begin with 21 or more before 2036.
         (year, 10 | 12) if year > "20" => ("20", digits.len() - 6),
         _ => return None,
     };
@@ -74,7 +76,9 @@ fn as_date(digits: &str) -> Option<String> {
             date.insert(at, mark);
         }
     }
-    date.extend((time > 0).then_some('Z'));
+    if time > 0 {
+        date.push('Z');
+    }
     calendar(&date).map(|_| date)
 }
 
@@ -89,7 +93,8 @@ fn since_1970(count: i64) -> Result<i64, String> {
     }
 }
 
-/// Reads a date, which may have a time behind a `T` or a space.
+/// Reads a date, which may be followed by a `T` or a space and a time. Returns milliseconds since
+/// 1970.
 pub fn calendar(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
@@ -118,7 +123,7 @@ fn iso_8601(date: &str, time: &str) -> Option<i64> {
     let month = Month::try_from(month as u8).ok()?;
     let midnight = Date::from_calendar_date(year as i32, month, day as u8).ok()?.midnight();
     let minutes = midnight.assume_utc().unix_timestamp() / 60 + hour * 60 + minute - ahead_minutes;
-    // Negative times have special meanings for a broker.
+    // Times before 1970 are refused, since negative timestamps have special meanings for a broker.
     Some((minutes * 60 + second) * 1000 + ms).filter(|ms| *ms >= 0)
 }
 
@@ -151,7 +156,7 @@ fn milliseconds(fraction: &str) -> Option<i64> {
 
 /// Parses a number that consists of digits only.
 fn number(digits: &str) -> Option<i64> {
-    digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))
+    if digits.bytes().all(|byte| byte.is_ascii_digit()) { digits.parse().ok() } else { None }
 }
 
 #[cfg(test)]

@@ -10,17 +10,18 @@ use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::topic::metadata::name;
 use hutong_protocol::model::words::nearest;
 
-/// Such as `; did you mean orders?`. It is empty if all these topics exist, if no other is near, or
-/// if the cluster doesn't tell.
+/// A question such as `; did you mean orders?` for a misspelt topic. It is empty if all typed
+/// topics exist, if no other name is similar, or if the cluster doesn't list its topics.
 pub fn topic(cluster: &mut Cluster, typed: &[String]) -> String {
     let topics = cluster.metadata(None).map(|answer| answer.topics).unwrap_or_default();
     question(typed, &Vec::from_iter(topics.iter().map(name)))
 }
 
-/// The same for groups.
+/// A question such as `; did you mean billing?` for a misspelt group. It is empty if all typed
+/// groups exist, if no other name is similar, or if the cluster doesn't list its groups.
 pub fn group(cluster: &mut Cluster, typed: &[String]) -> String {
     let groups = groups_of_all(cluster, Filter::default()).unwrap_or_default();
-    question(typed, &Vec::from_iter(groups.iter().map(|(_, it)| it.group_id.to_string())))
+    question(typed, &Vec::from_iter(groups.iter().map(|(_, group)| group.group_id.to_string())))
 }
 
 fn question(typed: &[String], all: &[String]) -> String {
@@ -29,11 +30,11 @@ fn question(typed: &[String], all: &[String]) -> String {
     meant.map_or(String::new(), |name| format!("; did you mean {name}?"))
 }
 
-/// Adds such a question to the error of a command, if a name may be its cause.
+/// Adds a "did you mean" question to the error of a command, if a misspelt name may be its cause.
 pub fn ask_after(outcome: Result<()>, question: impl FnOnce() -> String) -> Result<()> {
     outcome.map_err(|error| {
-        let is_other = |it: &(dyn std::error::Error + 'static)| {
-            it.is::<ClientError>() || it.is::<UsageError>() || it.is::<StdoutClosed>()
+        let is_other = |cause: &(dyn std::error::Error + 'static)| {
+            cause.is::<ClientError>() || cause.is::<UsageError>() || cause.is::<StdoutClosed>()
         };
         let question = if error.chain().any(is_other) { String::new() } else { question() };
         match question.is_empty() {

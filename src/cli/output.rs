@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind, Write};
 use std::time::Duration;
 
-/// Whoever read our standard output has gone. That is no failure: `hutong topic list | head -1`
-/// does it.
+/// The error that the reader of standard output has gone. That is no failure of the command: it
+/// happens in `hutong topic list | head -1`.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output was closed")]
 pub struct StdoutClosed;
@@ -45,7 +45,8 @@ pub fn print_each<T>(
     to_json: impl Fn(&T) -> serde_json::Value,
     to_text: impl Fn(&T) -> String,
 ) -> anyhow::Result<()> {
-    let (mut told, mut problem) = (Vec::new(), None);
+    let mut told = Vec::new();
+    let mut problem = None;
     for result in described {
         match result {
             Ok(one) => told.push(one),
@@ -85,7 +86,7 @@ pub type Column<T> = (&'static str, fn(&T) -> String);
 /// A table with a row for each item, as lines.
 pub fn columns<T>(indent: usize, items: &[T], columns: &[Column<T>]) -> String {
     let rows = items.iter().map(|item| columns.iter().map(move |(_, cell)| cell(item)));
-    table(indent, &Vec::from_iter(columns.iter().map(|column| column.0)), rows)
+    table(indent, &Vec::from_iter(columns.iter().map(|(heading, _)| *heading)), rows)
 }
 
 /// The value, or a dash if there is none.
@@ -114,10 +115,10 @@ pub fn human_bytes(bytes: u64) -> String {
 pub fn human_duration(duration: Duration) -> String {
     let micros = duration.as_secs_f64() * 1e6;
     match micros {
-        m if m < 10.0 => format!("{m:.1} us"),
-        m if m < 1000.0 => format!("{m:.0} us"),
-        m if m < 1_000_000.0 => format!("{:.1} ms", m / 1e3),
-        m => format!("{:.1} s", m / 1e6),
+        ..10.0 => format!("{micros:.1} us"),
+        ..1000.0 => format!("{micros:.0} us"),
+        ..1_000_000.0 => format!("{:.1} ms", micros / 1e3),
+        _ => format!("{:.1} s", micros / 1e6),
     }
 }
 
@@ -145,7 +146,7 @@ pub fn human_count(count: u64) -> String {
     text
 }
 
-/// `1 partition`, `2 partitions`.
+/// A count with its noun, as in `1 partition` or `2 partitions`.
 pub fn plural(count: usize, noun: &str) -> String {
     let s = if count == 1 { "" } else { "s" };
     format!("{count} {noun}{s}")

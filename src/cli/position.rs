@@ -11,7 +11,7 @@ use hutong_client::connection::check;
 use hutong_client::records::leaders::Leaders;
 use hutong_client::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
-/// A place in a partition.
+/// A position in a partition as the user names it: an offset, a distance from the end, or a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     Offset(i64),
@@ -40,11 +40,12 @@ impl FromStr for Position {
 impl Position {
     /// The first record that is still kept.
     pub const BEGINNING: Position = Position::Offset(0);
-    /// Behind the last record.
+    /// The position after a partition's last record.
     pub const END: Position = Position::BeforeEnd(0);
 
-    /// The offset in each of these partitions. One outside a partition moves to its nearer end.
-    /// With `committed_only`, a partition ends before its first open transaction.
+    /// The offset of this position in each of the partitions. An offset outside a partition moves
+    /// to the partition's nearer end. With `committed_only`, a partition ends before its first open
+    /// transaction.
     pub fn find(
         self,
         cluster: &mut Cluster,
@@ -73,7 +74,7 @@ impl Position {
                 let wanted = match self {
                     Position::Offset(offset) => offset,
                     Position::BeforeEnd(back) => ends[at].saturating_sub(back),
-                    // No record is that late.
+                    // The broker answers -1 if no record has such a late timestamp.
                     Position::Time(_) if timed[at] < 0 => ends[at],
                     Position::Time(_) => timed[at],
                 };

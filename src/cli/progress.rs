@@ -6,26 +6,26 @@ use std::time::{Duration, Instant};
 
 use super::output::human_bytes;
 
-/// Work that is done sooner shows nothing.
+/// The progress line first appears after this time, so short work shows none.
 const FIRST_AFTER: Duration = Duration::from_secs(1);
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// Whether the cursor stands at the start of such a line.
+/// Whether a progress line is on the terminal, with the cursor at its start.
 static IS_SHOWN: AtomicBool = AtomicBool::new(false);
 
-/// The line of one piece of work. It vanishes when this is dropped.
+/// The progress line of one piece of work. The line vanishes when this value is dropped.
 pub struct Progress {
-    /// `None` without a terminal.
+    /// When the progress line is next drawn. `None` if standard error is no terminal.
     next: Option<Instant>,
 }
 
 impl Progress {
-    /// The work begins now.
+    /// Starts the progress line for work that begins now.
     pub fn new() -> Progress {
         Progress { next: stderr().is_terminal().then(|| Instant::now() + FIRST_AFTER) }
     }
 
-    /// Shows this text, if it is time to.
+    /// Draws the progress line with this text, unless it was drawn a moment ago.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
         if let Some(next) = self.next.as_mut().filter(|next| **next <= Instant::now()) {
             *next = Instant::now() + PERIOD;
@@ -41,14 +41,14 @@ impl Drop for Progress {
     }
 }
 
-/// Makes room for other output.
+/// Erases the progress line, to make room for other output.
 pub fn clear() {
     if IS_SHOWN.swap(false, Ordering::Relaxed) {
         let _ = write!(stderr(), "\x1b[K");
     }
 }
 
-/// Such as `1 GiB of 4 GiB (25 %)`.
+/// Describes progress in bytes, as in `1 GiB of 4 GiB (25 %)`.
 pub fn part_of(bytes: u64, all: u64) -> String {
     let percent = (u128::from(bytes) * 100 / u128::from(all.max(1))).min(100);
     format!("{} of {} ({percent} %)", human_bytes(bytes), human_bytes(all))

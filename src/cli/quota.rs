@@ -149,11 +149,17 @@ fn set(cluster: &mut Cluster, SetArgs { whom, rates }: &SetArgs) -> Result<()> {
         ("controller_mutation_rate", rates.controller_mutation_rate),
         ("connection_creation_rate", rates.connection_creation_rate),
     ];
-    alter(cluster, &whom.entity(), rates.into_iter().filter(|it| it.1.is_some()).collect(), "set")
+    alter(
+        cluster,
+        &whom.entity(),
+        rates.into_iter().filter(|(_, rate)| rate.is_some()).collect(),
+        "set",
+    )
 }
 
 fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
-    let (mut all, asked) = (access::quotas(cluster)?, args.whom.entity());
+    let mut all = access::quotas(cluster)?;
+    let asked = args.whom.entity();
     all.retain(|entity, _| asked.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
     if args.json {
         let items = all.iter().map(|(entity, quotas)| json!({"entity": entity, "quotas": quotas}));
@@ -176,7 +182,7 @@ fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
 fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
     let entity = args.whom.entity();
     let mut quotas = access::quotas(cluster)?.remove(&entity).unwrap_or_default();
-    let keys: Vec<_> = args.keys.iter().map(|it| it.replace('-', "_").to_lowercase()).collect();
+    let keys: Vec<_> = args.keys.iter().map(|key| key.replace('-', "_").to_lowercase()).collect();
     quotas.retain(|key, _| keys.is_empty() || keys.contains(key));
     let has_all = !quotas.is_empty() && keys.iter().all(|key| quotas.contains_key(key));
     let missing = format!("{} has no such quota", shown(&entity));
@@ -203,7 +209,7 @@ fn alter(
 impl Whom {
     fn entity(&self) -> Entity {
         let parts = [
-            ("user", self.for_user.as_deref().map(|it| bare(it).to_owned()), self.default_user),
+            ("user", self.for_user.as_deref().map(|user| bare(user).to_owned()), self.default_user),
             ("client-id", self.client_id.clone(), self.default_client_id),
             ("ip", self.ip.map(|ip| ip.to_string()), self.default_ip),
         ];
@@ -212,12 +218,12 @@ impl Whom {
     }
 }
 
-/// Reads a rate of bytes.
+/// Reads a quota in bytes per second, such as `10MiB` or `10MiB/s`.
 pub fn bytes(text: &str) -> Result<f64, String> {
     positive(text.trim_end_matches("/s").parse::<ByteSize>()?.0 as f64)
 }
 
-/// Reads any other rate.
+/// Reads a quota that is a plain number, such as connections per second.
 pub fn count(text: &str) -> Result<f64, String> {
     positive(text.parse().map_err(|_| "write a number, such as 100 or 0.5")?)
 }

@@ -9,7 +9,8 @@ use clap::Args;
 use hutong_client::records::retry::Patience;
 use hutong_protocol::model::units::seconds;
 
-// This is no doc comment, because clap would show it instead of the command's own description.
+// The option `--retry-for`. This is no doc comment, because clap would show it instead of the
+// command's own description.
 #[derive(Debug, Args)]
 pub struct RetryArgs {
     /// How long to keep trying when a broker fails or a leader changes
@@ -19,7 +20,7 @@ pub struct RetryArgs {
 }
 
 impl RetryArgs {
-    /// Keeps trying for that long, or until `stop` is set.
+    /// The retry policy that keeps trying for the time of `--retry-for`, or until `stop` is set.
     pub fn patience(&self, stop: Arc<AtomicBool>) -> Patience {
         let limit = Duration::from_secs(self.retry_for);
         Patience::new(limit, stop, super::complain).set_by("--retry-for")

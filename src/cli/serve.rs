@@ -18,7 +18,11 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The error contains a [`crate::config::ConfigError`] if the settings are wrong (exit code 2). Any
 /// other error is what went wrong while the node started or ran.
 pub fn run(args: ServeArgs) -> anyhow::Result<()> {
-    args.config.as_deref().filter(|_| args.wait_for_config).map_or(Ok(()), wait_for)?;
+    if args.wait_for_config
+        && let Some(file) = &args.config
+    {
+        wait_for(file)?;
+    }
     let config = Config::from_args(&args)?;
     logging::start(config.log_format, config.log_level);
     if config.io_memory_given {
@@ -33,9 +37,10 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
 }
 
 fn wait_for(file: &Path) -> anyhow::Result<()> {
-    let (began, name) = (Instant::now(), file.display());
+    let began = Instant::now();
+    let name = file.display();
     super::complain(&format!("waits for {name}"));
-    while !std::fs::metadata(file).is_ok_and(|it| it.len() > 0) {
+    while !std::fs::metadata(file).is_ok_and(|metadata| metadata.len() > 0) {
         anyhow::ensure!(
             began.elapsed() < CONFIG_TIMEOUT,
             "{name} is still missing or empty after a minute: write it after the start"

@@ -11,7 +11,8 @@ use hutong_client::settings::{Described, Of, source, value, with_unit, without_e
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units;
 
-/// A setting as the user types it, such as `retention.ms=1d`. Its value is as a broker takes it.
+/// A setting as the user types it, such as `retention.ms=1d`. The value is converted to the form
+/// that a broker takes, without a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub key: String,
@@ -31,25 +32,25 @@ impl FromStr for Setting {
     }
 }
 
-/// The changes that set these settings, and delete those.
+/// The changes for a request that sets the settings in `set`, and deletes those in `delete`.
 pub fn changes<'a>(
     set: &'a [Setting],
     delete: &'a [String],
 ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
-    let set = set.iter().map(|it| (it.key.as_str(), Some(it.value.as_str())));
+    let set = set.iter().map(|setting| (setting.key.as_str(), Some(setting.value.as_str())));
     set.chain(delete.iter().map(|key| (key.as_str(), None)))
 }
 
-/// Names those of the settings that were just set which Hutong only accepts so that Kafka's tools
-/// work. `instead` knows what to use in the place of one.
+/// Warns about each newly set setting that has no effect, because Hutong only accepts it so that
+/// Kafka's tools work. `instead` returns advice on what to use in such a setting's place.
 pub fn warn_of_idle(
     cluster: &mut Cluster,
     of: Of<'_>,
     set: &[Setting],
     instead: fn(&str) -> Option<&'static str>,
 ) {
-    let names = set.iter().map(|it| it.key.as_str());
-    // The change is made, so the command must not fail here.
+    let names = set.iter().map(|setting| setting.key.as_str());
+    // The settings are already changed, so a failure of this check must not fail the command.
     for (name, why) in without_effect(cluster, of, names).unwrap_or_default() {
         let more = instead(name).or(why.as_deref()).unwrap_or("it is accepted for Kafka's tools");
         complain(&format!("{name} has no effect; {}", printable(more)));
@@ -61,17 +62,20 @@ pub fn to_text(set: &[Described]) -> String {
     if set.is_empty() {
         return String::new();
     }
-    let rows = set.iter().map(|it| {
-        let (name, unit) = (printable(&it.name), with_unit(it).unwrap_or_default());
-        [name, printable(&value(it)), source(it).into(), unit]
+    let rows = set.iter().map(|setting| {
+        let (name, unit) = (printable(&setting.name), with_unit(setting).unwrap_or_default());
+        [name, printable(&value(setting)), source(setting).into(), unit]
     });
     table(2, &["SETTING", "VALUE", "SET BY", ""], rows)
 }
 
-/// An object with a field for each setting.
+/// A JSON object with a field for each setting, which holds its value and its source.
 pub fn to_json(set: &[Described]) -> Value {
-    let fields = set.iter().map(|it| {
-        (it.name.to_string(), json!({ "value": it.value.as_deref(), "source": source(it) }))
+    let fields = set.iter().map(|setting| {
+        (
+            setting.name.to_string(),
+            json!({ "value": setting.value.as_deref(), "source": source(setting) }),
+        )
     });
     Value::Object(fields.collect())
 }

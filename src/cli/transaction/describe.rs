@@ -72,14 +72,17 @@ fn tell(cluster: &mut Cluster, id: &str) -> Result<Told> {
     for topic in &found.topics {
         let name = topic.topic.as_str();
         starts.extend(topic.partitions.iter().map(|number| ((name.to_owned(), *number), None)));
-        // The rest is worth showing without a leader, or without the right to read the topic.
+        // The transaction is still shown if a partition has no leader, or the user may not read the
+        // topic.
         let open = open_in(cluster, name, &topic.partitions).unwrap_or_else(|error| {
             complain(&format!("the start offsets in topic {name} are left out: {error:#}"));
             Vec::new()
         });
-        for it in open.iter().filter(|it| it.producer.producer_id == found.producer_id) {
-            let start = it.producer.current_txn_start_offset;
-            starts.insert((name.to_owned(), it.partition), Some(start));
+        for transaction in
+            open.iter().filter(|transaction| transaction.producer.producer_id == found.producer_id)
+        {
+            let start = transaction.producer.current_txn_start_offset;
+            starts.insert((name.to_owned(), transaction.partition), Some(start));
         }
     }
     Ok(Told { coordinator: Subject::Transaction(id).coordinator(cluster)?, found, starts })
@@ -124,7 +127,8 @@ fn to_json(Told { coordinator, found, starts }: &Told) -> Value {
 fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result<()> {
     let open = open_in(cluster, topic, args.partition.as_slice())
         .with_context(|| format!("can't describe the transactions of topic {topic}"))?;
-    // A coordinator that is away may be just why a transaction stays open.
+    // The transactions are shown without their ids if a coordinator is down, since that may be the
+    // very reason why they stay open.
     let names = ids_of_producers(cluster, &open).unwrap_or_else(|error| {
         complain(&format!("the transactional ids are left out: {error:#}"));
         BTreeMap::new()
@@ -163,8 +167,12 @@ fn ids_of_producers(cluster: &mut Cluster, open: &[Open]) -> Result<BTreeMap<i64
     if open.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let producers: BTreeSet<_> = open.iter().map(|it| it.producer.producer_id).collect();
+    let producers: BTreeSet<_> =
+        open.iter().map(|transaction| transaction.producer.producer_id).collect();
     let request =
         ListTransactionsRequest::default().with_producer_id_filters(Vec::from_iter(producers));
-    Ok(ids::list(cluster, &request)?.into_iter().map(|(id, it)| (it.producer_id, id)).collect())
+    Ok(ids::list(cluster, &request)?
+        .into_iter()
+        .map(|(id, listed)| (listed.producer_id, id))
+        .collect())
 }

@@ -59,13 +59,13 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
         listed.retain(|id, _| age(id) >= Some(least));
     }
     if args.json {
-        let objects = listed.iter().map(|(id, it)| {
+        let objects = listed.iter().map(|(id, transaction)| {
             json!({
                 "transactional_id": id,
-                "state": it.state,
-                "open_ms": age(id).map(|it| it.as_millis()),
-                "producer_id": it.producer_id,
-                "coordinator": it.coordinator,
+                "state": transaction.state,
+                "open_ms": age(id).map(|age| age.as_millis()),
+                "producer_id": transaction.producer_id,
+                "coordinator": transaction.coordinator,
             })
         });
         return print_json(&objects.collect());

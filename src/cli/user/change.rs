@@ -114,7 +114,8 @@ pub fn create(cluster: &mut Cluster, args: &CreateArgs) -> Result<()> {
         return print(&format!("user {name} is there already\n"));
     }
     if args.is_super {
-        // No ordinary user shall be left behind where no super user can be made.
+        // The cluster is asked first whether it would accept the super user, so that a refusal
+        // leaves no ordinary user behind.
         settings_for_super(cluster, name)?
             .validate_super(cluster, &principal_of(name))
             .with_context(|| format!("can't create super user {name}"))?;
@@ -162,7 +163,8 @@ pub fn delete(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
         return print(&format!("there is no user {name}\n"));
     };
     if !args.force {
-        // The settings need another right than the users do.
+        // Reading the settings needs another right than changing users does. Without that right,
+        // the check is skipped.
         check_not_last(&AccessSettings::read(cluster).unwrap_or_default(), name)?;
     }
     let note = match count_of(cluster, &principal_of(name)) {
@@ -176,7 +178,8 @@ pub fn delete(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
     print(&format!("user {name} deleted{note}\n"))
 }
 
-/// Without any super user, it may take a restart to manage the cluster again.
+/// Fails if a user is the last super user. Without any super user, it may take a restart to manage
+/// the cluster again.
 fn check_not_last(settings: &AccessSettings, name: &str) -> Result<()> {
     ensure!(
         !settings.is_last_super(&principal_of(name)),
@@ -186,7 +189,8 @@ fn check_not_last(settings: &AccessSettings, name: &str) -> Result<()> {
 }
 
 fn settings_for_super(cluster: &mut Cluster, name: &str) -> Result<AccessSettings> {
-    // In the list of super users, such a name would stand for other users.
+    // In the list of super users, a name with a semicolon or a trailing space would stand for other
+    // users.
     if name.contains(';') || name.trim_end() != name {
         bail!(UsageError("a super user's name can't have a semicolon or end in a space".into()));
     }
@@ -217,7 +221,7 @@ impl NewCredentials {
     }
 
     fn password(&self) -> Result<Secret, String> {
-        if let Some(file) = self.new_password_file.as_ref().filter(|it| it.as_os_str() != "-") {
+        if let Some(file) = self.new_password_file.as_ref().filter(|file| file.as_os_str() != "-") {
             return secret_file::read_password(file);
         }
         if !std::io::stdin().is_terminal() {

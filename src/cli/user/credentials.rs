@@ -49,9 +49,15 @@ pub fn replace(
         return result;
     }
     // Apache Kafka takes only one change of a user in a request.
-    let upsertions = request.upsertions.into_iter().map(|it| empty().with_upsertions(vec![it]));
-    let deletions = request.deletions.into_iter().map(|it| empty().with_deletions(vec![it]));
-    upsertions.chain(deletions).try_for_each(|single| send(cluster, &single)?.1)
+    let upsertions =
+        request.upsertions.into_iter().map(|change| empty().with_upsertions(vec![change]));
+    let deletions =
+        request.deletions.into_iter().map(|change| empty().with_deletions(vec![change]));
+    for single in upsertions.chain(deletions) {
+        let (_, result) = send(cluster, &single)?;
+        result?;
+    }
+    Ok(())
 }
 
 /// Returns the error code for the request's user, and what that code means.

@@ -68,7 +68,8 @@ pub fn describe(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
 
 fn users(cluster: &mut Cluster, name: Option<&str>) -> Result<Vec<User>> {
     let found = access::users(cluster, name)?;
-    // The settings need another right than the users do.
+    // Reading the settings needs another right than listing users does. Without that right, super
+    // users are shown as unknown.
     let settings = AccessSettings::read(cluster).unwrap_or_default();
     let users = found.into_iter().map(|(name, mechanisms)| {
         let is_super = settings.are_known().then(|| settings.is_super(&principal_of(&name)));
