@@ -146,8 +146,7 @@ impl Cluster {
     /// Makes later reads go to a broker that knows of all changes. A node that was removed or is
     /// cut off still answers, with what it knew last.
     pub fn turn_to_up_to_date(&mut self) -> anyhow::Result<()> {
-        let request = metadata_request(Some(&[]), false)
-            .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
+        let request = up_to_date_request();
         // Kafka doesn't tell.
         let will_do = |answer: MetadataResponse| {
             answer.unknown_tagged_fields.get(&UP_TO_DATE_TAG).is_none_or(|told| told[..] == [1])
@@ -346,6 +345,13 @@ pub fn metadata_request(topics: Option<&[String]>, create: bool) -> MetadataRequ
         .with_topics(topics.map(|names| names.iter().map(named).collect()))
         .with_allow_auto_topic_creation(create)
         .with_unknown_tagged_field(SOURCE_TAG, bytes::Bytes::new())
+}
+
+/// A metadata request for no topic, which asks a broker whether it knows of all changes. A broker
+/// that can tell answers in the field `UP_TO_DATE_TAG`.
+pub fn up_to_date_request() -> MetadataRequest {
+    let request = metadata_request(Some(&[]), false);
+    request.with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new())
 }
 
 /// A topic's name in the type that the protocol uses.

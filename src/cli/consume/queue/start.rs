@@ -5,7 +5,7 @@ use anyhow::{Result, bail};
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::position::Position;
-use hutong_client::cluster::{Cluster, metadata_request, topic};
+use hutong_client::cluster::{Cluster, topic, up_to_date_request};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
 use hutong_client::queue::describe::{alter_starts, queues};
@@ -93,8 +93,7 @@ pub fn check(
 /// Whether all brokers know `FROM_START_TAG`, with which a fetch starts a queue at its first
 /// record. No broker reports that directly, but exactly those brokers answer `UP_TO_DATE_TAG`.
 fn knows_from_start(cluster: &mut Cluster) -> Result<bool> {
-    let request = metadata_request(Some(&[]), false)
-        .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
+    let request = up_to_date_request();
     for broker in cluster.metadata(Some(&[]))?.brokers {
         let answer = cluster.broker(*broker.node_id)?.send(&request)?;
         if !answer.unknown_tagged_fields.contains_key(&UP_TO_DATE_TAG) {
