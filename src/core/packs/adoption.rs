@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use crate::packs::Name;
 use crate::packs::backups::{self, Progress};
-use crate::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName, family, since_adoption};
+use crate::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Held, LastEntries, Needs, Objects, Reading};
 use crate::packs::collector::owner_of;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -149,7 +149,7 @@ pub fn packs_of_copy(
     owner: u64,
 ) -> Result<usize, Halt> {
     let all = bucket.list()?;
-    let mut has_copy = since_adoption(&all, owner).any(|name| name.kind == ClaimKind::Split);
+    let mut has_copy = is_split(&all, owner);
     let own = since_adoption(&all, owner).filter(|name| name.kind == ClaimKind::Cluster);
     let (mut own, mut earlier) = (Vec::from_iter(own), Held::default());
     own.sort_by_key(|name| name.stored_at_ms);
@@ -202,7 +202,7 @@ impl<'a> Past<'a> {
         bucket: &mut dyn Backups,
         newest: &'a ClaimName,
     ) -> Result<Option<&'a ClaimName>, Halt> {
-        if since_adoption(self.all, newest.owner).any(|name| name.kind == ClaimKind::Split) {
+        if is_split(self.all, newest.owner) {
             return Err(Halt(format!(
                 "two clusters have made backups as the owner {:016x}",
                 newest.owner

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::packs::claim_names::{ClaimKind, ClaimName, family, since_adoption};
+use crate::packs::claim_names::{ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, LastEntries, Reading};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
@@ -136,8 +136,7 @@ pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> 
              status' shows them"
         )));
     }
-    let is_split = since_adoption(&all, newest.owner).any(|name| name.kind == ClaimKind::Split);
-    if !others.is_empty() && is_split {
+    if !others.is_empty() && is_split(&all, newest.owner) {
         return Err(Halt(format!(
             "two clusters have made backups as the owner {:016x}, since one is a copy of the \
              other's data directories: give the whole name of one with --backup",

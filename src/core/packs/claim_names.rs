@@ -132,6 +132,11 @@ pub fn since_adoption(all: &[ClaimName], owner: u64) -> impl Iterator<Item = &Cl
     own.filter(move |it| Some(it.stored_at_ms) > since)
 }
 
+/// Whether two clusters are known to share this owner, and no operator has resolved that since.
+pub fn is_split(all: &[ClaimName], owner: u64) -> bool {
+    since_adoption(all, owner).any(|name| name.kind == ClaimKind::Split)
+}
+
 /// The other owners that have stopped writing claims, and that nobody has taken over.
 pub fn silent_owners(all: &[ClaimName], owner: u64) -> Vec<u64> {
     let mut last = BTreeMap::<u64, i64>::new();

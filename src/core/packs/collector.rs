@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::packs::Name;
 use crate::packs::backups::{self, Ranking};
-use crate::packs::claim_names::{ClaimKind, ClaimName, family, since_adoption};
+use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
 
 /// How often the claims are listed, until they are twice the same.
@@ -82,9 +82,9 @@ pub fn check_alone(
     before: &[ClaimName],
 ) -> Result<(), Halt> {
     let (all, mut is_behind) = (bucket.list()?, false);
-    let mut is_split = since_adoption(&all, owner).any(|name| name.kind == ClaimKind::Split);
+    let mut has_copy = is_split(&all, owner);
     for name in since_adoption(&all, owner).filter(|name| name.kind == ClaimKind::Cluster) {
-        if is_split {
+        if has_copy {
             break;
         }
         let gone = Halt(format!("another collector is at work in {bucket}"));
@@ -92,10 +92,10 @@ pub fn check_alone(
         is_behind |= other.is_ahead_of(own) && before.iter().any(|it| it.text == name.text);
         if other.contradicts(own) {
             bucket.note_split(owner)?;
-            is_split = true;
+            has_copy = true;
         }
     }
-    if !is_split && !is_behind {
+    if !has_copy && !is_behind {
         return Ok(());
     }
     Err(Halt(format!(
