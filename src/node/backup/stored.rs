@@ -1,6 +1,6 @@
 //! A complete backup on its disk, of a cluster or of one node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -90,15 +90,6 @@ impl Stored {
         self.groups()?
             .into_iter()
             .try_fold(false, |has, group| Ok(has || self.checkpoint(group)?.has_packs()))
-    }
-
-    /// The id of a topic is random, so one in common proves a common past.
-    pub(super) fn has_a_topic_of(&self, first: &Checkpoint) -> bool {
-        let own = self.try_checkpoint(CATALOG_GROUP).ok().and_then(|it| it.catalog);
-        own.zip(first.catalog.as_ref()).is_some_and(|(own, other)| {
-            let ids = BTreeSet::from_iter(own.topics().map(|topic| topic.id));
-            other.topics().any(|topic| ids.contains(&topic.id))
-        })
     }
 
     /// Opens the backup in a directory, with this list of its files.

@@ -1,5 +1,6 @@
 //! The last backup in a place: whether it is of the same cluster, and what the next one may share.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -14,7 +15,7 @@ use crate::backup::verify::name_of;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::peers::hello::Hello;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::text::printable;
 
 /// The newest backup whose description can be read.
@@ -84,8 +85,15 @@ impl Earlier {
     /// Checks that a cluster with none of the known nodes has the same past. All its nodes may have
     /// been replaced, or restored from another backup. `first` has the cluster's catalog.
     pub fn check_descendant(&self, first: &Checkpoint) -> Result<()> {
+        let backed_up = self.stored.try_checkpoint(CATALOG_GROUP).ok();
+        let backed_up = backed_up.and_then(|checkpoint| checkpoint.catalog);
+        // The id of a topic is random, so one topic in common proves a common past.
+        let shares_a_topic = backed_up.zip(first.catalog.as_ref()).is_some_and(|(old, current)| {
+            let ids = BTreeSet::from_iter(old.topics().map(|topic| topic.id));
+            current.topics().any(|topic| ids.contains(&topic.id))
+        });
         ensure!(
-            self.stored.has_a_topic_of(first),
+            shares_a_topic,
             Final(format!(
                 "this cluster has the id of the one in {}, but none of its nodes and topics, so it \
                  was formed anew: restore it from there, or name another directory",
