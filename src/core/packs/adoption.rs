@@ -19,7 +19,10 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, Offset};
 
 /// A bucket whose backups can be looked into.
-pub trait Backups: Claims {
+pub trait Backups {
+    /// The claims in the same bucket.
+    fn claims(&mut self) -> &mut dyn Claims;
+
     /// Whether a backup's journal goes on from this entry. `None` if it has no entry at that place.
     fn continues(
         &mut self,
@@ -74,8 +77,8 @@ pub fn examine(
     gone: u64,
     heir: u64,
 ) -> Result<Adoption, Halt> {
-    let all = bucket.list()?;
-    check_silent(bucket, &all, gone, heir)?;
+    let all = bucket.claims().list()?;
+    check_silent(bucket.claims(), &all, gone, heir)?;
     let (mut taken, mut found) = (family(&all, gone), Adoption::default());
     taken.remove(&heir);
     let mut past = Past { all: &all, heir, last_entries: BTreeMap::new() };
@@ -86,7 +89,7 @@ pub fn examine(
     for name in &all {
         found.backups += usize::from(name.is_backup() && !is_lasting(name));
         // Without an unreadable claim, more objects seem to go, and the heir has less to show.
-        let Reading::Held(held) = bucket.look_at(name)? else { continue };
+        let Reading::Held(held) = bucket.claims().look_at(name)? else { continue };
         if name.is_backup() && !held.last_entries.is_empty() {
             past.last_entries.insert(&name.text, held.last_entries.clone());
         }
@@ -109,7 +112,8 @@ pub fn examine(
     let is_related = has_inherited || found.objects == 0;
     let mut objection = || {
         // A backup by command counts, too: it only stays until the heir's own ones push it out.
-        let ranking = backups::rank(bucket, &all, |name| taken.contains(&name.owner), |_, _| ())?;
+        let ranking =
+            backups::rank(bucket.claims(), &all, |name| taken.contains(&name.owner), |_, _| ())?;
         if let Some(unreadable) = ranking.doubt() {
             return Err(Halt(unreadable.why.clone()));
         }
@@ -122,7 +126,8 @@ pub fn examine(
                 return Ok(Some(Objection::Lacks { offsets, heir_has_backup }));
             }
         }
-        let (last, shared) = (last_needs(bucket, &all, gone)?, needs_of(bucket, common)?);
+        let (last, shared) =
+            (last_needs(bucket.claims(), &all, gone)?, needs_of(bucket.claims(), common)?);
         let later = objects.keys().filter(|object| {
             Name::parse(object).is_some_and(|pack| taken.contains(&pack.owner))
                 && last.has(object)
@@ -165,7 +170,7 @@ pub fn packs_of_copy(
 }
 
 /// Fails unless the heir has written a claim long after the last one of `gone`.
-fn check_silent(bucket: &dyn Backups, all: &[ClaimName], gone: u64, heir: u64) -> Result<(), Halt> {
+fn check_silent(bucket: &dyn Claims, all: &[ClaimName], gone: u64, heir: u64) -> Result<(), Halt> {
     let last_heard = |owner: u64| {
         let own = all.iter().filter(|name| name.owner == owner);
         own.map(|name| name.stored_at_ms).max().ok_or_else(|| {
@@ -290,7 +295,7 @@ fn offsets_behind(
 }
 
 /// The packs that an owner had at its last claim that can be read, and all that it added later.
-fn last_needs(bucket: &mut dyn Backups, all: &[ClaimName], owner: u64) -> Result<Needs, Halt> {
+fn last_needs(bucket: &mut dyn Claims, all: &[ClaimName], owner: u64) -> Result<Needs, Halt> {
     let own = all.iter().filter(|name| name.owner == owner && name.kind == ClaimKind::Cluster);
     let (mut own, mut needs) = (Vec::from_iter(own), Needs::default());
     own.sort_by_key(|name| name.stored_at_ms);
@@ -308,7 +313,7 @@ fn last_needs(bucket: &mut dyn Backups, all: &[ClaimName], owner: u64) -> Result
     doubt.map_or(Ok(needs), Err)
 }
 
-fn needs_of(bucket: &mut dyn Backups, backup: Option<&ClaimName>) -> Result<Needs, Halt> {
+fn needs_of(bucket: &mut dyn Claims, backup: Option<&ClaimName>) -> Result<Needs, Halt> {
     let mut needs = Needs::default();
     if let Some(name) = backup
         && let Some(held) = bucket.read(name)?

@@ -1,7 +1,6 @@
 //! Looks into the backups of a real bucket for `core/packs/adoption`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use anyhow::{Context, Result};
 
@@ -12,7 +11,7 @@ use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::{ENTRY_HEADER_BYTES, EntryHead, SEGMENT_HEADER_BYTES};
 use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::ClaimName;
-use hutong_core::packs::claims::{Claims, Halt, Reading};
+use hutong_core::packs::claims::{Claims, Halt};
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position};
@@ -92,6 +91,10 @@ impl BackupsIn<'_> {
 }
 
 impl Backups for BackupsIn<'_> {
+    fn claims(&mut self) -> &mut dyn Claims {
+        &mut self.claims
+    }
+
     fn continues(
         &mut self,
         backup: &ClaimName,
@@ -107,29 +110,5 @@ impl Backups for BackupsIn<'_> {
 
     fn records(&mut self, backup: &ClaimName) -> Result<Vec<KeptRecords>, Halt> {
         self.kept_records(backup).map_err(halt)
-    }
-}
-
-impl Claims for BackupsIn<'_> {
-    fn list(&mut self) -> Result<Vec<ClaimName>, Halt> {
-        self.claims.list()
-    }
-
-    fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
-        self.claims.look_at(name)
-    }
-
-    fn note_split(&mut self, owner: u64) -> Result<(), Halt> {
-        self.claims.note_split(owner)
-    }
-
-    fn delete(&mut self, object: &str) -> Result<(), Halt> {
-        self.claims.delete(object)
-    }
-}
-
-impl fmt::Display for BackupsIn<'_> {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.claims.fmt(out)
     }
 }

@@ -57,6 +57,10 @@ impl Claims for Memory {
 }
 
 impl Backups for Memory {
+    fn claims(&mut self) -> &mut dyn Claims {
+        self
+    }
+
     fn continues(
         &mut self,
         backup: &ClaimName,
