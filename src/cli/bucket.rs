@@ -15,7 +15,7 @@ use hutong_core::packs::adoption::{self, Objection};
 use hutong_core::packs::backups::{self, Choice};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::Claims;
-use hutong_core::packs::collector;
+use hutong_core::packs::collector::Inventory;
 use hutong_node::backup::descent::BackupsIn;
 use hutong_node::backup::stored::Stored;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
@@ -153,7 +153,8 @@ fn age(name: &ClaimName) -> String {
 }
 
 fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
-    let (names, needs) = collector::needs(&mut ClaimsIn(bucket))?;
+    let inventory = Inventory::read(&mut ClaimsIn(bucket))?;
+    let Inventory { names, needs, .. } = &inventory;
     let (mut wanted, mut owners, mut rows) = (Vec::new(), Vec::new(), Vec::new());
     let last_claim = |owner: u64| {
         let own = names.iter().filter(|name| name.owner == owner);
@@ -161,8 +162,8 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     };
     for &owner in needs.keys() {
         let claims = &mut ClaimsIn(bucket);
-        let backups = backups::rank(claims, &names, |name| name.owner == owner, |_, _| ())?;
-        for name in last_claim(owner).into_iter().chain(backups.readable.first().copied()) {
+
+        for name in last_claim(owner).into_iter().chain(inventory.newest_backup(owner)) {
             let held = claims.read(name)?.unwrap_or_default();
             wanted.extend(held.packs().map(|pack| pack.to_string()));
             wanted.extend(held.parts.into_keys());
@@ -172,7 +173,7 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     let missing = std::collections::BTreeSet::from_iter(
         wanted.into_iter().filter(|it| !objects.contains_key(it)),
     );
-    for (&owner, own) in &needs {
+    for (&owner, own) in needs {
         let held = objects.iter().filter(|(name, _)| own.has(name));
         let alone =
             held.clone().filter(|(name, _)| needs.values().filter(|it| it.has(name)).count() == 1);

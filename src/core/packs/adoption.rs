@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::packs::Name;
-use crate::packs::backups::{self, Progress};
+use crate::packs::backups::{Progress, Ranker};
 use crate::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Held, LastEntries, Needs, Objects, Reading};
 use crate::packs::collector::owner_of;
@@ -86,10 +86,16 @@ pub fn examine(
     let is_lasting = |name: &ClaimName| {
         !taken.contains(&name.owner) || matches!(name.kind, ClaimKind::Backup | ClaimKind::Unknown)
     };
+    let mut ranker = Ranker::new(&all);
     for name in &all {
+        let reading = bucket.claims().look_at(name)?;
+        // A backup by command counts, too: it only stays until the heir's own ones push it out.
+        if name.is_backup() && taken.contains(&name.owner) {
+            ranker.add(name, &reading);
+        }
         found.backups += usize::from(name.is_backup() && !is_lasting(name));
         // Without an unreadable claim, more objects seem to go, and the heir has less to show.
-        let Reading::Held(held) = bucket.claims().look_at(name)? else { continue };
+        let Reading::Held(held) = reading else { continue };
         if name.is_backup() && !held.last_entries.is_empty() {
             past.last_entries.insert(&name.text, held.last_entries.clone());
         }
@@ -110,10 +116,8 @@ pub fn examine(
         (found.objects, found.bytes) = (found.objects + 1, found.bytes + bytes);
     }
     let is_related = has_inherited || found.objects == 0;
+    let ranking = ranker.finish();
     let mut objection = || {
-        // A backup by command counts, too: it only stays until the heir's own ones push it out.
-        let ranking =
-            backups::rank(bucket.claims(), &all, |name| taken.contains(&name.owner), |_, _| ())?;
         if let Some(unreadable) = ranking.doubt() {
             return Err(Halt(unreadable.why.clone()));
         }

@@ -14,7 +14,7 @@ use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
 
 /// How far a backup's journals reach. Group 0 decides first, since it adds and gives up the others.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
     catalog_term: Term,
     catalog_index: LogIndex,
@@ -72,6 +72,86 @@ impl Ranking<'_> {
     }
 }
 
+/// Collects backups whose claims the caller has read, in order to rank them.
+pub(super) struct Ranker<'a> {
+    /// The claims of all owners.
+    all: &'a [ClaimName],
+    lineages: BTreeMap<u64, Lineage>,
+    readable: Vec<Candidate<'a>>,
+    unreadable: Vec<Unreadable>,
+    generations: BTreeMap<&'a str, Generation>,
+}
+
+/// The facts about an owner's adoptions that decide the generation of each of its backups.
+#[derive(Clone, Copy)]
+struct Lineage {
+    family_size: usize,
+    /// When the owner's first claim after its last adoption of itself was stored.
+    alone_since_ms: i64,
+}
+
+/// A backup whose claim could be read, with the two values that rank it.
+struct Candidate<'a> {
+    name: &'a ClaimName,
+    generation: Generation,
+    progress: Progress,
+}
+
+impl<'a> Ranker<'a> {
+    pub fn new(all: &'a [ClaimName]) -> Ranker<'a> {
+        Ranker {
+            all,
+            lineages: BTreeMap::new(),
+            readable: Vec::new(),
+            unreadable: Vec::new(),
+            generations: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a backup with the result of reading its claim. A deleted backup is left out.
+    pub fn add(&mut self, name: &'a ClaimName, reading: &Reading) {
+        match reading {
+            Reading::Held(held) => self.add_readable(name, Progress::of(&held.last_entries)),
+            Reading::Unreadable(why) => {
+                self.note_generation(name);
+                self.unreadable.push(Unreadable { name: name.clone(), why: why.clone() });
+            }
+            Reading::Gone => {}
+        }
+    }
+
+    pub fn add_readable(&mut self, name: &'a ClaimName, progress: Progress) {
+        let generation = self.note_generation(name);
+        self.readable.push(Candidate { name, generation, progress });
+    }
+
+    fn note_generation(&mut self, name: &'a ClaimName) -> Generation {
+        let lineage = *self.lineages.entry(name.owner).or_insert_with(|| {
+            let times = since_adoption(self.all, name.owner).map(|claim| claim.stored_at_ms);
+            Lineage {
+                family_size: family(self.all, name.owner).len(),
+                alone_since_ms: times.min().unwrap_or(i64::MAX),
+            }
+        });
+        let generation = Generation {
+            family_size: lineage.family_size,
+            is_alone: name.stored_at_ms >= lineage.alone_since_ms,
+        };
+        self.generations.insert(name.text.as_str(), generation);
+        generation
+    }
+
+    /// Sorts the backups. Of two that rank the same, the one that was added later is the newer.
+    pub fn finish(mut self) -> Ranking<'a> {
+        self.readable.sort_by_key(|backup| (backup.generation, backup.progress));
+        Ranking {
+            readable: self.readable.iter().rev().map(|backup| backup.name).collect(),
+            unreadable: self.unreadable,
+            generations: self.generations,
+        }
+    }
+}
+
 /// Ranks the backups among `all` that are wanted. `on_read` gets the contents of each claim.
 ///
 /// # Errors
@@ -82,27 +162,15 @@ pub fn rank<'a>(
     is_wanted: impl Fn(&ClaimName) -> bool,
     mut on_read: impl FnMut(&ClaimName, Holdings),
 ) -> Result<Ranking<'a>, Halt> {
-    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
-    let (mut owners, mut generations) = (BTreeMap::new(), BTreeMap::new());
+    let mut ranker = Ranker::new(all);
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {
-        let (family_size, alone_since) = *owners.entry(name.owner).or_insert_with(|| {
-            let since = since_adoption(all, name.owner).map(|claim| claim.stored_at_ms).min();
-            (family(all, name.owner).len(), since.unwrap_or(i64::MAX))
-        });
-        let generation = Generation { family_size, is_alone: name.stored_at_ms >= alone_since };
-        generations.insert(name.text.as_str(), generation);
-        match bucket.look_at(name)? {
-            Reading::Held(held) => {
-                found.push(((generation, Progress::of(&held.last_entries)), name));
-                on_read(name, held);
-            }
-            Reading::Unreadable(why) => unreadable.push(Unreadable { name: name.clone(), why }),
-            Reading::Gone => {}
+        let reading = bucket.look_at(name)?;
+        ranker.add(name, &reading);
+        if let Reading::Held(held) = reading {
+            on_read(name, held);
         }
     }
-    found.sort_by(|(one, _), (other, _)| one.cmp(other));
-    let readable = found.into_iter().rev().map(|(_, name)| name).collect();
-    Ok(Ranking { readable, unreadable, generations })
+    Ok(ranker.finish())
 }
 
 /// The backup that a restore takes.

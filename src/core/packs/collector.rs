@@ -4,10 +4,10 @@
 //! and a claim only goes when its successor is there. So a listing of claims that is twice the same
 //! holds every listed object that still counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::packs::Name;
-use crate::packs::backups::{self, Ranking};
+use crate::packs::backups::{self, Progress, Ranker, Ranking};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
 
@@ -32,14 +32,15 @@ pub fn owner_of(object: &str) -> Option<u64> {
 /// The claims that were read so far, and what each owner needs because of them.
 #[derive(Default)]
 struct Tally {
-    read: BTreeSet<String>,
+    /// How far the journals of each claim's backup reach, by the claim's name.
+    read: BTreeMap<String, Progress>,
     needs: BTreeMap<u64, Needs>,
 }
 
 impl Tally {
     fn add(&mut self, name: &ClaimName, held: Holdings) {
+        self.read.insert(name.text.clone(), Progress::of(&held.last_entries));
         self.needs.entry(name.owner).or_default().add(name, held);
-        self.read.insert(name.text.clone());
     }
 
     /// Reads all other claims, and returns the names of all.
@@ -47,14 +48,14 @@ impl Tally {
         let mut names = bucket.list()?;
         for _ in 0..LISTINGS_MAX {
             for name in &names {
-                if !self.read.contains(&name.text)
+                if !self.read.contains_key(&name.text)
                     && let Some(held) = bucket.read(name)?
                 {
                     self.add(name, held);
                 }
             }
             let before = std::mem::replace(&mut names, bucket.list()?);
-            if before == names && names.iter().all(|name| self.read.contains(&name.text)) {
+            if before == names && names.iter().all(|name| self.read.contains_key(&name.text)) {
                 return Ok(names);
             }
         }
@@ -62,10 +63,35 @@ impl Tally {
     }
 }
 
-/// Reads the claims of all owners. Returns their names, and what each owner needs.
-pub fn needs(bucket: &mut dyn Claims) -> Result<(Vec<ClaimName>, BTreeMap<u64, Needs>), Halt> {
-    let mut tally = Tally::default();
-    Ok((tally.complete(bucket)?, tally.needs))
+/// A summary of all claims in a bucket, for `hutong bucket status`.
+pub struct Inventory {
+    /// The names of the claims, oldest first.
+    pub names: Vec<ClaimName>,
+    /// The objects that each owner's claims hold.
+    pub needs: BTreeMap<u64, Needs>,
+    /// How far the journals of each claim's backup reach, by the claim's name.
+    progress: BTreeMap<String, Progress>,
+}
+
+impl Inventory {
+    /// Reads each claim of each owner once.
+    ///
+    /// # Errors
+    /// If a claim can't be read, or the claims keep changing.
+    pub fn read(bucket: &mut dyn Claims) -> Result<Inventory, Halt> {
+        let mut tally = Tally::default();
+        let names = tally.complete(bucket)?;
+        Ok(Inventory { names, needs: tally.needs, progress: tally.read })
+    }
+
+    /// The backup of this owner that a restore would take.
+    pub fn newest_backup(&self, owner: u64) -> Option<&ClaimName> {
+        let mut ranker = Ranker::new(&self.names);
+        for name in self.names.iter().filter(|name| name.is_backup() && name.owner == owner) {
+            ranker.add_readable(name, self.progress[&name.text]);
+        }
+        ranker.finish().readable.first().copied()
+    }
 }
 
 /// Fails unless the owner's other claims can be of the cluster that has just written `own`.

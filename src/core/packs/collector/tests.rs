@@ -183,6 +183,19 @@ fn a_round_reads_only_the_newest_backup_twice() {
 }
 
 #[test]
+fn a_status_and_an_adoption_read_each_backup_once() {
+    let bucket = &mut Memory::default();
+    let [_, newest, _] = [10, 30, 20].map(|index| bucket.back_up(index, 0));
+    bucket.back_up_heir(1, 31..40);
+    let inventory = Inventory::read(bucket).unwrap();
+    assert_eq!(inventory.newest_backup(OWNER), Some(&newest));
+    assert_eq!(std::mem::take(&mut bucket.reads), bucket.claims.len());
+    assert_eq!(bucket.objection(OWNER, HEIR), None);
+    // Only the backup from which both owners descend is read again, for its packs.
+    assert_eq!(bucket.reads, bucket.claims.len() + 1);
+}
+
+#[test]
 fn a_restore_passes_over_a_damaged_claim_only_if_that_is_older() {
     let bucket = &mut Memory::default();
     let [old, middle, newest] = [10, 20, 30].map(|index| bucket.back_up(index, 2));
