@@ -80,13 +80,13 @@ impl InBucket {
 
     /// The packs and indexes that the bucket lacks.
     pub fn missing_packs(&self) -> Result<Vec<Name>> {
-        Ok(self.claim.holdings().missing_packs(&claims::objects(&self.bucket)?).collect())
+        Ok(self.claim.missing_packs(&claims::objects(&self.bucket)?).collect())
     }
 
     /// Reads all objects.
     pub(super) fn verify(&self, pace: &mut Pace<'_>) -> Result<()> {
         self.claim.parts().try_for_each(|part| self.read_part(part, pace).map(drop))?;
-        self.claim.holdings().packs().try_for_each(|name| {
+        self.claim.packs().try_for_each(|name| {
             read_pack(&self.bucket, name).map(|it| pace.count(it.len() as u64))
         })
     }

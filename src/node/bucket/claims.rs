@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::data_dir::random;
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::checksum;
-use hutong_core::packs::Span;
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects, Reading};
+use hutong_core::packs::claims::{Claims, Halt, Holdings, LastEntries, Objects, Reading};
 use hutong_core::packs::collector::owner_of;
+use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
@@ -105,11 +105,30 @@ impl Claim {
             .extend(spans.into_iter().map(|it| (group.0, it.owner, it.token, it.first, it.last)));
     }
 
-    /// The part of it by which `core/packs` decides.
-    pub fn holdings(&self) -> Holdings {
-        let spans = self.spans.iter().map(|&(group, owner, token, first, last)| {
+    /// The spans of packs and indexes that this claim holds, each with its Raft group.
+    fn spans(&self) -> impl Iterator<Item = (RaftGroupId, Span)> {
+        self.spans.iter().map(|&(group, owner, token, first, last)| {
             (RaftGroupId(group), Span { owner, token, first, last })
-        });
+        })
+    }
+
+    /// Whether this claim holds any pack or index.
+    pub fn has_packs(&self) -> bool {
+        !self.spans.is_empty()
+    }
+
+    /// The names of the packs and indexes that this claim holds.
+    pub fn packs(&self) -> impl Iterator<Item = Name> {
+        self.spans().flat_map(|(group, span)| span.names(group))
+    }
+
+    /// The packs and indexes of this claim that are absent from a listing of a bucket.
+    pub fn missing_packs(&self, objects: &Objects) -> impl Iterator<Item = Name> {
+        self.packs().filter(|name| !objects.contains_key(&name.to_string()))
+    }
+
+    /// The last journal entry of each group, if this is the claim of a complete backup.
+    pub fn last_entries(&self) -> LastEntries {
         let groups = self.contents.iter().filter_map(|contents| contents["groups"].as_object());
         let last_entries = groups.flatten().filter_map(|(group, held)| {
             let field = |name: &str| held["last"][name].as_u64();
@@ -121,12 +140,20 @@ impl Claim {
             };
             Some((RaftGroupId(group.parse().ok()?), last))
         });
-        let by_group = |(group, next): (&u32, &u32)| (RaftGroupId(*group), *next);
+        last_entries.collect()
+    }
+
+    /// Keeps only the contents by which `core/packs` decides which objects may be deleted.
+    pub fn into_holdings(self) -> Holdings {
+        let spans = self.spans().collect();
+        let last_entries = self.last_entries();
+        let by_group = |(group, next)| (RaftGroupId(group), next);
+        let parts = self.files.into_values().flat_map(|file| file.parts);
         Holdings {
-            spans: spans.collect(),
-            next: self.next.as_ref().map(|next| next.iter().map(by_group).collect()),
-            parts: self.parts().map(|part| (part.name.clone(), part.bytes)).collect(),
-            last_entries: last_entries.collect(),
+            spans,
+            next: self.next.map(|next| next.into_iter().map(by_group).collect()),
+            parts: parts.map(|part| (part.name, part.bytes)).collect(),
+            last_entries,
         }
     }
 
@@ -146,13 +173,13 @@ impl Claims for ClaimsIn<'_> {
     }
 
     fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
-        Claim::read(self.0, name).map(|claim| Reading::Held(claim.holdings())).or_else(|error| {
-            match error.downcast_ref() {
+        Claim::read(self.0, name).map(|claim| Reading::Held(claim.into_holdings())).or_else(
+            |error| match error.downcast_ref() {
                 Some(Failure::Missing(_)) => Ok(Reading::Gone),
                 Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
                 Some(Failure::Refused(_)) | None => Ok(Reading::Unreadable(format!("{error:#}"))),
-            }
-        })
+            },
+        )
     }
 
     fn note_split(&mut self, owner: u64) -> Result<(), Halt> {

@@ -228,11 +228,10 @@ impl Upkeep {
     fn propose_owner(&self, has_claimed: &mut bool) -> Result<()> {
         if !*has_claimed {
             let (bucket, (_, claim)) = (&self.link.bucket, self.survey()?.claim()?);
-            let held = claim.holdings();
-            if !held.spans.is_empty() {
+            if claim.has_packs() {
                 let objects = claims::objects(bucket)?;
                 ensure!(
-                    held.missing_packs(&objects).count() < held.packs().count(),
+                    claim.missing_packs(&objects).count() < claim.packs().count(),
                     "{bucket} has none of this cluster's packs: correct --bucket"
                 );
             }
@@ -263,7 +262,7 @@ impl Upkeep {
             tracing::warn!("{damage}");
         }
         let collect = || {
-            let (objects, held) = (claims::objects(bucket)?, claim.holdings());
+            let (objects, held) = (claims::objects(bucket)?, claim.into_holdings());
             // The leaders report these, and upload them again if they can.
             for Name { group, number, .. } in held.missing_packs(&objects) {
                 found.leader(group)?.0.visit(&Visit::Lost { group, number })?;

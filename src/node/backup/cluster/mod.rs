@@ -107,10 +107,7 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let mut found = survey()?;
     let hello = found.leader(CATALOG_GROUP)?.0.hello().clone();
     let may_pack = hello.levels.marked >= FeatureLevel::BUCKETS;
-    ensure!(
-        !may_pack || !found.claim().is_ok_and(|(_, claim)| !claim.holdings().spans.is_empty()),
-        HAS_PACKS
-    );
+    ensure!(!may_pack || !found.claim().is_ok_and(|(_, claim)| claim.has_packs()), HAS_PACKS);
     let (place, mut shared) = (Place::open(order.place)?, SharedFiles::default());
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
     let pace = Pace::new(order.limits.per_second, progress);

@@ -129,7 +129,7 @@ pub fn back_up(
         progress(bytes);
     })?;
     let objects = claims::objects(place)?;
-    let held = Claim::read(place, &name)?.holdings();
+    let held = Claim::read(place, &name)?;
     if let Some(lost) = held.missing_packs(&objects).next() {
         anyhow::bail!("the backup {} is made, but {place} lacks its pack {lost}", name.text);
     }
@@ -239,7 +239,7 @@ fn last_backup(
 
 /// Copies the packs that another place lacks, under their names. It can then be a cluster's bucket.
 fn copy_packs(order: &Order<'_>, claim: &Claim, there: &Objects) -> Result<()> {
-    for name in claim.holdings().missing_packs(there) {
+    for name in claim.missing_packs(there) {
         let Who::Command(Some(own)) = order.who else {
             anyhow::bail!(
                 "old records of this cluster are in its own bucket: name it with --bucket"

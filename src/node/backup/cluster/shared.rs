@@ -125,8 +125,7 @@ impl Shareable for PacksIn<'_> {
     type Piece = Name;
 
     fn pieces(&self) -> Vec<Name> {
-        let held = self.claim.holdings();
-        held.packs().filter(|pack| self.objects.contains_key(&pack.to_string())).collect()
+        self.claim.packs().filter(|pack| self.objects.contains_key(&pack.to_string())).collect()
     }
 
     fn faults_of(&self, pack: &Name) -> Result<Faults> {
