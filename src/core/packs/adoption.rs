@@ -1,55 +1,28 @@
-//! Finds out what is deleted if one owner takes another over, and whether that may be the last copy
-//! of records.
+//! Finds out what an adoption would delete, and whether that may be the last copy of records.
 //!
-//! Offsets and terms prove nothing: two restores of one backup write other records under the same
-//! ones. But each entry of a journal has the checksum of the entry before it. So a cluster has had
-//! all records of a backup if its journals go on from that backup's last entries, whatever it has
-//! deleted since. The heir's own backups show that, for as long as one has that part of the
-//! journals. Without this proof, an adoption is objected to.
+//! In an *adoption*, a running cluster (the *heir*) takes over the objects of a cluster that is
+//! *gone*. The heir's garbage collector then deletes all of them that the heir doesn't need. That
+//! is only safe if the heir has had the other cluster's records, which `ancestry` tries to prove.
+//! Without such a proof there is an *objection*, and only an operator can overrule it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use crate::packs::Name;
-use crate::packs::backups::{Progress, Ranker};
+use crate::packs::ancestry::{Ancestry, offsets_behind};
+pub use crate::packs::ancestry::{Backups, KeptRecords};
+use crate::packs::backups::{Ranker, Ranking};
 use crate::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName, family, is_split, since_adoption};
-use crate::packs::claims::{Claims, Halt, Held, LastEntries, Needs, Objects, Reading};
+use crate::packs::claims::{Claims, Halt, Held, Needs, Objects, Reading};
 use crate::packs::collector::owner_of;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
-use hutong_protocol::model::position::{Chain, Offset};
 
-/// A bucket whose backups can be looked into.
-pub trait Backups {
-    /// The claims in the same bucket.
-    fn claims(&mut self) -> &mut dyn Claims;
-
-    /// Whether a backup's journal goes on from this entry. `None` if it has no entry at that place.
-    fn continues(
-        &mut self,
-        backup: &ClaimName,
-        group: RaftGroupId,
-        entry: Chain,
-    ) -> Result<Option<bool>, Halt>;
-
-    /// The records of each partition in a backup.
-    fn records(&mut self, backup: &ClaimName) -> Result<Vec<KeptRecords>, Halt>;
-}
-
-/// The records that a backup has of one partition.
-#[derive(Clone, Debug)]
-pub struct KeptRecords {
-    pub key: PartitionKey,
-    pub topic: String,
-    pub offsets: Range<Offset>,
-}
-
-/// The result of an adoption, before it is made.
+/// A forecast of what is deleted if one cluster takes over the objects of another one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Adoption {
-    /// How many automatic backups expire then.
+    /// The number of automatic backups that would expire after the adoption.
     pub backups: usize,
-    /// The objects that no other claim holds, and their size.
+    /// The number of objects that would be deleted, since no remaining claim holds them.
     pub objects: usize,
+    /// The total size of the objects that would be deleted.
     pub bytes: u64,
     pub objection: Option<Objection>,
 }
@@ -57,20 +30,24 @@ pub struct Adoption {
 /// Why an adoption may delete the last copy of records.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Objection {
-    /// The heir can't be shown to have had so many offsets of each topic in the newest backup.
+    /// The newest backup of the adopted cluster has records that the adopting cluster can't be
+    /// shown to have had. `offsets` has their number for each topic.
     Lacks { offsets: BTreeMap<String, u64>, heir_has_backup: bool },
-    /// So many packs came after the last backup that the heir descends from.
+    /// The adopted cluster has this many packs that are newer than the last backup from which both
+    /// clusters descend, and that the adopting cluster doesn't hold.
     LaterPacks(usize),
-    /// Nothing shows that both have a common past.
+    /// No pack and no backup shows that the two clusters have a common past.
     Stranger,
-    /// The newest backup isn't known, or can't be read. It holds a sentence.
+    /// The two clusters can't be compared, for example because the newest backup can't be read. The
+    /// text says why.
     Doubt(String),
 }
 
-/// Looks at the adoption of `gone` by another owner. `objects` were just listed.
+/// Finds out what would be deleted if the owner `heir` adopted the owner `gone`, and changes
+/// nothing. `objects` is a listing of the bucket that was just made.
 ///
 /// # Errors
-/// If one of them is unknown, `gone` may still run, or the bucket is away.
+/// If either owner is unknown, `gone` may still be running, or the bucket is unreachable.
 pub fn examine(
     bucket: &mut dyn Backups,
     objects: &Objects,
@@ -79,76 +56,125 @@ pub fn examine(
 ) -> Result<Adoption, Halt> {
     let all = bucket.claims().list()?;
     check_silent(bucket.claims(), &all, gone, heir)?;
-    let (mut taken, mut found) = (family(&all, gone), Adoption::default());
-    taken.remove(&heir);
-    let mut past = Past { all: &all, heir, last_entries: BTreeMap::new() };
-    let (mut needs, mut of_heir, mut has_inherited) = (Needs::default(), Needs::default(), false);
-    let is_lasting = |name: &ClaimName| {
-        !taken.contains(&name.owner) || matches!(name.kind, ClaimKind::Backup | ClaimKind::Unknown)
-    };
-    let mut ranker = Ranker::new(&all);
-    for name in &all {
-        let reading = bucket.claims().look_at(name)?;
-        // A backup by command counts, too: it only stays until the heir's own ones push it out.
-        if name.is_backup() && taken.contains(&name.owner) {
-            ranker.add(name, &reading);
-        }
-        found.backups += usize::from(name.is_backup() && !is_lasting(name));
-        // Without an unreadable claim, more objects seem to go, and the heir has less to show.
-        let Reading::Held(held) = reading else { continue };
-        if name.is_backup() && !held.last_entries.is_empty() {
-            past.last_entries.insert(&name.text, held.last_entries.clone());
-        }
-        if name.owner == heir {
-            has_inherited |= held.spans.iter().any(|(_, span)| span.owner == gone);
-            of_heir.add(name, held.clone());
-        }
-        if is_lasting(name) {
-            needs.add(name, held);
+    let evidence = Evidence::read(bucket.claims(), &all, gone, heir)?;
+    let expiring =
+        all.iter().filter(|name| name.is_backup() && !is_lasting(name, &evidence.adopted));
+    let mut found = Adoption { backups: expiring.count(), ..Adoption::default() };
+    let collected = &evidence.adopted | &family(&all, heir);
+    for (object, bytes) in objects {
+        let is_collected =
+            owner_of(object).is_some_and(|owner| owner != heir && collected.contains(&owner));
+        if is_collected && !evidence.lasting_needs.has(object) {
+            found.objects += 1;
+            found.bytes += bytes;
         }
     }
-    let collected = &taken | &family(&all, heir);
-    let is_left = |object: &str| {
-        owner_of(object).is_some_and(|owner| owner != heir && collected.contains(&owner))
-            && !needs.has(object)
+    found.objection = match evidence.objection(bucket, objects, found.objects) {
+        Ok(objection) => objection,
+        Err(Halt(why)) => Some(Objection::Doubt(why)),
     };
-    for (_, bytes) in objects.iter().filter(|(object, _)| is_left(object)) {
-        (found.objects, found.bytes) = (found.objects + 1, found.bytes + bytes);
-    }
-    let is_related = has_inherited || found.objects == 0;
-    let ranking = ranker.finish();
-    let mut objection = || {
-        if let Some(unreadable) = ranking.doubt() {
-            return Err(Halt(unreadable.why.clone()));
-        }
-        let mut common = None;
-        if let Some(newest) = ranking.readable.first() {
-            common = past.common_backup(bucket, newest)?;
-            let offsets = offsets_behind(bucket, common, newest)?;
-            if !offsets.is_empty() {
-                let heir_has_backup = !past.backups_of(heir).is_empty();
-                return Ok(Some(Objection::Lacks { offsets, heir_has_backup }));
-            }
-        }
-        let (last, shared) =
-            (last_needs(bucket.claims(), &all, gone)?, needs_of(bucket.claims(), common)?);
-        let later = objects.keys().filter(|object| {
-            Name::parse(object).is_some_and(|pack| taken.contains(&pack.owner))
-                && last.has(object)
-                && !shared.has(object)
-                && !of_heir.has(object)
-        });
-        Ok(match later.count() {
-            0 => (common.is_none() && !is_related).then_some(Objection::Stranger),
-            count => Some(Objection::LaterPacks(count)),
-        })
-    };
-    found.objection = objection().unwrap_or_else(|Halt(why)| Some(Objection::Doubt(why)));
     Ok(found)
 }
 
-/// Looks at an owner's adoption of itself. If a copy of its data directories has written to the
-/// bucket, it returns how many packs only the cluster has that didn't write the last claim.
+/// Whether a claim stays when the owners in `adopted` are taken over by another cluster.
+fn is_lasting(name: &ClaimName, adopted: &BTreeSet<u64>) -> bool {
+    !adopted.contains(&name.owner) || matches!(name.kind, ClaimKind::Backup | ClaimKind::Unknown)
+}
+
+/// The facts that one reading of all claims in a bucket gives about a planned adoption.
+struct Evidence<'a> {
+    gone: u64,
+    /// The owners that would be taken over: `gone`, and the owners that it has adopted itself.
+    adopted: BTreeSet<u64>,
+    /// The backups of the owners that would be taken over, the newest first.
+    ranking: Ranking<'a>,
+    ancestry: Ancestry<'a>,
+    /// The objects that are held by the claims which would stay after the adoption.
+    lasting_needs: Needs,
+    /// The objects that are held by the claims of the adopting cluster.
+    heir_needs: Needs,
+    /// Whether the adopting cluster holds a pack that the owner `gone` has uploaded.
+    has_inherited: bool,
+}
+
+impl<'a> Evidence<'a> {
+    fn read(
+        bucket: &mut dyn Claims,
+        all: &'a [ClaimName],
+        gone: u64,
+        heir: u64,
+    ) -> Result<Evidence<'a>, Halt> {
+        let mut adopted = family(all, gone);
+        adopted.remove(&heir);
+        let mut ranker = Ranker::new(all);
+        let mut ancestry = Ancestry { all, heir, last_entries: BTreeMap::new() };
+        let mut lasting_needs = Needs::default();
+        let mut heir_needs = Needs::default();
+        let mut has_inherited = false;
+        for name in all {
+            let reading = bucket.try_read(name)?;
+            // Manual backups are ranked too, since they only stay until the adopting cluster's own
+            // manual backups replace them.
+            if name.is_backup() && adopted.contains(&name.owner) {
+                ranker.add(name, &reading);
+            }
+            // Skipping an unreadable claim errs on the safe side: more objects seem to be deleted,
+            // and the adopting cluster has less proof of its descent.
+            let Reading::Held(held) = reading else { continue };
+            if name.is_backup() && !held.last_entries.is_empty() {
+                ancestry.last_entries.insert(&name.text, held.last_entries.clone());
+            }
+            if name.owner == heir {
+                has_inherited |= held.spans.iter().any(|(_, span)| span.owner == gone);
+                heir_needs.add(name, held.clone());
+            }
+            if is_lasting(name, &adopted) {
+                lasting_needs.add(name, held);
+            }
+        }
+        let ranking = ranker.finish();
+        Ok(Evidence { gone, adopted, ranking, ancestry, lasting_needs, heir_needs, has_inherited })
+    }
+
+    /// Searches for a reason why the adoption may delete the last copy of records. Fails if the two
+    /// clusters can't be compared.
+    fn objection(
+        &self,
+        bucket: &mut dyn Backups,
+        objects: &Objects,
+        objects_to_delete: usize,
+    ) -> Result<Option<Objection>, Halt> {
+        if let Some(unreadable) = self.ranking.doubt() {
+            return Err(Halt(unreadable.why.clone()));
+        }
+        let mut common = None;
+        if let Some(newest) = self.ranking.readable.first() {
+            common = self.ancestry.common_backup(bucket, newest)?;
+            let offsets = offsets_behind(bucket, common, newest)?;
+            if !offsets.is_empty() {
+                let heir_has_backup = !self.ancestry.backups_of(self.ancestry.heir).is_empty();
+                return Ok(Some(Objection::Lacks { offsets, heir_has_backup }));
+            }
+        }
+        let gone_needs = last_needs(bucket.claims(), self.ancestry.all, self.gone)?;
+        let common_needs = needs_of(bucket.claims(), common)?;
+        let later_packs = objects.keys().filter(|object| {
+            Name::parse(object).is_some_and(|pack| self.adopted.contains(&pack.owner))
+                && gone_needs.has(object)
+                && !common_needs.has(object)
+                && !self.heir_needs.has(object)
+        });
+        let is_stranger = common.is_none() && !self.has_inherited && objects_to_delete > 0;
+        Ok(match later_packs.count() {
+            0 => is_stranger.then_some(Objection::Stranger),
+            count => Some(Objection::LaterPacks(count)),
+        })
+    }
+}
+
+/// Counts the packs that are at risk if an owner adopts itself after two clusters have used it.
+/// These are the packs that earlier claims hold, and the owner's last claim doesn't. Returns 0 if
+/// nothing shows that there was a second cluster.
 ///
 /// # Errors
 /// If a claim of the owner can't be read.
@@ -160,20 +186,26 @@ pub fn packs_of_copy(
     let all = bucket.list()?;
     let mut has_copy = is_split(&all, owner);
     let own = since_adoption(&all, owner).filter(|name| name.kind == ClaimKind::Cluster);
-    let (mut own, mut earlier) = (Vec::from_iter(own), Held::default());
+    let mut own = Vec::from_iter(own);
     own.sort_by_key(|name| name.stored_at_ms);
-    let Some(last) = own.pop().map_or(Ok(None), |name| bucket.read(name))? else { return Ok(0) };
+    let Some(last_name) = own.pop() else { return Ok(0) };
+    let Some(last) = bucket.read(last_name)? else { return Ok(0) };
+    let mut earlier = Held::default();
     for name in own {
         let Some(held) = bucket.read(name)? else { continue };
         has_copy |= held.is_ahead_of(&last) || held.contradicts(&last);
         held.spans.iter().for_each(|(group, span)| earlier.add(*group, *span));
     }
+    if !has_copy {
+        return Ok(0);
+    }
     let kept = BTreeSet::from_iter(last.packs());
     let only_earlier = earlier.names().filter(|pack| !kept.contains(pack));
-    Ok(only_earlier.filter(|pack| has_copy && objects.contains_key(&pack.to_string())).count())
+    Ok(only_earlier.filter(|pack| objects.contains_key(&pack.to_string())).count())
 }
 
-/// Fails unless the heir has written a claim long after the last one of `gone`.
+/// Fails if the cluster `gone` may still be running. It is taken to have stopped once `heir` has
+/// written a claim at least an hour after the last claim of `gone`.
 fn check_silent(bucket: &dyn Claims, all: &[ClaimName], gone: u64, heir: u64) -> Result<(), Halt> {
     let last_heard = |owner: u64| {
         let own = all.iter().filter(|name| name.owner == owner);
@@ -190,122 +222,16 @@ fn check_silent(bucket: &dyn Claims, all: &[ClaimName], gone: u64, heir: u64) ->
     Ok(())
 }
 
-/// The backups in a bucket, as evidence of who descends from whom.
-struct Past<'a> {
-    all: &'a [ClaimName],
-    heir: u64,
-    /// By the names of the backups that can be read.
-    last_entries: BTreeMap<&'a str, LastEntries>,
-}
-
-impl<'a> Past<'a> {
-    /// Oldest first. Backups from before an owner has adopted itself may be those of a copy.
-    fn backups_of(&self, owner: u64) -> Vec<&'a ClaimName> {
-        let own = since_adoption(self.all, owner);
-        own.filter(|name| self.last_entries.contains_key(name.text.as_str())).collect()
-    }
-
-    /// The last backup of any owner from which both the heir and `newest` descend.
-    fn common_backup(
-        &self,
-        bucket: &mut dyn Backups,
-        newest: &'a ClaimName,
-    ) -> Result<Option<&'a ClaimName>, Halt> {
-        if is_split(self.all, newest.owner) {
-            return Err(Halt(format!(
-                "two clusters have made backups as the owner {:016x}",
-                newest.owner
-            )));
-        }
-        let (of_heir, mut of_gone) = (self.backups_of(self.heir), self.backups_of(newest.owner));
-        if !of_gone.contains(&newest) {
-            of_gone = vec![newest];
-        }
-        let progress =
-            |name: &ClaimName| self.last_entries.get(name.text.as_str()).map(Progress::of);
-        let mut candidates =
-            Vec::from_iter(self.all.iter().filter(|name| progress(name).is_some()));
-        candidates.sort_by_cached_key(|name| progress(name));
-        for candidate in candidates.into_iter().rev() {
-            if self.descends(bucket, &of_heir, candidate)?
-                && self.descends(bucket, &of_gone, candidate)?
-            {
-                return Ok(Some(candidate));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Whether the cluster that has made the backups `own` has had all entries of `ancestor`.
-    fn descends(
-        &self,
-        bucket: &mut dyn Backups,
-        own: &[&ClaimName],
-        ancestor: &ClaimName,
-    ) -> Result<bool, Halt> {
-        if own.contains(&ancestor) {
-            return Ok(true);
-        }
-        for (&group, &entry) in &self.last_entries[ancestor.text.as_str()] {
-            if !self.has_had(bucket, own, group, entry)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// The first of the backups that knows the entry's place in the journal decides.
-    fn has_had(
-        &self,
-        bucket: &mut dyn Backups,
-        own: &[&ClaimName],
-        group: RaftGroupId,
-        entry: Chain,
-    ) -> Result<bool, Halt> {
-        for backup in own {
-            let entries = self.last_entries.get(backup.text.as_str());
-            let Some(last) = entries.and_then(|entries| entries.get(&group)) else { continue };
-            if last.index == entry.index {
-                return Ok((last.term, last.crc) == (entry.term, entry.crc));
-            } else if last.index > entry.index
-                && let Some(continues) = bucket.continues(backup, group, entry)?
-            {
-                return Ok(continues);
-            }
-        }
-        Ok(false)
-    }
-}
-
-/// How many offsets each topic has in `newest` that came after its ancestor `common`.
-fn offsets_behind(
-    bucket: &mut dyn Backups,
-    common: Option<&ClaimName>,
-    newest: &ClaimName,
-) -> Result<BTreeMap<String, u64>, Halt> {
-    let mut counts = BTreeMap::new();
-    if common == Some(newest) {
-        return Ok(counts);
-    }
-    let had = common.map_or(Ok(Vec::new()), |common| bucket.records(common))?;
-    let ends = BTreeMap::from_iter(had.into_iter().map(|kept| (kept.key, kept.offsets.end)));
-    for KeptRecords { key, topic, offsets } in bucket.records(newest)? {
-        let first = ends.get(&key).map_or(offsets.start, |end| offsets.start.max(*end));
-        if first < offsets.end {
-            *counts.entry(topic).or_default() += offsets.end.0.abs_diff(first.0);
-        }
-    }
-    Ok(counts)
-}
-
-/// The packs that an owner had at its last claim that can be read, and all that it added later.
+/// The packs that a cluster held in its last readable claim, and all packs that it may have added
+/// later. Fails if it has claims, and none of them can be read.
 fn last_needs(bucket: &mut dyn Claims, all: &[ClaimName], owner: u64) -> Result<Needs, Halt> {
     let own = all.iter().filter(|name| name.owner == owner && name.kind == ClaimKind::Cluster);
-    let (mut own, mut needs) = (Vec::from_iter(own), Needs::default());
+    let mut own = Vec::from_iter(own);
+    let mut needs = Needs::default();
     own.sort_by_key(|name| name.stored_at_ms);
     let mut doubt = None;
     for name in own.into_iter().rev() {
-        match bucket.look_at(name)? {
+        match bucket.try_read(name)? {
             Reading::Held(held) => {
                 needs.add(name, held);
                 return Ok(needs);
@@ -317,6 +243,7 @@ fn last_needs(bucket: &mut dyn Claims, all: &[ClaimName], owner: u64) -> Result<
     doubt.map_or(Ok(needs), Err)
 }
 
+/// The objects that one backup holds. The result is empty if there is no such backup.
 fn needs_of(bucket: &mut dyn Claims, backup: Option<&ClaimName>) -> Result<Needs, Halt> {
     let mut needs = Needs::default();
     if let Some(name) = backup

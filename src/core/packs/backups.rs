@@ -1,10 +1,11 @@
 //! Tells which backup in a bucket is the newest, without asking a clock.
 //!
 //! The journals of a cluster only grow, so the newest backup is the one whose entries reach
-//! furthest. An owner's own backups come after those of the owners that it has taken over.
+//! furthest. If a cluster has taken over another one's objects, its own backups rank as newer than
+//! the other's.
 //!
-//! A claim that can't be read tells nothing of its journals. Only its date is left, so its backup
-//! is never passed over without a warning.
+//! If the claim that describes a backup can't be read, nothing is known of the backup's journals.
+//! Only its date is left, so such a backup is never skipped without a warning.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::packs::claims::{Claims, Halt, Holdings, LastEntries, Reading};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
 
-/// How far a backup's journals reach. Group 0 decides first, since it adds and gives up the others.
+/// How far a backup's journals reach. Of two backups, the newer one has the larger value. Raft
+/// group 0 is compared first, since it decides which other groups exist.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
     catalog_term: Term,
@@ -34,11 +36,14 @@ impl Progress {
     }
 }
 
-/// The part of a backup's rank that the names of claims decide.
+/// The part of a backup's rank that follows from adoptions. A backup of a later generation is
+/// newer, however far the journals reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Generation {
+    /// The number of owners that the backup's owner has adopted, plus one for itself.
     family_size: usize,
-    /// Backups from before an owner has adopted itself may be those of a copy of the cluster.
+    /// Whether the backup was made after its owner last adopted itself. An earlier backup may come
+    /// from a copy of the cluster.
     is_alone: bool,
 }
 
@@ -49,22 +54,23 @@ pub struct Unreadable {
     pub why: String,
 }
 
-/// Some backups of a bucket.
+/// Backups of a bucket, sorted from the newest to the oldest.
 pub struct Ranking<'a> {
-    /// Those whose claims were read, the newest first.
+    /// The backups whose claims could be read, the newest first.
     pub readable: Vec<&'a ClaimName>,
     pub unreadable: Vec<Unreadable>,
     generations: BTreeMap<&'a str, Generation>,
 }
 
 impl Ranking<'_> {
-    /// Whether one of these backups is older than another, as far as their names and dates tell.
+    /// Whether the backup `name` is older than the backup `than`, judged only by adoptions and
+    /// dates. Both must be in this ranking.
     pub(super) fn seems_older(&self, name: &ClaimName, than: &ClaimName) -> bool {
         let date = |name: &ClaimName| (self.generations[name.text.as_str()], name.time_ms());
         date(name) < date(than)
     }
 
-    /// An unreadable backup that may be newer than all others.
+    /// Returns a backup whose claim is unreadable, if it may be newer than all readable backups.
     pub fn doubt(&self) -> Option<&Unreadable> {
         self.unreadable.iter().rfind(|unreadable| {
             self.readable.first().is_none_or(|newest| !self.seems_older(&unreadable.name, newest))
@@ -152,10 +158,11 @@ impl<'a> Ranker<'a> {
     }
 }
 
-/// Ranks the backups among `all` that are wanted. `on_read` gets the contents of each claim.
+/// Reads the claims of the backups in `all` that `is_wanted` accepts, and sorts these backups from
+/// the newest to the oldest. `on_read` gets the contents of each claim that could be read.
 ///
 /// # Errors
-/// If the bucket is away.
+/// If the bucket is unreachable or busy.
 pub fn rank<'a>(
     bucket: &mut dyn Claims,
     all: &'a [ClaimName],
@@ -164,7 +171,7 @@ pub fn rank<'a>(
 ) -> Result<Ranking<'a>, Halt> {
     let mut ranker = Ranker::new(all);
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {
-        let reading = bucket.look_at(name)?;
+        let reading = bucket.try_read(name)?;
         ranker.add(name, &reading);
         if let Reading::Held(held) = reading {
             on_read(name, held);
@@ -177,14 +184,16 @@ pub fn rank<'a>(
 #[derive(Debug, PartialEq, Eq)]
 pub struct Choice {
     pub name: ClaimName,
-    /// The backups that only their dates show to be older.
+    /// The backups with unreadable claims that were skipped, because their dates are earlier than
+    /// that of the chosen backup.
     pub passed_over: Vec<Unreadable>,
 }
 
-/// The newest backup whose name begins like this.
+/// Chooses the backup for a restore: the newest one whose name starts with `beginning`.
 ///
 /// # Errors
-/// If there is none, the newest can't be read, or they belong to different clusters.
+/// If no backup matches, the newest one can't be read, or the matching backups belong to different
+/// clusters.
 pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
     let all = bucket.list()?;
     let found = rank(bucket, &all, |name| name.text.starts_with(beginning), |_, _| ())?;

@@ -1,24 +1,26 @@
-//! Deletes the objects that no claim holds.
+//! The garbage collector of a bucket: deletes expired claims, and the objects that no claim holds.
 //!
 //! The objects are listed before the claims. Each object is written after a claim that holds it,
-//! and a claim only goes when its successor is there. So a listing of claims that is twice the same
-//! holds every listed object that still counts.
+//! and a claim is only deleted when a newer one is there. So if two listings of the claims in a row
+//! are equal, these claims hold every listed object that is still live.
 
 use std::collections::BTreeMap;
 
 use crate::packs::Name;
-use crate::packs::backups::{self, Progress, Ranker, Ranking};
+use crate::packs::backups::{self, Progress, Ranker, Ranking, Unreadable};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
 
-/// How often the claims are listed, until they are twice the same.
+/// How many times the claims are listed again at most, to get two equal listings in a row.
 const LISTINGS_MAX: usize = 10;
 
-/// A command's backup may take this long, however short the grace time is. The cluster's own needs
-/// no such time, since its thread only collects afterwards.
+/// The claim of an unfinished manual backup stays for at least so many milliseconds, however short
+/// the grace time is. An automatic backup needs no such minimum, since the thread that makes it
+/// only collects garbage afterwards.
 const BEGUN_MS_MIN: i64 = 86_400_000;
 
-/// The owner of an object, if it has the name of a pack, an index or a part.
+/// The owner in the name of a pack, an index or a part of a backup. Returns `None` for any other
+/// object, which the garbage collector never deletes.
 pub fn owner_of(object: &str) -> Option<u64> {
     let hex = |digits: &str| u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16);
     match Vec::from_iter(object.split('/'))[..] {
@@ -43,7 +45,8 @@ impl Tally {
         self.needs.entry(name.owner).or_default().add(name, held);
     }
 
-    /// Reads all other claims, and returns the names of all.
+    /// Reads the claims that weren't read yet, until two listings in a row are equal. Returns the
+    /// names of all claims.
     fn complete(&mut self, bucket: &mut dyn Claims) -> Result<Vec<ClaimName>, Halt> {
         let mut names = bucket.list()?;
         for _ in 0..LISTINGS_MAX {
@@ -94,20 +97,24 @@ impl Inventory {
     }
 }
 
-/// Fails unless the owner's other claims can be of the cluster that has just written `own`.
+/// Fails if the claims in the bucket show that a second cluster uses this owner. `own` is the claim
+/// that this cluster has just written.
 ///
-/// A copy of data directories has the same owner, and would delete the packs of its original while
-/// that is down. A proof of that is noted in the bucket, since it goes when either drops the pack.
+/// A cluster on a copy of the data directories has the same owner, and would delete the packs of
+/// the original while the original is down. Two different packs under one number prove that there
+/// is a copy. That proof is recorded in the bucket, since it vanishes when either pack is dropped.
 ///
-/// `before` was listed before the shards were asked for `own`. A claim that came later may be ahead
-/// of it, since another node may have begun to lead group 0 during the backup.
+/// `before` has the claims that were listed before the shards were asked for `own`. Only these are
+/// suspect if their object numbers are ahead of `own`. A later claim may be ahead because another
+/// node has begun to lead group 0 during the backup.
 pub fn check_alone(
     bucket: &mut dyn Claims,
     owner: u64,
     own: &Holdings,
     before: &[ClaimName],
 ) -> Result<(), Halt> {
-    let (all, mut is_behind) = (bucket.list()?, false);
+    let all = bucket.list()?;
+    let mut is_behind = false;
     let mut has_copy = is_split(&all, owner);
     for name in since_adoption(&all, owner).filter(|name| name.kind == ClaimKind::Cluster) {
         if has_copy {
@@ -115,7 +122,8 @@ pub fn check_alone(
         }
         let gone = Halt(format!("another collector is at work in {bucket}"));
         let other = bucket.read(name)?.ok_or(gone)?;
-        is_behind |= other.is_ahead_of(own) && before.iter().any(|it| it.text == name.text);
+        let is_earlier = before.iter().any(|earlier| earlier.text == name.text);
+        is_behind |= is_earlier && other.is_ahead_of(own);
         if other.contradicts(own) {
             bucket.note_split(owner)?;
             has_copy = true;
@@ -131,15 +139,15 @@ pub fn check_alone(
     )))
 }
 
-/// Removes the claims that are older than `own` by the grace time, and then the garbage. It keeps
-/// to the owner of `own` and those that it has taken over. `own` is a claim that was just written,
-/// and `objects` were just listed.
+/// Deletes the claims that are older than `own` by more than `grace_ms`, and then the objects that
+/// no claim holds. Only claims and objects of the owner of `own`, and of the owners that it has
+/// adopted, are deleted. `own` is a claim that was just written, and `objects` were just listed.
 ///
-/// Packs can't be read without a backup. So the newest whole automatic backup stays, unless
-/// `backs_up` is off and the cluster has no pack.
+/// Packs can't be restored without a backup. So the newest intact automatic backup always stays,
+/// unless automatic backups are off (`backs_up` is false) and the cluster has no pack.
 ///
 /// # Errors
-/// If a claim that stays can't be read. Only expired claims are deleted then.
+/// If a claim that hasn't expired can't be read. Only expired claims are deleted in that case.
 pub fn collect(
     bucket: &mut dyn Claims,
     own: &ClaimName,
@@ -149,7 +157,7 @@ pub fn collect(
 ) -> Result<(), Halt> {
     let mut tally = expire(bucket, own, objects, grace_ms, backs_up)?;
     let names = tally.complete(bucket)?;
-    // A listing that lacks this claim may lack others.
+    // A listing that lacks the claim that was just written may lack other claims, too.
     if names.iter().all(|name| name.text != own.text) {
         return Err(Halt(format!(
             "{bucket} doesn't list {}, so nothing is deleted there",
@@ -164,8 +172,8 @@ pub fn collect(
     objects.keys().filter(is_garbage).try_for_each(|object| bucket.delete(object))
 }
 
-/// Removes the old claims. Returns those that it has read and that stay, so that they needn't be
-/// read again.
+/// Deletes the expired claims. Returns the claims that it has read and that haven't expired, so
+/// that the caller needn't read them again.
 fn expire(
     bucket: &mut dyn Claims,
     newest: &ClaimName,
@@ -173,7 +181,8 @@ fn expire(
     grace_ms: i64,
     backs_up: bool,
 ) -> Result<Tally, Halt> {
-    let (mut all, mut tally) = (bucket.list()?, Tally::default());
+    let mut all = bucket.list()?;
+    let mut tally = Tally::default();
     let family = family(&all, newest.owner);
     all.retain(|name| family.contains(&name.owner));
     let Some(newest) = all.iter().find(|name| name.text == newest.text) else { return Ok(tally) };
@@ -187,7 +196,7 @@ fn expire(
         };
         newest.stored_at_ms - name.stored_at_ms > kept_ms
     };
-    let mut last = Vec::new();
+    let mut spared = Vec::new();
     if backs_up || bucket.read(newest)?.is_none_or(|held| !held.spans.is_empty()) {
         let is_automatic = |name: &ClaimName| name.kind == ClaimKind::Automatic;
         let ranking = backups::rank(bucket, &all, is_automatic, |name, held| {
@@ -195,38 +204,63 @@ fn expire(
                 tally.add(name, held);
             }
         })?;
-        last = last_backups(bucket, &ranking, objects)?;
+        spared = backups_to_spare(bucket, &ranking, objects)?;
     }
-    let mut expired = all.iter().filter(|name| is_old(name) && !last.contains(name));
-    expired.try_for_each(|name| bucket.delete(&name.object())).map(|()| tally)
+    for name in all.iter().filter(|name| is_old(name) && !spared.contains(name)) {
+        bucket.delete(&name.object())?;
+    }
+    Ok(tally)
 }
 
-/// The newest backup, the newest with all its parts, and the newest with its packs, too. An
-/// unreadable one may be any of these, unless a whole one has a later date.
-fn last_backups(
+/// How many of a backup's objects are in the bucket, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Completeness {
+    LacksParts,
+    LacksPacks,
+    Whole,
+}
+
+impl Completeness {
+    fn of(backup: &Holdings, objects: &Objects) -> Completeness {
+        if !backup.has_parts(objects) {
+            Completeness::LacksParts
+        } else if backup.missing_packs(objects).next().is_some() {
+            Completeness::LacksPacks
+        } else {
+            Completeness::Whole
+        }
+    }
+}
+
+/// The backups that stay however old they are: the newest one, the newest one with all its parts,
+/// and the newest one with all its parts and packs. A backup whose claim is unreadable may be any
+/// of these three, so it stays too, unless a backup that lacks nothing has a later date.
+fn backups_to_spare(
     bucket: &mut dyn Claims,
     ranking: &Ranking<'_>,
     objects: &Objects,
 ) -> Result<Vec<ClaimName>, Halt> {
-    let (mut last, mut best, mut whole) = (Vec::new(), None, None);
+    let mut spared = Vec::new();
+    let mut best = None;
+    let mut newest_whole = None;
     for &name in &ranking.readable {
         let Some(held) = bucket.read(name)? else { continue };
-        let has_parts = held.has_parts(objects);
-        let is_whole = has_parts && held.missing_packs(objects).next().is_none();
-        if best < Some((has_parts, is_whole)) {
-            best = Some((has_parts, is_whole));
-            last.push(name.clone());
+        let completeness = Completeness::of(&held, objects);
+        if best.is_none_or(|best| best < completeness) {
+            best = Some(completeness);
+            spared.push(name.clone());
         }
-        if is_whole {
-            whole = Some(name);
+        if completeness == Completeness::Whole {
+            newest_whole = Some(name);
             break;
         }
     }
-    let unreadable = ranking.unreadable.iter().map(|unreadable| unreadable.name.clone());
-    last.extend(
-        unreadable.filter(|name| whole.is_none_or(|whole| !ranking.seems_older(name, whole))),
-    );
-    Ok(last)
+    for Unreadable { name, .. } in &ranking.unreadable {
+        if newest_whole.is_none_or(|whole| !ranking.seems_older(name, whole)) {
+            spared.push(name.clone());
+        }
+    }
+    Ok(spared)
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! All packed blocks of a group. Only its leader has this list, and a follower whose consumers ask
-//! for packed records. It is filled from the indexes, and follows the journal meanwhile.
+//! The list of all blocks that a Raft group has in the bucket. The leader keeps this list, and a
+//! follower only does if its consumers ask for records in the bucket. The list is filled from the
+//! indexes in the bucket, and follows the journal while they are being read.
 //!
-//! Records of a lost pack are uploaded again. Where packs overlap, the later one counts.
+//! The records of a lost pack are uploaded again. Where two packs have the same offsets, the
+//! records are read from the later pack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,29 +15,31 @@ use crate::packs::store::Store;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// The packs that count, as far as their indexes were read.
+/// The live packs of a Raft group and their blocks, as far as the indexes have been read.
 #[derive(Debug, Default)]
 pub struct PackList {
     rows: BTreeMap<PartitionKey, Row>,
     packs: BTreeMap<u32, Use>,
-    /// The packs that have deleted records.
+    /// The numbers of the packs that still contain deleted records.
     pub with_deleted: BTreeSet<u32>,
-    /// The indexes that weren't read yet.
+    /// The numbers of the indexes that haven't been read from the bucket yet.
     pub lacking: BTreeSet<u32>,
 }
 
-/// How much of a pack counts.
+/// How much of a pack is still live.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Use {
+    /// The size of all record batches that were written to the pack.
     pub bytes: u32,
     pub live_bytes: u32,
     pub live_blocks: u32,
-    /// The object has at least this many bytes.
+    /// A lower bound of the size in bytes of the pack's object: the end of its last known block.
     pub length: u32,
 }
 
 impl PackList {
-    /// Begins with the packs that no index lists.
+    /// Creates a list with the recent packs, which no index lists. The indexes are still to be
+    /// read.
     pub fn new(store: &Store) -> PackList {
         let mut list =
             PackList { lacking: store.indexes.keys().copied().collect(), ..PackList::default() };
@@ -48,18 +52,22 @@ impl PackList {
         self.lacking.is_empty()
     }
 
-    /// Takes in the packs of an index.
+    /// Adds the live packs of an index that has been read from the bucket.
     pub fn on_index(&mut self, number: u32, packs: &[Pack], store: &Store) {
         if self.lacking.remove(&number) {
-            packs.iter().filter(|it| store.counts(it.number)).for_each(|it| self.add(it, store));
+            for pack in packs.iter().filter(|pack| store.is_live(pack.number)) {
+                self.add(pack, store);
+            }
         }
     }
 
-    /// Follows a record that was just applied to the store.
+    /// Updates the list after a journal record has been applied to the store.
     pub fn follow(&mut self, record: &Record, store: &Store) {
         match record {
             Record::Added { replaces, pack, .. } => {
-                replaces.iter().for_each(|number| self.drop_object(number));
+                if let Some(replaced) = replaces {
+                    self.drop_object(replaced);
+                }
                 self.add(pack, store);
             }
             Record::Indexed { name, replaces, .. } => {
@@ -78,7 +86,8 @@ impl PackList {
         }
     }
 
-    /// The blocks of a pack stay until they are trimmed or replaced.
+    /// Forgets a pack or an index. The blocks of a pack stay in the list until the log start passes
+    /// them, or a later pack replaces them.
     fn drop_object(&mut self, number: &u32) {
         self.packs.remove(number);
         self.with_deleted.remove(number);
@@ -106,24 +115,31 @@ impl PackList {
         self.packs.insert(pack.number, used);
     }
 
-    /// The parts of these offsets that lie in no pack whose number `counts`.
+    /// The ranges within a partition's `offsets` that no pack covers. Only packs whose number
+    /// `is_usable` accepts are considered.
     pub fn gaps(
         &self,
         key: PartitionKey,
         offsets: Range<Offset>,
-        mut counts: impl FnMut(u32) -> bool,
+        mut is_usable: impl FnMut(u32) -> bool,
     ) -> Vec<Range<Offset>> {
-        let (mut gaps, mut next) = (Vec::new(), offsets.start);
+        let mut gaps = Vec::new();
+        let mut next = offsets.start;
         let blocks = self.blocks_from(key, next).take_while(|block| block.first < offsets.end);
-        for block in blocks.filter(|block| counts(block.file.0)) {
-            gaps.extend((next < block.first).then_some(next..block.first));
+        for block in blocks.filter(|block| is_usable(block.file.0)) {
+            if next < block.first {
+                gaps.push(next..block.first);
+            }
             next = block.next;
         }
-        gaps.extend((next < offsets.end).then_some(next..offsets.end));
+        if next < offsets.end {
+            gaps.push(next..offsets.end);
+        }
         gaps
     }
 
-    /// Forgets the packs whose blocks are all trimmed, in a list from which nothing is dropped.
+    /// Forgets the packs that have no live block left, and empties `with_deleted`. This is for a
+    /// list that doesn't follow the journal records which drop packs.
     pub(crate) fn forget_unused(&mut self) {
         for number in std::mem::take(&mut self.with_deleted) {
             if self.packs[&number].live_blocks == 0 {
@@ -156,32 +172,34 @@ impl PackList {
         }
     }
 
-    /// A partition's blocks, from the first one that ends behind `offset`.
+    /// A partition's blocks in the order of their offsets, from the first block that has `offset`
+    /// or a later one.
     pub fn blocks_from(&self, key: PartitionKey, offset: Offset) -> impl Iterator<Item = &Block> {
         self.rows.get(&key).into_iter().flat_map(move |row| row.from(offset))
     }
 
-    /// The block that covers an offset.
+    /// The block in the bucket that covers this offset of a partition.
     pub fn find(&self, key: PartitionKey, offset: Offset) -> Option<&Block> {
         self.blocks_from(key, offset).next().filter(|block| block.first <= offset)
     }
 
-    /// The first block from an offset on that has this timestamp or a later one.
+    /// The first block of a partition, from `offset` on, whose largest timestamp is `timestamp` or
+    /// later.
     pub fn since(&self, key: PartitionKey, offset: Offset, timestamp: i64) -> Option<&Block> {
         self.rows.get(&key)?.since(offset, timestamp)
     }
 
-    /// The size of a partition's blocks.
+    /// The size in bytes of a partition's live blocks in the bucket.
     pub fn bytes(&self, key: PartitionKey) -> u64 {
         self.rows.get(&key).map_or(0, |row| row.bytes)
     }
 
-    /// The packs, by their numbers.
+    /// How much of each pack is live, by the pack's number.
     pub fn packs(&self) -> &BTreeMap<u32, Use> {
         &self.packs
     }
 
-    /// The packs with these numbers, each with the blocks that count.
+    /// Describes the packs with these numbers, each with only its live blocks.
     pub fn contents(&self, numbers: Range<u32>) -> Vec<Pack> {
         let mut packs = Vec::from_iter(self.packs.range(numbers.clone()).map(|(&number, used)| {
             let has_deleted = self.with_deleted.contains(&number);

@@ -5,18 +5,22 @@ use std::fmt;
 use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// The name of a pack or an index.
+/// The name under which a pack or an index is stored in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
-    /// The random number of the cluster that has written it. A restored cluster draws a new one.
+    /// The random number that identifies the cluster which wrote the object. A restored cluster
+    /// draws a new number.
     pub owner: u64,
     pub group: RaftGroupId,
-    /// It is drawn anew for each term and after each failure, so no name is ever sent twice.
+    /// A random number that a leader draws for each term and after each failed upload, so that no
+    /// object name is ever uploaded twice.
     pub token: u64,
+    /// The position of the object in the sequence of its Raft group's packs and indexes.
     pub number: u32,
 }
 
-/// The objects of a group with one owner, one token and the numbers `first..=last`.
+/// A run of packs and indexes of one Raft group. Their names have the same owner and token, and the
+/// numbers `first..=last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub owner: u64,
@@ -32,7 +36,8 @@ impl fmt::Display for Name {
 }
 
 impl Name {
-    /// Reads a name, if it is exactly what Hutong would write.
+    /// Parses the name of a pack or an index. Returns `None` unless the text is exactly as Hutong
+    /// would write it.
     pub fn parse(text: &str) -> Option<Name> {
         let mut parts = text.split(['/', '-']);
         let name = Name {
@@ -44,7 +49,7 @@ impl Name {
         (name.to_string() == text).then_some(name)
     }
 
-    /// The span of this one object.
+    /// Returns a span that contains only the object with this name.
     pub fn span(self) -> Span {
         Span { owner: self.owner, token: self.token, first: self.number, last: self.number }
     }
@@ -55,18 +60,22 @@ impl Name {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Name, DecodeError> {
-        let (owner, token) = (reader.u64()?, reader.u64()?);
-        Ok(Name { owner, token, group: RaftGroupId(reader.u32()?), number: reader.u32()? })
+        Ok(Name {
+            owner: reader.u64()?,
+            token: reader.u64()?,
+            group: RaftGroupId(reader.u32()?),
+            number: reader.u32()?,
+        })
     }
 }
 
 impl Span {
-    /// The name that a number has in it.
+    /// Builds the name of the object that has this number, and the span's owner and token.
     pub fn name(self, group: RaftGroupId, number: u32) -> Name {
         Name { owner: self.owner, group, token: self.token, number }
     }
 
-    /// All its names.
+    /// The names of all objects in the span, in ascending order.
     pub fn names(self, group: RaftGroupId) -> impl Iterator<Item = Name> {
         (self.first..=self.last).map(move |number| self.name(group, number))
     }
@@ -77,7 +86,11 @@ impl Span {
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Span, DecodeError> {
-        let (owner, token) = (reader.u64()?, reader.u64()?);
-        Ok(Span { owner, token, first: reader.u32()?, last: reader.u32()? })
+        Ok(Span {
+            owner: reader.u64()?,
+            token: reader.u64()?,
+            first: reader.u32()?,
+            last: reader.u32()?,
+        })
     }
 }

@@ -18,39 +18,44 @@ use hutong_protocol::model::time::Wallclock;
 /// The first bytes of an index, with its version.
 const INDEX_MAGIC: &[u8] = b"HTPI\x01";
 
-/// A pack with records from lost ones "replaces" this number, which no object has. So it moves no
-/// packed end, and the lost packs still count for their other records.
+/// An object number that no pack has. A pack with records that were rescued from lost packs names
+/// this number as the pack that it replaces. The new pack then moves no partition's packed end, and
+/// the lost packs stay live for their other records.
 pub const NO_PACK: u32 = u32::MAX;
 
-/// A change of a group's packs.
+/// A journal record that changes the packs or indexes of a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The cluster has drawn its owner. Only group 0 has this.
+    /// Sets the random number that identifies the cluster in its bucket. Only Raft group 0 has this
+    /// record.
     Owner(u64),
-    /// A pack is in the bucket. It has all that counts of the one that it `replaces`.
+    /// A pack has been uploaded. If it `replaces` another pack, it has all live records of that
+    /// pack.
     Added { name: Name, replaces: Option<u32>, at: Wallclock, pack: Pack },
-    /// An index is in the bucket.
+    /// An index has been uploaded, and may replace an older index.
     Indexed { name: Name, replaces: Option<u32>, index: Index },
-    /// These packs or indexes no longer count.
+    /// The packs or indexes with these numbers are no longer live, and may be deleted.
     Dropped(Vec<u32>),
-    /// No packed record of these partitions is left.
+    /// These partitions have no live records in packs any more, so their packed ends are removed.
     Forgotten(Vec<PartitionKey>),
-    /// No pack has records that were deleted before this time.
+    /// All records that were deleted before this time have been removed from the packs.
     Swept(Wallclock),
 }
 
-/// The blocks of a pack. Their `file` is its number.
+/// Describes an uploaded pack by its blocks of record batches. The `file` of each block is the
+/// pack's number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pack {
     pub number: u32,
-    /// The size of all batches that were written to it.
+    /// The size in bytes of all record batches that were written to the pack.
     pub bytes: u32,
-    /// Whether it has records besides those that are listed.
+    /// Whether the pack's object also has deleted records, which `blocks` doesn't list.
     pub has_deleted: bool,
     pub blocks: Vec<(PartitionKey, Block)>,
 }
 
-/// The packs that an index lists: all that counted among these numbers, and how many those were.
+/// Describes an uploaded index. The index lists the `count` packs in the range `packs` that were
+/// live when it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Index {
     pub packs: Range<u32>,
@@ -62,7 +67,7 @@ fn put_number(out: &mut Vec<u8>, number: u32) {
 }
 
 impl Record {
-    /// Appends its bytes.
+    /// Appends the record to `out`, in the format of the journal.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Record::Owner(owner) => {
@@ -97,7 +102,7 @@ impl Record {
         }
     }
 
-    /// Reads the records of a run, up to the first error.
+    /// Decodes consecutive records about packs from a journal entry, up to the first error.
     pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
         read_all(bytes, |reader| {
             Ok(match reader.u8()? {
@@ -114,8 +119,8 @@ impl Record {
                     index: Index::decode(reader)?,
                 },
                 4 => Record::Dropped(read_list(reader, usize::MAX, Reader::u32)?),
-                5 => Record::Forgotten(read_list(reader, usize::MAX, |it| {
-                    it.u32().map(PartitionKey)
+                5 => Record::Forgotten(read_list(reader, usize::MAX, |reader| {
+                    reader.u32().map(PartitionKey)
                 })?),
                 6 => Record::Swept(Wallclock(reader.i64()?)),
                 tag => return Err(DecodeError::UnknownTag { what: "record about packs", tag }),
@@ -125,7 +130,7 @@ impl Record {
 }
 
 impl Pack {
-    /// A pack that has just these blocks.
+    /// Describes a new pack that has exactly these blocks, and no deleted records.
     pub fn new(number: u32, blocks: Vec<(PartitionKey, Block)>) -> Pack {
         let bytes = bytes_of(blocks.iter().map(|(_, block)| block)) as u32;
         Pack { number, bytes, has_deleted: false, blocks }
@@ -134,19 +139,27 @@ impl Pack {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend([self.number, self.bytes].map(u32::to_le_bytes).as_flattened());
         out.push(self.has_deleted.into());
-        put_list(out, &self.blocks, |out, (key, it)| {
-            out.extend([key.0, it.at as u32, it.bytes].map(u32::to_le_bytes).as_flattened());
+        put_list(out, &self.blocks, |out, (key, block)| {
+            out.extend([key.0, block.at as u32, block.bytes].map(u32::to_le_bytes).as_flattened());
             out.extend(
-                [it.first.0, it.next.0, it.max_timestamp].map(i64::to_le_bytes).as_flattened(),
+                [block.first.0, block.next.0, block.max_timestamp]
+                    .map(i64::to_le_bytes)
+                    .as_flattened(),
             );
         });
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Pack, DecodeError> {
-        let (number, bytes, has_deleted) = (reader.u32()?, reader.u32()?, reader.boolean()?);
-        let blocks = read_list(reader, usize::MAX, |it| {
-            let (key, at, bytes) = (PartitionKey(it.u32()?), it.u32()?.into(), it.u32()?);
-            let (first, next, max_timestamp) = (Offset(it.i64()?), Offset(it.i64()?), it.i64()?);
+        let number = reader.u32()?;
+        let bytes = reader.u32()?;
+        let has_deleted = reader.boolean()?;
+        let blocks = read_list(reader, usize::MAX, |reader| {
+            let key = PartitionKey(reader.u32()?);
+            let at = reader.u32()?.into();
+            let bytes = reader.u32()?;
+            let first = Offset(reader.i64()?);
+            let next = Offset(reader.i64()?);
+            let max_timestamp = reader.i64()?;
             if first >= next || bytes as usize > ENTRY_BYTES_MAX {
                 return Err(DecodeError::Inconsistent("a pack names a block that can't be".into()));
             }
@@ -157,7 +170,8 @@ impl Pack {
 }
 
 impl Index {
-    /// The index of these packs, which must be in their order.
+    /// Describes an index of these packs, which must be sorted by number. Returns `None` if there
+    /// are no packs.
     pub fn of(packs: &[Pack]) -> Option<Index> {
         Some(Index {
             packs: packs.first()?.number..packs.last()?.number + 1,
@@ -172,12 +186,13 @@ impl Index {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Index, DecodeError> {
-        let (start, end) = (reader.u32()?, reader.u32()?);
+        let start = reader.u32()?;
+        let end = reader.u32()?;
         Ok(Index { packs: start..end.max(start), count: reader.u32()? })
     }
 }
 
-/// The object of an index.
+/// Encodes an index of these packs, as the bytes that are uploaded to the bucket.
 pub fn encode_index(name: Name, packs: &[Pack]) -> Vec<u8> {
     let mut out = INDEX_MAGIC.to_vec();
     name.encode(&mut out);
@@ -186,7 +201,8 @@ pub fn encode_index(name: Name, packs: &[Pack]) -> Vec<u8> {
     out
 }
 
-/// The packs that an object lists, if it is the intact index of this name.
+/// Decodes the packs that an index lists. Returns `None` if the bytes are damaged, or belong to an
+/// index with another name.
 pub fn decode_index(name: Name, object: &[u8]) -> Option<Vec<Pack>> {
     let (body, _) =
         object.split_last_chunk().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc)?;

@@ -1,5 +1,6 @@
-//! The packed blocks of one partition, by offset. A terabyte has a million. So they lie in chunks:
-//! a change moves only one chunk, and a search skips most.
+//! The list of one partition's blocks in the bucket, sorted by offset. A terabyte has about a
+//! million blocks, so the list is divided into chunks. A change then moves only the blocks of one
+//! chunk, and a search skips most chunks.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,59 +10,77 @@ use hutong_protocol::model::position::Offset;
 
 const CHUNK_BLOCKS: usize = 128;
 
-/// The blocks don't overlap.
+/// The blocks that one partition has in the bucket, sorted by offset. No two blocks overlap.
 #[derive(Debug, Default)]
 pub(super) struct Row {
     chunks: VecDeque<Chunk>,
     pub bytes: u64,
 }
 
-/// Some blocks, and at least one. The other fields may still include blocks that were removed.
+/// One or more consecutive blocks of a partition, with bounds that let a search skip them all. The
+/// bounds aren't narrowed when a block is removed.
 #[derive(Debug)]
 struct Chunk {
     blocks: Vec<Block>,
     max_timestamp: i64,
-    packs: (u32, u32),
+    lowest_pack: u32,
+    highest_pack: u32,
+}
+
+/// The position of a block: the index of its chunk, and its index within that chunk.
+struct Cursor {
+    chunk: usize,
+    at: usize,
 }
 
 impl Row {
-    /// The chunk and the place in it of the first block that ends behind an offset.
-    fn locate(&self, offset: Offset) -> (usize, usize) {
+    /// Finds the first block that has this offset or a later one.
+    fn locate(&self, offset: Offset) -> Cursor {
         let is_before = |block: &Block| block.next <= offset;
-        let chunk = self.chunks.partition_point(|it| it.blocks.last().is_some_and(is_before));
-        (chunk, self.chunks.get(chunk).map_or(0, |it| it.blocks.partition_point(is_before)))
+        let chunk = self.chunks.partition_point(|chunk| chunk.blocks.last().is_some_and(is_before));
+        let at = self.chunks.get(chunk).map_or(0, |chunk| chunk.blocks.partition_point(is_before));
+        Cursor { chunk, at }
     }
 
-    /// The blocks from that one on.
+    /// The blocks from the first one that has this offset or a later one.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = &Block> {
-        let (chunk, at) = self.locate(offset);
-        self.chunks.range(chunk..).flat_map(|it| &it.blocks).skip(at)
+        let Cursor { chunk, at } = self.locate(offset);
+        self.chunks.range(chunk..).flat_map(|chunk| &chunk.blocks).skip(at)
     }
 
-    /// The first of them that has this timestamp or a later one.
+    /// The first block from `offset` on whose largest timestamp is `timestamp` or later.
     pub fn since(&self, offset: Offset, timestamp: i64) -> Option<&Block> {
-        let chunks = self.chunks.range(self.locate(offset).0..);
+        let chunks = self.chunks.range(self.locate(offset).chunk..);
         let mut blocks =
-            chunks.filter(|it| it.max_timestamp >= timestamp).flat_map(|it| &it.blocks);
+            chunks.filter(|chunk| chunk.max_timestamp >= timestamp).flat_map(|chunk| &chunk.blocks);
         blocks.find(|block| block.next > offset && block.max_timestamp >= timestamp)
     }
 
-    /// The blocks in the packs with these numbers.
+    /// The blocks that lie in the packs with these numbers.
     pub fn in_packs(&self, numbers: &Range<u32>) -> impl Iterator<Item = &Block> {
-        let near =
-            self.chunks.iter().filter(|it| it.packs.0 < numbers.end && it.packs.1 >= numbers.start);
-        near.flat_map(|it| &it.blocks).filter(|block| numbers.contains(&block.file.0))
+        let near = self
+            .chunks
+            .iter()
+            .filter(|chunk| chunk.lowest_pack < numbers.end && chunk.highest_pack >= numbers.start);
+        near.flat_map(|chunk| &chunk.blocks).filter(|block| numbers.contains(&block.file.0))
     }
 
-    /// Adds a block whose offsets no other has.
+    /// Adds a block. Its offsets must not overlap those of any block in the list.
     pub fn insert(&mut self, block: Block) {
-        let (mut nth, mut at) = self.locate(block.first);
-        let (max_timestamp, number) = (block.max_timestamp, block.file.0);
+        let Cursor { chunk: mut nth, mut at } = self.locate(block.first);
+        let max_timestamp = block.max_timestamp;
+        let number = block.file.0;
         if at == 0 && nth > 0 && self.chunks[nth - 1].blocks.len() < CHUNK_BLOCKS {
-            (nth, at) = (nth - 1, self.chunks[nth - 1].blocks.len());
+            nth -= 1;
+            at = self.chunks[nth].blocks.len();
         } else if at == 0 {
-            self.chunks
-                .insert(nth, Chunk { blocks: Vec::new(), max_timestamp, packs: (number, number) });
+            let empty = Chunk {
+                blocks: Vec::new(),
+                max_timestamp,
+                lowest_pack: number,
+                highest_pack: number,
+            };
+            self.chunks.insert(nth, empty);
         } else if self.chunks[nth].blocks.len() == CHUNK_BLOCKS {
             let full = &mut self.chunks[nth];
             let rest = Chunk { blocks: full.blocks.split_off(at), ..*full };
@@ -70,15 +89,17 @@ impl Row {
         let chunk = &mut self.chunks[nth];
         chunk.blocks.insert(at, block);
         chunk.max_timestamp = chunk.max_timestamp.max(max_timestamp);
-        chunk.packs = (chunk.packs.0.min(number), chunk.packs.1.max(number));
+        chunk.lowest_pack = chunk.lowest_pack.min(number);
+        chunk.highest_pack = chunk.highest_pack.max(number);
         self.bytes += u64::from(block.bytes);
     }
 
-    /// Removes these offsets. A block that reaches beyond them keeps its end. `on_loss` gets the
-    /// pack of each block that loses offsets, and the block's size if it goes as a whole.
+    /// Removes a range of offsets. A block that reaches past the end of the range keeps its later
+    /// offsets. For each block that loses offsets, `on_loss` gets the number of its pack, and the
+    /// block's size in bytes if the whole block is removed.
     pub fn remove(&mut self, offsets: Range<Offset>, mut on_loss: impl FnMut(u32, Option<u32>)) {
         loop {
-            let (nth, at) = self.locate(offsets.start);
+            let Cursor { chunk: nth, at } = self.locate(offsets.start);
             let Some(Chunk { blocks, .. }) = self.chunks.get_mut(nth) else { return };
             let until = blocks.partition_point(|block| block.next <= offsets.end).max(at);
             for block in blocks.drain(at..until) {

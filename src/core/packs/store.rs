@@ -1,5 +1,5 @@
-//! The state of a group's packs on every member. It is part of each checkpoint, so it only has the
-//! blocks of the packs that no index lists yet.
+//! The replicated state of a Raft group's packs, which every replica has. The state is part of each
+//! checkpoint. To stay small, it only has the blocks of the packs that no index lists yet.
 
 use std::collections::BTreeMap;
 
@@ -11,40 +11,45 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Wallclock;
 
-/// The result of all applied records about packs.
+/// The state that results from applying a Raft group's journal records about packs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
-    /// Only group 0 has the cluster's owner.
+    /// The random number that identifies the cluster in its bucket. Only Raft group 0 stores it.
     pub owner: Option<u64>,
-    /// No object with a lower number can begin to count any more.
+    /// The lowest number that a new pack or index may have. Uploads with lower numbers are
+    /// rejected.
     pub next: u32,
-    /// No pack has records that were deleted before this time.
+    /// All records that were deleted before this time have been removed from the packs.
     pub swept_at: Wallclock,
-    /// The objects that count, by their first numbers.
+    /// The live packs and indexes, as runs of consecutive numbers, by the first number of each run.
     spans: BTreeMap<u32, Span>,
+    /// How far each partition has been uploaded to the bucket.
     pub ends: BTreeMap<PartitionKey, End>,
+    /// The live indexes, by their object numbers.
     pub indexes: BTreeMap<u32, Index>,
     /// The packs that no index lists, oldest first.
     pub recent: Vec<Pack>,
 }
 
-/// How far a partition is packed.
+/// How far a partition's records have been uploaded to the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct End {
-    /// The first offset that isn't.
+    /// The first offset that hasn't been uploaded yet.
     pub next: Offset,
-    /// No packed record has a larger timestamp.
+    /// An upper bound of the timestamps of the partition's uploaded records.
     pub max_timestamp: i64,
-    /// When the last of them were added.
+    /// When the partition's latest pack was added.
     pub added_at: Wallclock,
 }
 
 impl Store {
-    /// Applies a record. Returns false if it is ignored.
+    /// Applies a journal record. Returns false if the record is ignored, because it adds an object
+    /// whose number is too low.
     pub fn apply(&mut self, record: &Record) -> bool {
         match record {
             Record::Owner(owner) => self.owner = self.owner.or(Some(*owner)),
-            // A collector may have deleted it.
+            // No claim protects an object with such a low number, so the garbage collector may have
+            // deleted the object already.
             Record::Added { name, .. } | Record::Indexed { name, .. }
                 if name.number < self.next =>
             {
@@ -55,10 +60,13 @@ impl Store {
                     self.swept_at = *at;
                 }
                 self.add(*name, *replaces);
-                for (key, block) in pack.blocks.iter().filter(|_| replaces.is_none()) {
-                    let end = self.ends.entry(*key).or_default();
-                    let max_timestamp = end.max_timestamp.max(block.max_timestamp);
-                    *end = End { next: block.next, max_timestamp, added_at: *at };
+                // A pack that replaces another one has no new records, so it moves no packed end.
+                if replaces.is_none() {
+                    for (key, block) in &pack.blocks {
+                        let end = self.ends.entry(*key).or_default();
+                        let max_timestamp = end.max_timestamp.max(block.max_timestamp);
+                        *end = End { next: block.next, max_timestamp, added_at: *at };
+                    }
                 }
                 self.recent.push(pack.clone());
             }
@@ -82,15 +90,20 @@ impl Store {
             }
             _ => _ = self.spans.insert(name.number, name.span()),
         }
-        replaces.into_iter().for_each(|number| self.remove(number));
+        if let Some(replaced) = replaces {
+            self.remove(replaced);
+        }
     }
 
     fn remove(&mut self, number: u32) {
         let Some(span) = self.span_of(number) else { return };
         self.spans.remove(&span.first);
-        let before = (span.first < number).then(|| Span { last: number - 1, ..span });
-        let after = (number < span.last).then(|| Span { first: number + 1, ..span });
-        self.spans.extend(before.into_iter().chain(after).map(|span| (span.first, span)));
+        if span.first < number {
+            self.spans.insert(span.first, Span { last: number - 1, ..span });
+        }
+        if number < span.last {
+            self.spans.insert(number + 1, Span { first: number + 1, ..span });
+        }
         self.indexes.remove(&number);
         if let Ok(at) = self.recent.binary_search_by_key(&number, |pack| pack.number) {
             self.recent.remove(at);
@@ -98,29 +111,27 @@ impl Store {
     }
 
     fn span_of(&self, number: u32) -> Option<Span> {
-        self.spans
-            .range(..=number)
-            .next_back()
-            .map(|(_, span)| *span)
-            .filter(|it| number <= it.last)
+        let (_, span) = self.spans.range(..=number).next_back()?;
+        (number <= span.last).then_some(*span)
     }
 
-    /// Whether the object with this number counts.
-    pub fn counts(&self, number: u32) -> bool {
+    /// Whether the pack or index with this number is live: it was added, and was neither dropped
+    /// nor replaced since.
+    pub fn is_live(&self, number: u32) -> bool {
         self.span_of(number).is_some()
     }
 
-    /// Its name, if it counts.
+    /// The name in the bucket of the pack or index with this number, if that object is live.
     pub fn name(&self, group: RaftGroupId, number: u32) -> Option<Name> {
         Some(self.span_of(number)?.name(group, number))
     }
 
-    /// All objects that count.
+    /// All live packs and indexes, as runs of consecutive numbers.
     pub fn spans(&self) -> impl ExactSizeIterator<Item = Span> {
         self.spans.values().copied()
     }
 
-    /// A partition's packed end, or 0.
+    /// The first offset of a partition that hasn't been uploaded, or 0 if no pack has its records.
     pub fn end(&self, key: PartitionKey) -> Offset {
         self.ends.get(&key).map_or(Offset(0), |end| end.next)
     }
@@ -136,10 +147,12 @@ impl replicated::Store for Store {
         out.extend(self.next.to_le_bytes());
         out.extend(self.swept_at.0.to_le_bytes());
         put_list(out, self.spans(), |out, span| span.encode(out));
-        put_list(out, &self.ends, |out, (key, it)| {
+        put_list(out, &self.ends, |out, (key, end)| {
             out.extend(key.0.to_le_bytes());
             out.extend(
-                [it.next.0, it.max_timestamp, it.added_at.0].map(i64::to_le_bytes).as_flattened(),
+                [end.next.0, end.max_timestamp, end.added_at.0]
+                    .map(i64::to_le_bytes)
+                    .as_flattened(),
             );
         });
         put_list(out, &self.indexes, |out, (number, index)| {
@@ -150,20 +163,27 @@ impl replicated::Store for Store {
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        let (mut reader, any) = (Reader::new(bytes), usize::MAX);
+        let mut reader = Reader::new(bytes);
         *self = Store {
             owner: reader.option(Reader::u64)?,
             next: reader.u32()?,
             swept_at: Wallclock(reader.i64()?),
-            spans: read_list(&mut reader, any, |it| {
-                Span::decode(it).map(|span| (span.first, span))
+            spans: read_list(&mut reader, usize::MAX, |reader| {
+                Span::decode(reader).map(|span| (span.first, span))
             })?,
-            ends: read_list(&mut reader, any, |it| {
-                let (key, next) = (PartitionKey(it.u32()?), Offset(it.i64()?));
-                Ok((key, End { next, max_timestamp: it.i64()?, added_at: Wallclock(it.i64()?) }))
+            ends: read_list(&mut reader, usize::MAX, |reader| {
+                let key = PartitionKey(reader.u32()?);
+                let end = End {
+                    next: Offset(reader.i64()?),
+                    max_timestamp: reader.i64()?,
+                    added_at: Wallclock(reader.i64()?),
+                };
+                Ok((key, end))
             })?,
-            indexes: read_list(&mut reader, any, |it| Ok((it.u32()?, Index::decode(it)?)))?,
-            recent: read_list(&mut reader, any, Pack::decode)?,
+            indexes: read_list(&mut reader, usize::MAX, |reader| {
+                Ok((reader.u32()?, Index::decode(reader)?))
+            })?,
+            recent: read_list(&mut reader, usize::MAX, Pack::decode)?,
         };
         reader.end()
     }

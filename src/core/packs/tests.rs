@@ -1,4 +1,5 @@
-//! The store and the list against a plain model, and the rule for garbage.
+//! Compares the state of packs and their list of blocks with a plain model, and tests which objects
+//! claims hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +39,7 @@ impl Leader {
 
     fn add(&mut self, blocks: &[Block], replaces: Option<u32>) {
         let number = self.store.next;
-        let blocks = blocks.iter().map(|it| (KEY, Block { file: DenseId(number), ..*it }));
+        let blocks = blocks.iter().map(|block| (KEY, Block { file: DenseId(number), ..*block }));
         let pack = Pack::new(number, blocks.collect());
         self.apply(Record::Added { name: name(number), replaces, at: Wallclock(5), pack });
     }
@@ -67,7 +68,8 @@ impl Leader {
         self.apply(Record::Indexed { name, replaces: None, index });
     }
 
-    /// The size of its checkpoint, and the list of a member that has read the indexes backwards.
+    /// Acts as a new leader that loads the checkpoint, and reads the indexes in reverse order.
+    /// Returns the size in bytes of the checkpoint, and the resulting list of blocks.
     fn successor(&self) -> (usize, PackList) {
         let (mut bytes, mut store) = (Vec::new(), Store::default());
         self.store.encode(&mut bytes);
@@ -100,8 +102,11 @@ proptest! {
                     let old = model[size as usize * 31 % model.len()].file;
                     let new = DenseId(leader.store.next);
                     let blocks = leader.list.contents(old.0..old.0 + 1).remove(0).blocks;
-                    leader.add(&Vec::from_iter(blocks.iter().map(|it| it.1)), Some(old.0));
-                    model.iter_mut().filter(|it| it.file == old).for_each(|it| it.file = new);
+                    let blocks = Vec::from_iter(blocks.iter().map(|(_, block)| *block));
+                    leader.add(&blocks, Some(old.0));
+                    for block in model.iter_mut().filter(|block| block.file == old) {
+                        block.file = new;
+                    }
                 }
                 _ => model.extend(leader.append(size)),
             }
@@ -112,10 +117,10 @@ proptest! {
         for list in [&leader.list, &other] {
             prop_assert!(list.blocks_from(KEY, Offset(0)).eq(&model));
             prop_assert_eq!(list.bytes(KEY), (model.len() as u64) << 20);
-            let late = model.iter().find(|it| it.max_timestamp >= 99_500);
+            let late = model.iter().find(|block| block.max_timestamp >= 99_500);
             prop_assert_eq!(list.since(KEY, start, 99_500), late);
             for (number, used) in list.packs() {
-                let live = model.iter().filter(|it| it.file.0 == *number).count();
+                let live = model.iter().filter(|block| block.file.0 == *number).count();
                 prop_assert_eq!(used.live_blocks as usize, live);
             }
         }

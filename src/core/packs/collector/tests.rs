@@ -1,4 +1,4 @@
-//! Tests the decisions about claims on a bucket in memory.
+//! Tests garbage collection, the choice of a backup and adoptions, on a bucket in memory.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ struct Memory {
     objects: Objects,
     now_ms: i64,
     damaged: Vec<ClaimName>,
-    /// The entries that each backup's journal goes on from.
+    /// The journal entries that each backup can prove to have had, by the backup's name.
     journals: BTreeMap<String, Vec<Chain>>,
     reads: usize,
 }
@@ -35,7 +35,7 @@ impl Claims for Memory {
         Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
     }
 
-    fn look_at(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
+    fn try_read(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
         self.reads += 1;
         Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
             None => Reading::Gone,
@@ -71,7 +71,7 @@ impl Backups for Memory {
         Ok(known.map(|known| *known == entry))
     }
 
-    /// Each entry is a record.
+    /// In this model, each journal entry stands for one record of the topic `events`.
     fn records(&mut self, backup: &ClaimName) -> Result<Vec<KeptRecords>, Halt> {
         let end = self.read(backup)?.unwrap().last_entries[&CATALOG_GROUP].index.0;
         let offsets = Offset(0)..Offset(end as i64);
@@ -79,12 +79,12 @@ impl Backups for Memory {
     }
 }
 
-/// An entry as this owner has written it. All have the same term.
+/// A journal entry whose checksum shows which owner has written it. All entries have the same term.
 fn entry(index: u64, writer: u64) -> Chain {
     Chain { index: LogIndex(index), crc: writer as u32, ..Chain::default() }
 }
 
-/// The claim of a cluster with the first packs of `OWNER`.
+/// The claim of a running cluster that holds the first `count` packs of `OWNER`.
 fn with_packs(count: u32) -> Holdings {
     let span = count.checked_sub(1).map(|last| Span { owner: OWNER, token: 1, first: 0, last });
     let spans = Vec::from_iter(span.map(|span| (CATALOG_GROUP, span)));
@@ -116,7 +116,8 @@ impl Memory {
         name
     }
 
-    /// A restore of the entries before `own` has written these, and its journal begins at `first`.
+    /// Writes a backup of `HEIR`, which was restored from `OWNER` and has then written the entries
+    /// `own`. The backup's journal begins at the entry `first`.
     fn back_up_heir(&mut self, first: u64, own: std::ops::Range<u64>) -> ClaimName {
         let last_entries = [(CATALOG_GROUP, entry(own.end - 1, HEIR))].into();
         let name = self.write(
@@ -135,10 +136,11 @@ impl Memory {
         examine(self, &objects, gone, heir).unwrap().objection
     }
 
-    /// Collects with backups off. Returns the backups that are left.
+    /// Writes a cluster's claim, and collects garbage with automatic backups turned off. Returns
+    /// the backups that are left.
     fn round(&mut self, owner: u64, packs: u32) -> Vec<ClaimName> {
-        let (name, objects) =
-            (self.write(owner, ClaimKind::Cluster, with_packs(packs)), self.objects.clone());
+        let name = self.write(owner, ClaimKind::Cluster, with_packs(packs));
+        let objects = self.objects.clone();
         collect(self, &name, &objects, 1000, false).unwrap();
         self.list().unwrap().into_iter().filter(ClaimName::is_backup).collect()
     }
@@ -176,8 +178,8 @@ fn the_newest_whole_backup_stays_while_there_are_packs_whatever_the_clocks_said(
 fn a_round_reads_only_the_newest_backup_twice() {
     let bucket = &mut Memory::default();
     (1..=20).for_each(|index| _ = bucket.back_up(index, 2));
-    let (own, objects) =
-        (bucket.write(OWNER, ClaimKind::Cluster, with_packs(2)), bucket.objects.clone());
+    let own = bucket.write(OWNER, ClaimKind::Cluster, with_packs(2));
+    let objects = bucket.objects.clone();
     collect(bucket, &own, &objects, 100 * ALIVE_MS, true).unwrap();
     assert_eq!((bucket.reads, &bucket.objects), (bucket.claims.len() + 1, &objects));
 }
@@ -217,8 +219,8 @@ fn a_damaged_claim_only_expires_behind_a_later_backup_that_is_whole() {
         let backups = [10, 20].map(|index| bucket.back_up(index, 2));
         bucket.damaged = vec![backups[damaged].clone()];
         bucket.objects.retain(|object, _| is_newest_whole || *object != part(20));
-        let (own, before) =
-            (bucket.write(OWNER, ClaimKind::Cluster, with_packs(2)), bucket.objects.clone());
+        let own = bucket.write(OWNER, ClaimKind::Cluster, with_packs(2));
+        let before = bucket.objects.clone();
         assert_eq!(collect(bucket, &own, &before, 1000, true).is_err(), stays);
         assert_eq!(bucket.list().unwrap().contains(&backups[0]), stays);
         assert!(bucket.list().unwrap().contains(&backups[1]));
@@ -285,7 +287,9 @@ fn packs_that_came_after_the_last_backup_are_only_given_up_on_request() {
     for has_backup in [true, false] {
         let bucket = &mut Memory::default();
         bucket.write(OWNER, ClaimKind::Cluster, with_packs(3));
-        has_backup.then(|| bucket.back_up(10, 2));
+        if has_backup {
+            bucket.back_up(10, 2);
+        }
         bucket.objects.extend(with_packs(4).packs().map(|name| (name.to_string(), 100)));
         bucket.back_up_heir(1, 11..20);
         bucket.write(HEIR, ClaimKind::Cluster, with_packs(2));
