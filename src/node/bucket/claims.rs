@@ -1,5 +1,6 @@
-//! Claims: the objects `claims/OWNER-TIME-KIND-RANDOM`, which say what a cluster or a backup needs.
-//! Each is a line with a checksum, and JSON. None is ever changed.
+//! Reads and writes *claims*: the objects `claims/OWNER-TIME-KIND-RANDOM`, which list the objects
+//! that a cluster or a backup needs. A claim has a line with a checksum, followed by JSON. A claim
+//! is never changed after it has been written.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,33 +19,60 @@ use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
-/// The objects of a claim. A later release may add fields, and this one then deletes nothing.
+/// The JSON contents of a claim. Unknown fields are refused: a later release may list further
+/// objects in them, so this release must not collect garbage then.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claim {
-    /// The packs and indexes: group, owner, token, first number and last.
-    spans: Vec<(u32, u64, u64, u32, u32)>,
-    /// For a cluster that runs, the next number of each group.
+    /// The packs and indexes that the cluster or the backup needs.
+    spans: Vec<GroupSpan>,
+    /// The number that each Raft group gives to its next object. Only the claim of a running
+    /// cluster has these numbers.
     pub next: Option<BTreeMap<u32, u32>>,
     /// The files of a backup, by their paths within it.
     pub files: BTreeMap<String, StoredFile>,
-    /// Its `backup.json`.
+    /// The description of a complete backup, as a backup in a directory has it in `backup.json`.
     pub contents: Option<serde_json::Value>,
-    /// Whether a backup has all commits of consumers up to the ends of its journals.
+    /// Whether a restore of the backup keeps every offset commit that the backup's journals have.
     #[serde(default)]
     pub has_all_progress: bool,
 }
 
-/// A file of a backup. It has zeros where it has no part.
+/// A run of packs and indexes of one Raft group, as a claim lists it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(from = "SpanArray", into = "SpanArray")]
+struct GroupSpan {
+    group: RaftGroupId,
+    span: Span,
+}
+
+/// The JSON array in which a claim stores a span: group, owner, token, first and last number.
+type SpanArray = (u32, u64, u64, u32, u32);
+
+impl From<SpanArray> for GroupSpan {
+    fn from((group, owner, token, first, last): SpanArray) -> GroupSpan {
+        GroupSpan { group: RaftGroupId(group), span: Span { owner, token, first, last } }
+    }
+}
+
+impl From<GroupSpan> for SpanArray {
+    fn from(GroupSpan { group, span }: GroupSpan) -> SpanArray {
+        (group.0, span.owner, span.token, span.first, span.last)
+    }
+}
+
+/// A file of a backup, which the bucket stores as several objects, its *parts*. Bytes of the file
+/// that no part covers are zeros.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StoredFile {
     pub bytes: u64,
-    /// Identifies the dense file that it was made from.
+    /// Identifies the node's dense file from which this file was copied, so that the next backup
+    /// needn't upload the file again.
     pub origin: Option<String>,
     pub parts: Vec<Part>,
 }
 
-/// An object with the bytes of a file from `at` on.
+/// An object in the bucket that has a piece of a backup's file, from the byte `at` on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Part {
     pub at: u64,
@@ -53,7 +81,7 @@ pub struct Part {
     pub sha256: String,
 }
 
-/// The claims in a real bucket, for the decisions of `core/packs`.
+/// Gives the garbage collector in `core/packs` access to the claims in a real bucket.
 pub struct ClaimsIn<'a>(pub &'a Bucket);
 
 /// The time in milliseconds since 1970.
@@ -61,22 +89,24 @@ pub fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }
 
-/// The claims of all owners, oldest first.
+/// Lists the claims of all clusters in a bucket, oldest first.
 pub fn list(bucket: &Bucket) -> Result<Vec<ClaimName>> {
     let listed = bucket.list("claims")?.into_iter();
-    let mut all =
-        Vec::from_iter(listed.filter_map(|it| ClaimName::parse(&it.name, it.modified_ms)));
+    let mut all = Vec::from_iter(
+        listed.filter_map(|object| ClaimName::parse(&object.name, object.modified_ms)),
+    );
     all.sort_by_key(|name| (name.time_ms(), name.made_at_ms));
     Ok(all)
 }
 
-/// Lists the packs, indexes and parts. Whatever else lies in the bucket is left alone.
+/// Lists the packs, indexes and parts of backups in a bucket. Other objects are left out, so the
+/// garbage collector never deletes them.
 pub fn objects(bucket: &Bucket) -> Result<Objects> {
-    let all = bucket.list("")?.into_iter().filter(|it| owner_of(&it.name).is_some());
-    Ok(all.map(|it| (it.name, it.bytes)).collect())
+    let all = bucket.list("")?.into_iter().filter(|object| owner_of(&object.name).is_some());
+    Ok(all.map(|object| (object.name, object.bytes)).collect())
 }
 
-/// A name that was never used.
+/// Makes a unique name for a new claim, from the current time and a random number.
 pub fn new_name(owner: u64, kind: ClaimKind) -> Result<ClaimName> {
     Ok(ClaimName::of(owner, now_ms(), kind, u64::from_ne_bytes(random()?)))
 }
@@ -89,27 +119,21 @@ impl Claim {
     }
 
     pub fn read(bucket: &Bucket, name: &ClaimName) -> Result<Claim> {
-        let (name, bytes) = (name.object(), bucket.get(&name.object(), None)?);
-        let parts = bytes
+        let name = name.object();
+        let bytes = bucket.get(&name, None)?;
+        // The first line has the checksum of the rest, as eight hex digits.
+        let intact = bytes
             .split_at_checked(9)
             .filter(|(sum, json)| *sum == format!("{:08x}\n", checksum(json)).as_bytes());
-        let (_, json) = parts
+        let (_, json) = intact
             .with_context(|| format!("{name} in {bucket} is damaged: put it back, or delete it"))?;
         serde_json::from_slice(json)
             .with_context(|| format!("{name} in {bucket} is of a later release"))
     }
 
-    /// Holds these objects of a group.
+    /// Adds packs and indexes of a Raft group to the claim, which protects them from deletion.
     pub fn hold(&mut self, group: RaftGroupId, spans: impl IntoIterator<Item = Span>) {
-        self.spans
-            .extend(spans.into_iter().map(|it| (group.0, it.owner, it.token, it.first, it.last)));
-    }
-
-    /// The spans of packs and indexes that this claim holds, each with its Raft group.
-    fn spans(&self) -> impl Iterator<Item = (RaftGroupId, Span)> {
-        self.spans.iter().map(|&(group, owner, token, first, last)| {
-            (RaftGroupId(group), Span { owner, token, first, last })
-        })
+        self.spans.extend(spans.into_iter().map(|span| GroupSpan { group, span }));
     }
 
     /// Whether this claim holds any pack or index.
@@ -119,7 +143,7 @@ impl Claim {
 
     /// The names of the packs and indexes that this claim holds.
     pub fn packs(&self) -> impl Iterator<Item = Name> {
-        self.spans().flat_map(|(group, span)| span.names(group))
+        self.spans.iter().flat_map(|held| held.span.names(held.group))
     }
 
     /// The packs and indexes of this claim that are absent from a listing of a bucket.
@@ -145,7 +169,7 @@ impl Claim {
 
     /// Keeps only the contents by which `core/packs` decides which objects may be deleted.
     pub fn into_holdings(self) -> Holdings {
-        let spans = self.spans().collect();
+        let spans = self.spans.iter().map(|held| (held.group, held.span)).collect();
         let last_entries = self.last_entries();
         let by_group = |(group, next)| (RaftGroupId(group), next);
         let parts = self.files.into_values().flat_map(|file| file.parts);
@@ -157,7 +181,7 @@ impl Claim {
         }
     }
 
-    /// The parts of its files.
+    /// The parts of all files of the backup that this claim describes.
     pub fn parts(&self) -> impl Iterator<Item = &Part> {
         self.files.values().flat_map(|file| &file.parts)
     }
@@ -172,14 +196,16 @@ impl Claims for ClaimsIn<'_> {
         list(self.0).map_err(halt)
     }
 
-    fn look_at(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
-        Claim::read(self.0, name).map(|claim| Reading::Held(claim.into_holdings())).or_else(
-            |error| match error.downcast_ref() {
-                Some(Failure::Missing(_)) => Ok(Reading::Gone),
-                Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
-                Some(Failure::Refused(_)) | None => Ok(Reading::Unreadable(format!("{error:#}"))),
-            },
-        )
+    fn try_read(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
+        let error = match Claim::read(self.0, name) {
+            Ok(claim) => return Ok(Reading::Held(claim.into_holdings())),
+            Err(error) => error,
+        };
+        match error.downcast_ref() {
+            Some(Failure::Missing(_)) => Ok(Reading::Gone),
+            Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
+            Some(Failure::Refused(_)) | None => Ok(Reading::Unreadable(format!("{error:#}"))),
+        }
     }
 
     fn note_split(&mut self, owner: u64) -> Result<(), Halt> {

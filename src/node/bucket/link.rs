@@ -11,32 +11,39 @@ use hutong_bucket::{Bucket, Failure};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// How long the four requests may take with which a node tries its bucket.
+/// The timeout for a node's test of its bucket, which puts, gets, lists and deletes a small object.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The bucket of a node.
+/// A node's open bucket, together with what the node knows of the bucket's health.
 #[derive(Clone, Debug)]
 pub struct NodeBucket {
     pub bucket: Bucket,
-    /// Only a directory has them.
+    /// The queue of the thread that reads whole packs to verify them. It only exists if the bucket
+    /// is a directory.
     pub(super) thorough_checks: Option<mpsc::Sender<Check>>,
     health: Arc<Mutex<Health>>,
 }
 
-/// The findings of the last look at the bucket.
+/// The results of a node's latest checks of its bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
+    /// Whether the bucket answers, and has a claim that shows it to be this cluster's bucket.
     pub is_ready: bool,
+    /// The date of the cluster's newest backup in milliseconds since 1970, or 0 if there is none.
+    /// `None` if automatic backups are off, or the bucket isn't known to be the cluster's.
     pub backed_up_at_ms: Option<i64>,
+    /// The other clusters that have stopped writing to the bucket, and whose objects no cluster has
+    /// taken over.
     pub silent_owners: Vec<u64>,
-    /// Why the bucket isn't ready, and why the last round of upkeep has failed on this node.
+    /// Why the bucket can't be used.
     pub failed_check: Option<String>,
+    /// Why this node's last automatic backup or garbage collection has failed.
     pub failed_round: Option<String>,
 }
 
 impl NodeBucket {
-    /// Opens the bucket that the options name. A refusal only keeps a new node from starting. One
-    /// that has records serves them, and says what is wrong.
+    /// Opens the bucket that the options name. A bucket that refuses requests only keeps a new node
+    /// from starting. A node that already has records starts anyway, and logs the problem.
     pub(crate) fn open(config: &Config, is_new: bool) -> Result<Option<NodeBucket>> {
         let Some(address) = &config.bucket else { return Ok(None) };
         let bucket = Bucket::open(address).map_err(Error::msg)?;
@@ -51,20 +58,15 @@ impl NodeBucket {
         Ok(Some(NodeBucket { bucket, thorough_checks, health: Arc::default() }))
     }
 
-    /// The findings as `hutong cluster status` gets them.
+    /// The bucket's health, in the form in which `hutong cluster status` gets it.
     pub(crate) fn report(&self) -> BucketHealth {
         let health = self.health();
+        let problem = health.failed_check.as_ref().or(health.failed_round.as_ref());
         BucketHealth {
             address: self.bucket.to_string(),
             backed_up_at_ms: health.backed_up_at_ms,
             silent_owners: health.silent_owners.clone(),
-            problems: health
-                .failed_check
-                .iter()
-                .chain(&health.failed_round)
-                .take(1)
-                .cloned()
-                .collect(),
+            problems: Vec::from_iter(problem.cloned()),
         }
     }
 

@@ -1,15 +1,22 @@
-//! A node's work with its bucket. `docs/dev/bucket.md` has the names of the objects, and the rules.
+//! A node's work with the bucket of tiered storage. `docs/dev/bucket.md` has the names of the
+//! objects, and the rules.
 //!
-//! - `link`: opens the bucket at the start
-//! - `requests`: sends the shards' requests
-//! - `pack_checks`: reads a pack in a directory before its records leave the disk
-//! - `claims`: the objects that say what a cluster or a backup needs
-//! - `upkeep`: the thread that checks the bucket, and has backups made and garbage deleted
+//! - `link`: opens the bucket when the node starts, and keeps what is known of its health
+//! - `requests`: sends the shards' requests to the bucket
+//! - `pack_checks`: verifies an uploaded pack in a directory before the local records are deleted
+//! - `claims`: reads and writes the objects that list what a cluster or a backup needs
+//! - `upkeep`: starts the two threads below
+//! - `watch`: the thread that checks whether the bucket can be used
+//! - `rounds`: the thread that makes automatic backups, and collects garbage
+//! - `error_log`: keeps these threads from repeating an error in the log
 //!
-//! What may be deleted is decided in `core/packs`.
+//! The decisions about which objects may be deleted are made in `core/packs`.
 
 pub mod claims;
+mod error_log;
 pub mod link;
 mod pack_checks;
 pub(crate) mod requests;
+mod rounds;
 pub(crate) mod upkeep;
+mod watch;
