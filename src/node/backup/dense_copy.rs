@@ -1,8 +1,8 @@
 //! Copies the dense files of one group while the node makes new ones and removes old ones.
 //!
-//! The blocks of a dense file never change, and it can be read for as long as it is open. So most
-//! files are copied early. Later, the few that have come since are opened, which fixes the set of
-//! one moment.
+//! The blocks of a dense file never change, and a deleted file can be read for as long as it is
+//! open. So most files are copied early. Later, the few new files are opened and *held*, which
+//! fixes the set of files that the node had at one moment.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,39 +19,48 @@ use hutong_core::dense::Block;
 use hutong_core::shard::boundary::files::{GroupFile, Identity};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
-/// For how long a directory is listed, until it is twice the same.
-const LISTING_PATIENCE: Duration = Duration::from_secs(20);
+/// For how long a group's dense files are listed again, to get two equal listings in a row.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A node that restarts may use a number again, so the files have their identities.
+/// The dense files of a group, each with its inode, size and modification time. A file's number
+/// alone doesn't identify it, since a node may reuse numbers after a restart.
 pub(super) type Listing = BTreeMap<DenseId, Identity>;
 
-/// The dense files of a group, copied in part.
+/// The progress of copying one Raft group's dense files into a backup.
 pub(crate) struct DenseCopy {
     from: Rc<dyn Source>,
     group: RaftGroupId,
     room: Room,
     copied: Listing,
-    /// The damaged blocks of each copied file. They do no harm if they no longer count.
+    /// The damaged blocks of each copied file. They do no harm if their records are no longer live.
     rotten: BTreeMap<DenseId, Vec<(PartitionKey, Block)>>,
-    /// The node's files at the last look.
+    /// The dense files that the node had when they were last listed.
     wanted: Listing,
-    /// Those of them that aren't copied yet, after [`DenseCopy::hold`].
+    /// The files that [`DenseCopy::hold`] has opened, and that aren't copied yet.
     held: BTreeMap<DenseId, Box<dyn OpenFile>>,
 }
 
 impl DenseCopy {
     /// Prepares to copy the dense files of a group.
     pub fn new(from: Rc<dyn Source>, group: RaftGroupId, room: Room) -> DenseCopy {
-        let (copied, rotten, wanted, held) = Default::default();
-        DenseCopy { from, group, room, copied, rotten, wanted, held }
+        DenseCopy {
+            from,
+            group,
+            room,
+            copied: Listing::new(),
+            rotten: BTreeMap::new(),
+            wanted: Listing::new(),
+            held: BTreeMap::new(),
+        }
     }
 
-    /// Goes on from an earlier copy, whose files are in their place.
+    /// Continues an earlier backup, whose dense files are already linked into the target directory.
     pub(super) fn resume(&mut self, copied: Listing) {
         self.copied = copied;
     }
 
-    /// The files that a later copy needn't read again.
+    /// The dense files that were copied without damage, and that a later backup can therefore
+    /// reuse.
     pub(super) fn intact(&self) -> Listing {
         let mut intact = self.copied.clone();
         let is_there = |id: &DenseId| dense_path(self.room.path(), self.group, *id).exists();
@@ -59,10 +68,11 @@ impl DenseCopy {
         intact
     }
 
-    /// Copies the files that are new, unless the node removes them first. Returns their size.
+    /// Copies the dense files that the node has made since the last call, unless it deletes them
+    /// first. Returns their size in bytes.
     ///
     /// # Errors
-    /// A sentence: a file can't be read or written. The same is true for the other calls.
+    /// If a file can't be read or written.
     pub(crate) fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
         self.wanted = self.list()?;
         self.recognise_erased();
@@ -71,7 +81,7 @@ impl DenseCopy {
         for id in self.lacking() {
             let Some(file) = self.open(id)? else { continue };
             match self.copy(id, &*file, pace) {
-                // A node on another machine keeps no file open for a copy.
+                // The file was deleted during the copy. A remote node doesn't keep it open for us.
                 Err(_) if self.open(id)?.is_none() => {}
                 copied => bytes += copied?,
             }
@@ -79,20 +89,22 @@ impl DenseCopy {
         Ok(bytes)
     }
 
-    /// Decides that the copy gets exactly the files that the node has now. It takes no time.
-    /// Returns whether they are others than at the last look.
+    /// Fixes the backup's set of dense files to those that the node has now. The new ones are only
+    /// opened, so this is quick. Returns whether the set has changed since the last listing.
     pub fn hold(&mut self) -> Result<bool> {
         let listing = self.list()?;
         let before = std::mem::replace(&mut self.wanted, listing);
         let began = Instant::now();
-        while began.elapsed() < LISTING_PATIENCE {
+        while began.elapsed() < LISTING_TIMEOUT {
             self.held.clear();
             self.recognise_erased();
             for id in self.lacking() {
-                let file = self.open(id)?;
-                self.held.extend(file.map(|file| (id, file)));
+                if let Some(file) = self.open(id)? {
+                    self.held.insert(id, file);
+                }
             }
-            // One listing may miss both a merged file and those that it has replaced.
+            // A listing that runs during a merge may miss both the merged file and the files that
+            // it replaces. So the files are listed until two listings in a row are equal.
             let again = self.list()?;
             let lasting = |(id, identity): (&DenseId, &Identity)| (*id, without_time(identity));
             if again.iter().map(lasting).eq(self.wanted.iter().map(lasting)) {
@@ -100,11 +112,12 @@ impl DenseCopy {
             }
             self.wanted = again;
         }
-        let (group, from) = (self.group, &self.from);
+        let DenseCopy { group, from, .. } = self;
         bail!("the dense files of group {group} of {from} keep changing: try again with less load")
     }
 
-    /// Copies the files that are held, and removes those that they have replaced.
+    /// Copies the files that `hold` has opened, and removes the copies of files that the node has
+    /// replaced.
     pub fn finish(&mut self, pace: &mut Pace<'_>) -> Result<()> {
         self.remove_unwanted()?;
         for (id, file) in std::mem::take(&mut self.held) {
@@ -113,7 +126,8 @@ impl DenseCopy {
         Ok(())
     }
 
-    /// Hands the files that are held to another kind of copy, which returns their damaged blocks.
+    /// Passes each file that `hold` has opened to `copy`, which uploads it and returns its damaged
+    /// blocks.
     pub(super) fn finish_by(
         &mut self,
         mut copy: impl FnMut(&Original<'_>, Identity) -> Result<Vec<(PartitionKey, Block)>>,
@@ -124,7 +138,8 @@ impl DenseCopy {
                 &Original { group: self.group, id, from: &*self.from, file: &*file, bytes },
                 identity,
             ) {
-                // The check of the whole copy tells whether it was needed.
+                // The node has deleted the file meanwhile. The final check of the backup tells
+                // whether its records are missing.
                 Err(_) if self.open(id)?.is_none() => self.remove(id)?,
                 rotten => drop(self.rotten.insert(id, rotten?)),
             }
@@ -132,12 +147,14 @@ impl DenseCopy {
         Ok(())
     }
 
-    /// The damaged blocks of the copy.
+    /// The damaged blocks in all copied dense files.
     pub(crate) fn rotten(&self) -> Vec<(PartitionKey, Block)> {
         self.rotten.values().flatten().copied().collect()
     }
 
-    /// A file gets a new time when its remains are erased. Its directory shows that it is the same.
+    /// Finds the copied files that have only changed because the node has overwritten deleted
+    /// records in them with zeros. Such a file has a new modification time, but the same list of
+    /// blocks, and needn't be copied again.
     fn recognise_erased(&mut self) {
         for id in self.lacking() {
             let directory = |file: &dyn OpenFile| directory_with_remains(self.group, id, file);
@@ -155,7 +172,8 @@ impl DenseCopy {
     }
 
     fn lacking(&self) -> Vec<DenseId> {
-        let lacking = self.wanted.iter().filter(|(id, it)| self.copied.get(id) != Some(it));
+        let lacking =
+            self.wanted.iter().filter(|(id, identity)| self.copied.get(id) != Some(identity));
         lacking.map(|(id, _)| *id).collect()
     }
 
@@ -179,13 +197,18 @@ impl DenseCopy {
 
     fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut Pace<'_>) -> Result<u64> {
         let identity @ [_, bytes, _] = file.identity().with_context(|| self.unreadable(id))?;
-        // An earlier backup may share a file of this name.
+        // A file of this name may be a hard link into an earlier backup, and must not be
+        // overwritten.
         self.remove(id)?;
         let original = Original { group: self.group, id, from: &*self.from, file, bytes };
         let rotten = copy_file(&original, &self.room, pace);
-        // A file that has gone meanwhile must not pass for one without a directory.
-        match rotten.and_then(|it| file.identity().map(|_| it).with_context(|| self.unreadable(id)))
-        {
+        // A file that was deleted during the copy must not be mistaken for one whose list of blocks
+        // is unreadable, so the file is asked for its identity once more.
+        let rotten = rotten.and_then(|rotten| {
+            file.identity().with_context(|| self.unreadable(id))?;
+            Ok(rotten)
+        });
+        match rotten {
             Ok(rotten) => self.rotten.insert(id, rotten),
             Err(error) => return self.remove(id).and(Err(error)),
         };
@@ -201,7 +224,8 @@ impl DenseCopy {
     }
 
     fn remove_unwanted(&mut self) -> Result<()> {
-        let unwanted = self.copied.iter().filter(|(id, it)| self.wanted.get(id) != Some(it));
+        let unwanted =
+            self.copied.iter().filter(|(id, identity)| self.wanted.get(id) != Some(identity));
         Vec::from_iter(unwanted.map(|(id, _)| *id)).into_iter().try_for_each(|id| self.remove(id))
     }
 }

@@ -17,7 +17,7 @@ use hutong_core::dense::storage::read_around_bad_sectors;
 use hutong_core::dense::{Block, Directory};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
-/// An open dense file of the node.
+/// An open dense file of a node, from which a backup copies.
 pub(crate) struct Original<'a> {
     pub group: RaftGroupId,
     pub id: DenseId,
@@ -31,7 +31,8 @@ impl Original<'_> {
         format!("can't read dense file {} of group {} of {}", self.id, self.group, self.from)
     }
 
-    /// Reads with zeros in the place of bad sectors, so that they only spoil their own blocks.
+    /// Reads from the file, with zeros in place of bad sectors. So a bad sector only spoils the
+    /// block that it lies in.
     fn read(
         &self,
         at: u64,
@@ -45,14 +46,15 @@ impl Original<'_> {
             .with_context(|| self.unreadable())
     }
 
-    /// Its directory. A file without a readable one is left out: the check of the whole copy tells
-    /// whether anything of it is needed.
+    /// Reads the file's directory, the list of its blocks. Returns `None` if that is damaged. Such
+    /// a file is left out, and the final check of the backup tells whether its records are missing.
     pub fn directory(&self, pace: &mut Pace<'_>) -> Result<Option<Directory>> {
-        let (mut piece, mut cut_off) = (AlignedMemory::zeroed(PIECE_BYTES), None);
+        let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
+        let mut cut_off = None;
         let mut read = |at, into: &mut [u8]| {
             read_paced(self.file, at, into, &mut piece, pace).map_err(|error| {
                 let why = error.to_string();
-                // A lost connection or the end of the time says nothing about the file.
+                // A lost connection or a timeout doesn't mean that the file is damaged.
                 if error.raw_os_error().is_none() {
                     cut_off = Some(error);
                 }
@@ -66,10 +68,10 @@ impl Original<'_> {
     }
 }
 
-/// Copies a file, and returns its damaged blocks.
+/// Copies a dense file into a backup, and returns the file's damaged blocks.
 ///
 /// # Errors
-/// A sentence: the file can't be read or written.
+/// If the file can't be read or written.
 pub(crate) fn copy_file(
     original: &Original<'_>,
     room: &Room,
@@ -81,20 +83,27 @@ pub(crate) fn copy_file(
     let failed = |error: io::Error| room.failed(&error);
     room.check(bytes).map_err(failed)?;
     let copy = open_direct(&dense_path(room.path(), group, id), true, 0).map_err(failed)?;
-    // Encoded anew, so the copy has two good directories and footers even if the node has one.
+    // A dense file ends with two copies of its list of blocks. They are encoded anew, so both are
+    // intact in the backup even if one is damaged on the node.
     let end = directory.encode(group);
     let blocks_end = bytes - end.len() as u64;
     let (scattered, blocks): (Vec<_>, Vec<_>) =
         directory.blocks.into_iter().partition(|(_, block)| block.is_scattered());
-    let (mut blocks, mut rotten) = (blocks.into_iter().peekable(), Vec::new());
-    // The bytes from `window_at` on, of which not all blocks are checked yet.
-    let (mut window_at, mut window) = (0, Vec::new());
+    let mut blocks = blocks.into_iter().peekable();
+    let mut rotten = Vec::new();
+    // The window has the file's bytes from `window_at` on, until their blocks have been verified.
+    let mut window = Vec::new();
+    let mut window_at = 0;
     for at in (0..blocks_end).step_by(PIECE_BYTES) {
-        let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
+        let kept = window.len();
+        let until = blocks_end.min(at + PIECE_BYTES as u64);
         window.resize((until - window_at) as usize, 0);
         original.read(at, &mut window[kept..], &mut piece, pace)?;
-        // The node may not have erased them yet, and later backups share this copy.
-        directory.remains.iter().for_each(|remains| remains.erase_in(at, &mut window[kept..]));
+        // Deleted records are zeroed in the copy. The node may not have erased them yet, and later
+        // backups reuse this copy.
+        if let Some(remains) = &directory.remains {
+            remains.erase_in(at, &mut window[kept..]);
+        }
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
         let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
         while let Some((key, block)) = blocks.next_if(|(_, block)| is_read(block.extent())) {
@@ -107,25 +116,31 @@ pub(crate) fn copy_file(
         window_at = needed;
     }
     write(&copy, blocks_end, &end, &mut piece).and_then(|()| copy.sync_all()).map_err(failed)?;
-    // Scattered blocks are only whole at the file's end. The copy is read, to spare the node.
+    // A block whose batches are scattered over the file can only be verified once the whole file is
+    // copied. The copy is read for that, to spare the node's disk.
     let mut no_progress = |_| ();
     let mut unpaced = Pace::new(None, &mut no_progress);
     let mut read = |at, into: &mut [u8]| {
         read_paced(&copy, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
     };
     read_blocks(&scattered, &mut read, |key, block, found| {
-        rotten.extend(found.is_err().then_some((key, block)));
+        if found.is_err() {
+            rotten.push((key, block));
+        }
     });
     Ok(rotten)
 }
 
-/// The directory of a kept segment that has remains, whether they are erased or not.
+/// Reads the list of blocks of a dense file that was a journal segment, and has ranges that the
+/// node must erase. The list is the same before and after the erasure. Returns `None` for any other
+/// file.
 pub(super) fn directory_with_remains(
     group: RaftGroupId,
     id: DenseId,
     file: &dyn OpenFile,
 ) -> Option<Directory> {
-    let (mut piece, mut no_progress) = (AlignedMemory::zeroed(PIECE_BYTES), |_| ());
+    let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
+    let mut no_progress = |_| ();
     let mut unpaced = Pace::new(None, &mut no_progress);
     let [_, bytes, _] = file.identity().ok()?;
     let directory = Directory::read(group, id, bytes, &mut |at, into| {
@@ -134,7 +149,7 @@ pub(super) fn directory_with_remains(
     directory.ok().filter(|directory| directory.remains.is_some())
 }
 
-/// Writes through aligned memory.
+/// Writes bytes to a file with direct I/O, by copying them through the aligned buffer `piece`.
 fn write(file: &File, at: u64, bytes: &[u8], piece: &mut AlignedMemory) -> io::Result<()> {
     for (at, part) in (at..).step_by(PIECE_BYTES).zip(bytes.chunks(PIECE_BYTES)) {
         let piece = &mut piece.bytes_mut()[..part.len()];

@@ -134,7 +134,7 @@ fn a_damaged_footer_is_whole_in_the_copy() {
 fn a_copy_has_no_remains_and_is_not_made_again_when_the_node_erases_them() {
     let (dirs, mut copy) = Dirs::new();
     let kept = |segment, pages: [u8; 5], seconds| {
-        // The list of one run lies behind a segment of four pages.
+        // The block's list of extents, with one entry, lies behind a segment of four pages.
         let (file, first, next, at) = (DenseId(1), Offset(0), Offset(1), (1 << 44) + 16384);
         let blocks = vec![(KEY, Block { first, next, max_timestamp: 0, at, bytes: 100, file })];
         let remains =

@@ -1,4 +1,6 @@
-//! Looks into the backups of a real bucket for `core/packs/adoption`.
+//! Reads the journals and checkpoints of the backups in a real bucket. With them, `core/packs`
+//! tells whether one cluster has had the records of another one, before it takes over the other's
+//! objects.
 
 use std::collections::BTreeMap;
 
@@ -16,35 +18,36 @@ use hutong_core::shard::boundary::files::GroupFile;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position};
 
-/// The backups in a bucket.
+/// Gives `hutong bucket adopt` access to the backups in a real bucket.
 pub struct BackupsIn<'a> {
     claims: ClaimsIn<'a>,
-    /// Those that were looked at, by the names of their backups.
+    /// The lists of journal segments that were read so far, by the names of their backups.
     journals: BTreeMap<String, Journals>,
 }
 
-/// The segments of one backup.
+/// The journal segments of one backup in a bucket.
 struct Journals {
     segment_bytes: u64,
-    /// By their paths.
+    /// The segment files, by their paths within the backup.
     segments: BTreeMap<String, StoredFile>,
 }
 
 impl Journals {
     fn of(bucket: &Bucket, backup: &ClaimName) -> Result<Journals> {
         let claim = Claim::read(bucket, backup)?;
-        let (mut segments, contents) = (claim.files, claim.contents);
+        let mut segments = claim.files;
         segments.retain(|path, _| path.contains("/segment-"));
-        let segment_bytes = contents.and_then(|contents| contents["segment_bytes"].as_u64());
+        let segment_bytes = claim.contents.and_then(|contents| contents["segment_bytes"].as_u64());
         let segment_bytes = segment_bytes
             .filter(|bytes| *bytes > 0)
             .with_context(|| format!("{} doesn't describe a backup", backup.object()))?;
         Ok(Journals { segment_bytes, segments })
     }
 
-    /// Whether the entry behind this one follows it, if the backup has that.
+    /// Whether the backup's journal continues `entry`: the next entry must carry the checksum of
+    /// `entry`. Returns `None` if the backup lacks that part of the journal.
     fn continues(&self, bucket: &Bucket, group: RaftGroupId, entry: Chain) -> Result<Option<bool>> {
-        // An entry that doesn't fit into its segment begins the next one.
+        // The next entry either follows directly, or begins the next segment if it didn't fit.
         let next_segment = entry.end.0.checked_next_multiple_of(self.segment_bytes);
         let places = [Some(entry.end.0), next_segment.map(|start| start + SEGMENT_HEADER_BYTES)];
         for at in places.into_iter().flatten() {
@@ -52,14 +55,18 @@ impl Journals {
             if header.index.0.checked_sub(1) == Some(entry.index.0) {
                 return Ok(Some(header.previous_crc == entry.crc));
             }
-            // The journal may only begin in the next segment, and then tells nothing.
+            // Another index directly behind `entry` proves a different history. At the start of the
+            // next segment it proves nothing, since the backup's journal may only begin there.
             return Ok((at == entry.end.0).then_some(false));
         }
         Ok(None)
     }
 
+    /// Downloads the header of the entry at this position of a group's journal. Returns `None` if
+    /// the backup has no entry there.
     fn head_at(&self, bucket: &Bucket, group: RaftGroupId, at: u64) -> Result<Option<EntryHead>> {
-        let (segment, within) = (SegmentId(at / self.segment_bytes), at % self.segment_bytes);
+        let segment = SegmentId(at / self.segment_bytes);
+        let within = at % self.segment_bytes;
         let file = self.segments.get(&name_of(group, GroupFile::Segment(segment)));
         let mut parts = file.into_iter().flat_map(|file| &file.parts);
         let Some(part) = parts.find(|part| within >= part.at && within - part.at < part.bytes)

@@ -23,17 +23,18 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// fences the producers that the backup knows.
 ///
 /// # Errors
-/// A sentence: which node runs, and what to do.
+/// If one of the other nodes runs. The message says which, and what to do.
 pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Result<()> {
     let mark = dir.path().join(NEW_COPY);
     if !mark.exists() {
         return Ok(());
     }
     let node = config.node_id;
-    // A new backup knows no other nodes. If this one does, it was started before and got them then.
-    let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|it| it.node == node));
+    // A fresh copy knows no other nodes. If this directory does, a node was started on it before,
+    // and has passed this check then.
+    let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|other| other.node == node));
     for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
-        // Any answer means that it runs, even a refusal.
+        // Any answer means that the other node runs, even a refusal.
         let answers = |dialer: Dialer| {
             let hello = Hello::of_visitor(&dir.facts().cluster_id);
             let answer = NodeConnection::greet_by(&dialer, &peer.host, peer.port, hello, TIMEOUT);

@@ -20,7 +20,7 @@ use hutong_core::packs::record::decode_index;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 use hutong_protocol::model::text::printable;
 
-/// A backup, and the scratch folder that has its small files.
+/// A backup in a bucket, with the local scratch folder into which its files are downloaded.
 pub struct InBucket {
     pub bucket: Bucket,
     pub name: ClaimName,
@@ -29,7 +29,7 @@ pub struct InBucket {
     _folder: Scratch,
 }
 
-/// Reads a pack or an index, and checks all of it.
+/// Downloads a pack or an index, and verifies all its checksums.
 pub(crate) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
     let object = bucket.get(&name.to_string(), None)?;
     let mut read = |at: u64, into: &mut [u8]| {
@@ -38,24 +38,39 @@ pub(crate) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
         );
         Ok(())
     };
-    let is_pack = Directory::read(name.group, DenseId(name.number), object.len() as u64, &mut read)
-        .is_ok_and(|it| {
-            it.blocks.iter().all(|(key, it)| it.is_intact(*key, &object[it.extent().0 as usize..]))
-        });
+    let directory =
+        Directory::read(name.group, DenseId(name.number), object.len() as u64, &mut read);
+    let is_pack = directory.is_ok_and(|directory| {
+        directory.blocks.iter().all(|(key, block)| {
+            let (at, _) = block.extent();
+            block.is_intact(*key, &object[at as usize..])
+        })
+    });
     ensure!(is_pack || decode_index(name, &object).is_some(), "{name} in {bucket} is damaged");
     Ok(object)
 }
 
-/// Reads a part of a file, and checks it.
+/// Downloads a part of a backup's file, and verifies its SHA-256 hash.
 pub(super) fn read_part(bucket: &Bucket, part: &Part) -> Result<Bytes> {
     let bytes = bucket.get(&part.name, None)?;
     ensure!(sha256(&bytes) == part.sha256, "{} in {bucket} is damaged", printable(&part.name));
     Ok(bytes)
 }
 
-/// Whether one of these two reads has failed because of the object, and not of the store.
+/// Whether an error of `read_pack` or `read_part` means that the object is damaged or missing.
+/// Other errors mean that the bucket can't be used.
 pub(crate) fn is_damage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), None | Some(Failure::Missing(_)))
+}
+
+/// Splits the path `group-N/NAME` of a backup's file. Returns `None` for any other path, so that a
+/// download can't write outside of a group's folder.
+fn group_and_name(path: &str) -> Option<(RaftGroupId, &str)> {
+    let (group, name) = path.strip_prefix("group-")?.split_once('/')?;
+    if Path::new(name).file_name()? != name {
+        return None;
+    }
+    Some((RaftGroupId(group.parse().ok()?), name))
 }
 
 impl InBucket {
@@ -78,16 +93,16 @@ impl InBucket {
         })
     }
 
-    /// The packs and indexes that the bucket lacks.
+    /// The packs and indexes that the backup needs, and that are missing from the bucket.
     pub fn missing_packs(&self) -> Result<Vec<Name>> {
         Ok(self.claim.missing_packs(&claims::objects(&self.bucket)?).collect())
     }
 
-    /// Reads all objects.
+    /// Downloads and verifies all parts, packs and indexes of the backup.
     pub(super) fn verify(&self, pace: &mut Pace<'_>) -> Result<()> {
         self.claim.parts().try_for_each(|part| self.read_part(part, pace).map(drop))?;
         self.claim.packs().try_for_each(|name| {
-            read_pack(&self.bucket, name).map(|it| pace.count(it.len() as u64))
+            read_pack(&self.bucket, name).map(|pack| pace.count(pack.len() as u64))
         })
     }
 
@@ -99,12 +114,7 @@ impl InBucket {
         pace: &mut Pace<'_>,
     ) -> Result<()> {
         for (path, stored) in &self.claim.files {
-            let parts = path.strip_prefix("group-").and_then(|it| it.split_once('/'));
-            let parts =
-                parts.filter(|(_, name)| Path::new(name).file_name().is_some_and(|it| it == *name));
-            let parts =
-                parts.and_then(|(group, name)| Some((RaftGroupId(group.parse().ok()?), name)));
-            let (group, name) = parts
+            let (group, name) = group_and_name(path)
                 .with_context(|| format!("{} can't be a file of a backup", printable(path)))?;
             if is_wanted(group, name) {
                 let failed = |error| to.failed(&error);
@@ -118,20 +128,25 @@ impl InBucket {
         Ok(())
     }
 
-    /// Gets a group's journal into the scratch folder, and its dense files straight to their place.
+    /// Downloads a group's journal into the scratch folder, and its dense files straight into the
+    /// data directory `to`.
     pub(super) fn fetch_group(
         &self,
         group: RaftGroupId,
         to: &Target,
         pace: &mut Pace<'_>,
     ) -> Result<()> {
-        // The journals of the groups before it are copied already.
+        // The journals of the previous groups are restored already, so their space can be freed.
         let old = self.claim.files.keys().filter(|path| path.contains("/segment-"));
         old.for_each(|path| _ = fs::remove_file(self.scratch.path().join(path)));
-        self.download(&self.scratch, |it, name| it == group && name.starts_with("segment-"), pace)?;
+        self.download(
+            &self.scratch,
+            |of_group, name| of_group == group && name.starts_with("segment-"),
+            pace,
+        )?;
         self.download(
             to,
-            |it, name| it == group && crate::data_dir::dense_of_name(name).is_some(),
+            |of_group, name| of_group == group && crate::data_dir::dense_of_name(name).is_some(),
             pace,
         )
     }

@@ -19,60 +19,61 @@ use hutong_core::shard::log::checkpoint;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{self, LogIndex, Position, Term};
 
-/// How long to wait before the next look, if the next entry isn't there.
+/// The pause before a journal is read again, if its next entry isn't there yet.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long to wait for the next entry in all.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How often a copy begins again, because the node has deleted the segment with its next entry.
+/// How long a backup waits for the next entry of a journal before it fails.
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(20);
+/// How many times the copy of a journal may start. It starts again whenever the node has deleted
+/// the segment with the next entry to copy.
 const BEGINNINGS_MAX: u32 = 20;
 
-/// A journal that was copied in part.
+/// The progress of copying one Raft group's journal into a backup.
 pub(crate) struct JournalCopy {
     from: Rc<dyn Source>,
     group: RaftGroupId,
     segment_bytes: u64,
     room: Room,
     writer: SegmentWriter,
-    /// The end of the last copied entry, or the place of the first one.
+    /// The end of the last copied entry. If none was copied yet, the position of the first entry.
     end: Position,
-    /// The last copied entry. If none was copied yet, the entry before the first one, or `None` if
-    /// that was deleted.
+    /// The index, term and checksum of the last copied entry. If none was copied yet, those of the
+    /// entry before the first one, or `None` if they aren't known.
     chain: Option<Chain>,
     /// Where the last copied entry lies, if there is one.
     last: Option<Position>,
     beginnings: u32,
     /// The size of all copied entries.
     bytes: u64,
-    /// How long to wait for the next entry.
-    pub patience: Duration,
+    /// How long the copy waits for the journal's next entry before it fails.
+    pub timeout: Duration,
 }
 
-/// The last entry of a copy.
+/// The last entry of a copied journal, as `backup.json` stores it.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Tail {
     pub index: u64,
     pub term: u64,
     pub crc: u32,
-    /// Its position, unless the node had deleted all entries.
+    /// The entry's position in the journal, or `None` if the node had deleted all entries.
     pub at: Option<u64>,
     pub end: u64,
 }
 
 impl Tail {
-    /// Whether it is the last entry of a checkpoint.
+    /// Whether this is the same entry as `last`, the last entry that a checkpoint covers.
     pub fn is(&self, last: position::Chain) -> bool {
         (self.index, self.term, self.crc) == (last.index.0, last.term.0, last.crc)
             && self.at.is_none_or(|at| at < self.end && self.end == last.end.0)
     }
 }
 
-/// Why there was no next entry.
+/// Why a scan of a journal has found no further entry to copy.
 enum Walked {
-    /// The journal ends there.
+    /// The journal has no further entry.
     End,
-    /// There are later entries. The missing one is damaged, or was being written.
+    /// The next entry is missing, but later ones are there. It is damaged, or was being written.
     Gap(RecoverError),
-    /// A file can't be read. It may have been deleted just then.
+    /// A segment can't be read. The node may have deleted it during the scan.
     Failed(RecoverError),
 }
 
@@ -80,7 +81,7 @@ impl JournalCopy {
     /// Prepares to copy the journal of a group, for a directory of `node`.
     ///
     /// # Errors
-    /// A sentence: the target can't be written to.
+    /// If the target can't be written to.
     pub fn new(
         from: Rc<dyn Source>,
         node: NodeId,
@@ -101,7 +102,7 @@ impl JournalCopy {
             last: None,
             beginnings: 0,
             bytes: 0,
-            patience: PATIENCE,
+            timeout: ENTRY_TIMEOUT,
         })
     }
 
@@ -115,18 +116,26 @@ impl JournalCopy {
         self.bytes
     }
 
-    /// The last entry that the copy stands for.
+    /// The last copied entry, or the last entry that the node has deleted if none was copied.
     pub(super) fn tail(&self) -> Tail {
         let Chain { index, term, crc } = self.chain.unwrap_or_default();
-        Tail { index: index.0, term: term.0, crc, at: self.last.map(|it| it.0), end: self.end.0 }
+        Tail {
+            index: index.0,
+            term: term.0,
+            crc,
+            at: self.last.map(|last| last.0),
+            end: self.end.0,
+        }
     }
 
-    /// Goes on from an earlier copy, whose segments are in their place.
+    /// Continues an earlier backup, whose segments are already linked into the target directory.
     pub(super) fn resume(&mut self, tail: Tail) {
         let Some(at) = tail.at.map(Position) else { return };
         self.chain =
             Some(Chain { index: LogIndex(tail.index), term: Term(tail.term), crc: tail.crc });
-        (self.last, self.end, self.beginnings) = (Some(at), Position(tail.end), 1);
+        self.last = Some(at);
+        self.end = Position(tail.end);
+        self.beginnings = 1;
         self.writer.resume(at, self.end);
     }
 
@@ -147,39 +156,43 @@ impl JournalCopy {
     /// with the next entry. The caller must then copy the group's checkpoint again.
     ///
     /// # Errors
-    /// A sentence: an entry is damaged or doesn't come, the node is faster than the copy, or the
+    /// If an entry is damaged or doesn't come, the node is faster than the copy, or the
     /// target can't be written to.
     pub fn go_on(&mut self, until: Option<LogIndex>, pace: &mut Pace<'_>) -> Result<bool> {
-        let (mut has_begun_anew, mut after_gap) = (false, false);
+        let mut has_begun_anew = false;
+        let mut after_gap = false;
         let mut since = Instant::now();
-        // Without `until`, only this tells damage in the last entries from the journal's end.
+        // Without `until`, only the vote file tells damaged last entries from the journal's end: it
+        // says how far the journal was flushed.
         let vote = match until {
             Some(_) => VoteFile::default(),
             None => self.from.vote(self.group),
         };
-        // What was cut off may have been on the disk as well.
+        // After a truncation, the flushed position may lie in entries that were removed.
         let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
         while !self.has(until) {
             pace.check_time()?;
             let segments = self.segments()?;
             if self.begin_anew(&segments)? {
-                (has_begun_anew, after_gap) = (true, false);
+                has_begun_anew = true;
+                after_gap = false;
                 // If all entries were deleted, there may be nothing to copy.
                 continue;
             }
             let before = self.end;
             let walked = self.walk(&segments, until, &vote, pace)?;
             if !self.has_next(&self.segments()?) {
-                // The file may have been used again while it was read, so its end means nothing.
+                // The node may have reused the segment's file during the scan, so the end that the
+                // scan has found means nothing.
                 continue;
             }
             let has_moved = self.end > before;
             match (&walked, until) {
-                // If the entry before the first one isn't known, there is a first one, so look
-                // again for it.
+                // If the entry before the oldest segment isn't known, the journal can't be empty.
+                // The scan is then repeated until it finds the first entry.
                 (Walked::End, None) if self.chain.is_some() && self.end >= on_disk => break,
-                // The missing entry of the last look is there now: it was being written, and isn't
-                // damaged. All entries that were on the disk at the start come before it.
+                // The entry that the last scan missed is there now, so it was being written, and
+                // isn't damaged. All entries that were on the disk at the start come before it.
                 (Walked::Gap(_), None) if after_gap && has_moved && self.end >= on_disk => {
                     break;
                 }
@@ -188,7 +201,7 @@ impl JournalCopy {
             after_gap = matches!(walked, Walked::Gap(_));
             if has_moved {
                 since = Instant::now();
-            } else if since.elapsed() > self.patience {
+            } else if since.elapsed() > self.timeout {
                 return Err(self.stuck(walked, until));
             } else {
                 std::thread::sleep(PAUSE);
@@ -237,7 +250,9 @@ impl JournalCopy {
             SegmentId(0) => Some(Chain::default()),
             first => self.last_before(first),
         };
-        (self.beginnings, self.bytes, self.last) = (self.beginnings + 1, 0, None);
+        self.beginnings += 1;
+        self.bytes = 0;
+        self.last = None;
         Ok(true)
     }
 
@@ -258,38 +273,45 @@ impl JournalCopy {
         vote: &VoteFile,
         pace: &mut Pace<'_>,
     ) -> Result<Walked> {
-        let (frontier, mut bytes) = (Frontier::default(), 0);
+        let frontier = Frontier::default();
         frontier.end.set(self.end.0);
-        let (mut end, mut chain, mut failed) = (self.end, self.chain, None);
-        let (group, node, segment_bytes) = (self.group, self.from.node(), self.segment_bytes);
+        let mut bytes = 0;
+        let mut end = self.end;
+        let mut chain = self.chain;
+        let mut failed = None;
+        let JournalCopy { group, segment_bytes, .. } = *self;
+        let node = self.from.node();
         let VoteFile { truncation, flushed, .. } = *vote;
         let files = JournalFiles { group, node, segment_bytes, segments, truncation, flushed };
-        let (writer, last) = (&mut self.writer, &mut self.last);
+
         let mut source = LiveSource::new(&*self.from, segment_bytes, pace, &frontier);
         // A bad sector must only stop the copy if it lies in an entry.
         let mut source = Salvage::new(&mut source, segment_bytes);
         let walked = recover(&files, end, chain, &mut source, |entry| {
             let position = entry.header.position;
-            // Without a chain, recovery accepts any whole entry. It must be the first of all.
+            // If the previous entry isn't known, recovery accepts any intact entry as the first.
+            // The copy must begin with the very first entry of the oldest segment.
             let is_first = chain.is_some() || position == end;
             if frontier.is_done.get() || !is_first {
                 return frontier.is_done.set(true);
             }
-            if let Err(error) = writer.put(position, entry.data(0..entry.used_bytes())) {
+            if let Err(error) = self.writer.put(position, entry.data(0..entry.used_bytes())) {
                 failed = Some(error);
                 return frontier.is_done.set(true);
             }
-            let (index, term, crc) = (entry.header.index, entry.header.term, entry.crc);
-            (end, chain) = (entry.end(), Some(Chain { index, term, crc }));
+            let index = entry.header.index;
+            end = entry.end();
+            chain = Some(Chain { index, term: entry.header.term, crc: entry.crc });
             bytes += end.0 - position.0;
-            *last = Some(position);
+            self.last = Some(position);
             frontier.end.set(end.0);
             frontier.is_done.set(until.is_some_and(|until| index >= until));
         });
         if let Some(error) = failed {
             return Err(self.room.failed(&error));
         }
-        (self.end, self.chain) = (end, chain);
+        self.end = end;
+        self.chain = chain;
         self.bytes += bytes;
         let walked = walked.and_then(|recovered| check_tail(&files, &recovered, &mut source));
         Ok(match walked {
@@ -301,7 +323,7 @@ impl JournalCopy {
 
     /// Says why the next entry can't be copied.
     fn stuck(&self, walked: Walked, until: Option<LogIndex>) -> anyhow::Error {
-        let (group, from) = (self.group, &self.from);
+        let JournalCopy { group, from, .. } = self;
         match (walked, until) {
             (Walked::End, Some(until)) => anyhow!(
                 "group {group} of {from} doesn't get entry {until}, which is committed: the node \
@@ -331,7 +353,8 @@ fn check_tail(
     let Some(DamagedTail { position, sign, .. }) = damaged_tail(files, recovered, source)? else {
         return Ok(());
     };
-    let (group, segment) = (files.group, SegmentId(position.0 / files.segment_bytes));
+    let group = files.group;
+    let segment = SegmentId(position.0 / files.segment_bytes);
     let problem = format!("the entry at position {position} is damaged: {sign}");
     Err(RecoverError::Segment { group, segment, problem })
 }

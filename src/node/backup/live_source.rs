@@ -13,30 +13,39 @@ use hutong_core::shard::boundary::files::GroupFile;
 use hutong_protocol::limits::{ENTRY_BYTES_MAX, FILE_PART_BYTES_MAX};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
-/// The size of one read.
+/// The size in bytes of one read from a node's file.
 pub const PIECE_BYTES: usize = FILE_PART_BYTES_MAX;
 
-/// By default, a backup may take so many times as long to catch up as its first pass took. That is
-/// enough if the producers write at up to three quarters of its speed.
+/// By default, a backup may take so many times as long to catch up with the producers as its first
+/// pass took. That is enough if they write at up to three quarters of the backup's speed.
 const CATCH_UP_FACTOR: u32 = 4;
 const CATCH_UP_MIN: Duration = Duration::from_secs(60);
 
-/// The bounds of a backup.
+/// The operator's limits on the speed and the duration of a backup.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// How many bytes it may read in a second.
+    /// How many bytes the backup may read in a second. `None` means no limit.
     pub per_second: Option<u64>,
-    /// How long it may go on after its first pass, unless the default applies.
+    /// How long the backup may take to catch up with the producers after its first pass. `None`
+    /// selects a default that depends on the duration of the first pass.
     pub catch_up: Option<Duration>,
 }
 
-/// How far a copy is, as its source must know.
+/// The progress of a journal's copy, shared with the reader of the segments so that it avoids
+/// needless reads.
 #[derive(Debug, Default)]
 pub(crate) struct Frontier {
     /// The position after the last copied entry.
     pub end: Cell<u64>,
-    /// No more entries are wanted. All further reads fail.
+    /// Set when the copy wants no more entries. All further reads then fail, which ends the scan.
     pub is_done: Cell<bool>,
+}
+
+/// The time that a backup has for catching up with the producers, after its first pass.
+#[derive(Clone, Copy)]
+struct CatchUp {
+    since: Instant,
+    limit: Duration,
 }
 
 /// Limits the speed and the time of a copy, and reports its progress.
@@ -44,15 +53,15 @@ pub struct Pace<'a> {
     per_second: Option<u64>,
     began: Instant,
     read: u64,
-    /// Since when it catches up, and for how long it may.
-    catching_up: Option<(Instant, Duration)>,
-    /// Lets reads go on although that time is up.
+    /// Set once the backup's first pass is over.
+    catching_up: Option<CatchUp>,
+    /// Lets reads continue even after the time for catching up has run out.
     pub may_finish: bool,
     progress: &'a mut dyn FnMut(u64),
 }
 
 impl<'a> Pace<'a> {
-    /// Allows `per_second` bytes a second, or any number.
+    /// Starts to pace a copy at `per_second` bytes a second, or without a limit if that is `None`.
     pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> Pace<'a> {
         Pace {
             per_second,
@@ -69,30 +78,30 @@ impl<'a> Pace<'a> {
         self.read
     }
 
-    /// The first pass is over. Each further one copies what was written during the one before,
-    /// which has no end if the producers are faster. So reads fail after some time from now on.
+    /// Starts the time limit for catching up, after the first pass. Each further pass copies what
+    /// was written during the previous one, which never ends if the producers are faster.
     pub fn begin_catching_up(&mut self, limit: Option<Duration>) {
         let limit = limit.unwrap_or((CATCH_UP_FACTOR * self.began.elapsed()).max(CATCH_UP_MIN));
-        self.catching_up.get_or_insert((Instant::now(), limit));
+        self.catching_up.get_or_insert(CatchUp { since: Instant::now(), limit });
     }
 
-    /// There is another first pass to do.
+    /// Lifts the time limit for catching up, until `begin_catching_up` is called again.
     pub fn stop_catching_up(&mut self) {
         self.catching_up = None;
     }
 
-    /// Fails if the time is up.
+    /// Fails if the backup has taken too long to catch up with the producers.
     pub fn check_time(&self) -> anyhow::Result<()> {
-        match self.catching_up.filter(|(since, limit)| since.elapsed() > *limit && !self.may_finish)
-        {
-            None => Ok(()),
-            Some((_, limit)) => Err(Final(format!(
-                "the backup hasn't caught up with the producers in {} s: allow more with \
-                 --per-second or --catch-up-for, or try again when less is produced",
-                limit.as_secs()
-            ))
-            .into()),
+        let Some(CatchUp { since, limit }) = self.catching_up else { return Ok(()) };
+        if self.may_finish || since.elapsed() <= limit {
+            return Ok(());
         }
+        Err(Final(format!(
+            "the backup hasn't caught up with the producers in {} s: allow more with \
+             --per-second or --catch-up-for, or try again when less is produced",
+            limit.as_secs()
+        ))
+        .into())
     }
 
     /// Reports more bytes as read.
@@ -112,11 +121,11 @@ impl<'a> Pace<'a> {
     }
 }
 
-/// The segment files of a node that may run.
+/// Reads the journal segments of a node that may be running, at a limited speed.
 pub(crate) struct LiveSource<'a, 'b> {
     from: &'a dyn Source,
     open: Option<(SegmentId, Box<dyn OpenFile>)>,
-    /// Direct reads need aligned memory.
+    /// The buffer for reads. Direct I/O needs memory that is aligned to disk blocks.
     piece: AlignedMemory,
     pace: &'a mut Pace<'b>,
     segment_bytes: u64,
@@ -135,9 +144,9 @@ impl<'a, 'b> LiveSource<'a, 'b> {
         LiveSource { from, open: None, piece, pace, segment_bytes, frontier }
     }
 
-    /// Whether an entry that follows the last copied one, or shows that it is missing, can be here.
-    /// Recovery looks through all the space that was reserved. Reading it would only slow down the
-    /// node.
+    /// Whether this position can have the entry after the last copied one, or a later entry which
+    /// shows that it is missing. Recovery scans all preallocated space of a segment, and reading
+    /// all of that would only slow down the node.
     fn may_have_entries(&self, segment: SegmentId, at: u64) -> bool {
         let position = segment.0 * self.segment_bytes + at;
         at < PIECE_BYTES as u64 || position <= self.frontier.end.get() + ENTRY_BYTES_MAX as u64
@@ -162,7 +171,7 @@ impl<'a, 'b> LiveSource<'a, 'b> {
 /// Reads whole blocks through the aligned memory `piece`. Bytes past the end of the file are zeros.
 ///
 /// # Errors
-/// The system's.
+/// If the read fails, or the backup's time for catching up has run out.
 pub(crate) fn read_paced(
     file: &dyn OpenFile,
     mut at: u64,
@@ -201,8 +210,9 @@ impl SegmentSource for LiveSource<'_, '_> {
         })
     }
 
-    /// Another node doesn't tell the kind of its error. So a block is a bad sector if the header of
-    /// its segment can still be read.
+    /// Reads one disk block, and returns false if it lies on a bad sector. A remote node doesn't
+    /// report the kind of its I/O error, so a failed read is taken for a bad sector if the header
+    /// of the same segment can still be read.
     fn read_block(
         &mut self,
         group: RaftGroupId,

@@ -4,21 +4,22 @@
 //! by entry, as far as the entries are whole. All journals end within a short time, that of group 0
 //! last, so its catalog knows every topic that has records in another journal.
 //!
-//! Three things of a group are fixed in this order: its checkpoint, its set of dense files, and the
-//! end of its journal. So the files have all that the checkpoint doesn't find in the journal. And
-//! the journal has each entry for which the files were changed: new log starts, and the records
-//! for which compaction has dropped older ones.
+//! For each group, the checkpoint is taken first, then the set of dense files, and last the end of
+//! the journal. So the dense files have all records that the checkpoint doesn't find in the
+//! journal. And the journal has every entry because of which the files were changed: new log
+//! starts, and the records for which compaction has dropped older ones.
 //!
-//! Those ends are where the consumers' progress stops to count. Then each journal is copied a bit
-//! further, so that it has the results of that progress (`shard/peers/cut` has the argument).
+//! The copy only keeps the consumers' progress up to these ends. Each journal is then copied a bit
+//! further, so that it has the results of that progress (`shard/peers/cut` explains why).
 //!
 //! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
 //! `hutong.json` is written after them, because no node starts without it.
 //!
-//! `cluster/` copies all groups of a cluster over the network, with the same parts. `stored` is a
-//! complete backup of either kind, `checksums` lists its files, and `verify` and `restore` read it.
-//! `parts` uploads the files of a backup to a bucket, and `in_bucket` reads them there. Both use a
-//! `scratch` folder. `descent` looks into them for an adoption.
+//! `cluster/` copies all groups of a cluster over the network, with the same code for journals and
+//! dense files. `stored` opens a complete backup of either kind, `checksums` lists its files, and
+//! `verify` and `restore` read it. `parts` uploads the files of a backup to a bucket, and
+//! `in_bucket` downloads them. Both use a `scratch` folder. `descent` reads the backups in a bucket
+//! for `hutong bucket adopt`.
 
 mod checksums;
 pub mod cluster;
@@ -72,18 +73,20 @@ use live_source::Pace;
 use source::Directory;
 use target::Target;
 
-/// How many times the dense files that are new are copied, before the journals are.
+/// How many passes copy the dense files that have appeared meanwhile, before the journals are
+/// copied.
 const DENSE_ROUNDS_MAX: u32 = 4;
 
-/// The last committed entry of each group, as its leader says; groups without a leader are missing.
-/// It includes all that the leaders had appended when the question began.
-/// Empty for a node that is alone: all entries on its disk are committed.
+/// The index and term of each Raft group's last committed entry, as its leader reports them. The
+/// entry is at least the last one that the leader had appended when it was asked. Groups without a
+/// leader are missing. The map is empty for a cluster of one node, where all entries on the disk
+/// are committed.
 ///
 /// The term is that of the leader and also of the entry: a leader serves clients once it has
 /// committed an entry of its own term.
 pub type Committed = BTreeMap<RaftGroupId, (LogIndex, Term)>;
 
-/// A backup that can be made.
+/// The backup of one node, with its source and target directories checked, and ready to be made.
 pub struct Backup {
     from: PathBuf,
     facts: DirFacts,
@@ -92,7 +95,7 @@ pub struct Backup {
     target: Target,
 }
 
-/// What was copied of one group.
+/// The progress of copying one Raft group's journal and dense files.
 struct GroupCopy {
     journal: JournalCopy,
     dense: DenseCopy,
@@ -102,16 +105,18 @@ struct GroupCopy {
 #[derive(Debug)]
 pub struct Copied {
     pub node: NodeId,
-    /// The size of all journal entries.
+    /// The size in bytes of all copied journal entries.
     pub bytes: u64,
     pub groups: usize,
-    /// The size and the number of all dense files.
+    /// The size in bytes of all copied dense files.
     pub dense_bytes: u64,
     pub dense_files: usize,
     pub topics: usize,
-    /// Topics with partitions that the node has no replica of. Those are empty in the copy.
+    /// The topics with partitions of which the node has no replica. These partitions are empty in
+    /// the copy.
     pub missing: Vec<String>,
-    /// The state with which the copy starts. It tells what else is missing.
+    /// The state with which the copy starts as a cluster of one node. It also tells which other
+    /// data the copy lacks.
     pub alone: Alone,
 }
 
@@ -119,7 +124,7 @@ impl Backup {
     /// Checks both directories, and creates the target if it doesn't exist.
     ///
     /// # Errors
-    /// A sentence: `from` is no data directory, or `to` can't take a copy.
+    /// If `from` is no data directory, or `to` can't take a copy.
     pub fn prepare(from: &Path, to: &Path) -> Result<Backup> {
         let shown = from.display();
         let from = fs::canonicalize(from).with_context(|| format!("can't open {shown}"))?;
@@ -130,7 +135,8 @@ impl Backup {
         Ok(Backup { from, formed: facts.formed(), facts, is_alone, target })
     }
 
-    /// Whether the node is the only one of its cluster, so that no other knows what is committed.
+    /// Whether the node is the only one of its cluster. No leader then has to be asked which
+    /// entries are committed.
     pub fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -140,11 +146,12 @@ impl Backup {
         &self.facts.cluster_id
     }
 
-    /// Makes the copy. `committed` asks the cluster, several times. `progress` is called with the
-    /// number of bytes that were read so far. A copy that fails is removed.
+    /// Makes the copy. `committed` asks the cluster for each group's last committed entry, and is
+    /// called several times. `progress` is called with the number of bytes that were read so far. A
+    /// copy that fails is removed.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the node's files or the cluster can't be read, or the target can't take the copy.
     pub fn carry_out(
         mut self,
         limits: Limits,
@@ -153,25 +160,26 @@ impl Backup {
     ) -> Result<Copied> {
         let mut pace = Pace::new(limits.per_second, progress);
         let mut copies = Vec::new();
-        let (node, segment_bytes) = (NodeId(self.facts.node_id), self.facts.segment_bytes);
+        let node = NodeId(self.facts.node_id);
+        let segment_bytes = self.facts.segment_bytes;
         let from = Directory::of(&self.from, node);
         for group in self.groups()? {
             let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
             let dense = DenseCopy::new(from.clone(), group, self.target.room());
             copies.push(GroupCopy { journal, dense });
         }
-        // The group with the catalog must end last.
+        // The journal of group 0 must end last, so that its catalog knows all copied topics.
         copies.rotate_left(1);
         self.copy_most(&mut copies, committed, &mut pace)?;
         pace.begin_catching_up(limits.catch_up);
-        let counted = self.cut(&mut copies, committed, &mut pace)?;
-        // The files that are held don't get more.
+        let kept_progress = self.cut(&mut copies, committed, &mut pace)?;
+        // The set of dense files is fixed now, so the rest of the copy needs no time limit.
         pace.stop_catching_up();
         self.each(&mut copies, |copy| copy.dense.finish(&mut pace))?;
         copies.rotate_right(1);
         let files = copies.iter().map(|copy| self.target.files(copy.journal.group()));
         let files = files.collect::<Result<Vec<GroupFiles>>>()?;
-        let alone = self.begin(&copies, &files, &counted)?;
+        let alone = self.begin(&copies, &files, &kept_progress)?;
         self.target.finish(&self.from)?;
         let dense = files.iter().flat_map(|files| &files.dense);
         Ok(Copied {
@@ -186,14 +194,15 @@ impl Backup {
         })
     }
 
-    /// Copies what the node has now. Journals come last, because they are soon out of date.
+    /// Copies the dense files and journals that the node has now. Journals come last, because a
+    /// copied journal is soon out of date.
     fn copy_most(
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
         pace: &mut Pace<'_>,
     ) -> Result<()> {
-        // If the cluster can't be asked, say so before hours of copying.
+        // The cluster is asked first, so that a failure to reach it shows before hours of copying.
         let mut until = committed()?;
         self.leave_out_unneeded(copies, &mut until, committed, pace)?;
         let mut before = u64::MAX;
@@ -203,7 +212,8 @@ impl Backup {
             if bytes > 0 {
                 until = committed()?;
             }
-            // If the rounds don't get shorter, more of them only take more time.
+            // Another pass over the dense files only helps if each pass has less to copy than the
+            // last.
             if bytes < self.facts.segment_bytes || bytes >= before {
                 break;
             }
@@ -214,7 +224,7 @@ impl Backup {
         })
     }
 
-    /// Gives up the groups that have neither a leader nor anything to copy.
+    /// Leaves out the Raft groups that have no leader, if they have nothing to copy either.
     fn leave_out_unneeded(
         &self,
         copies: &mut Vec<GroupCopy>,
@@ -224,7 +234,10 @@ impl Backup {
     ) -> Result<()> {
         let groups = copies.iter().map(|copy| copy.journal.group());
         let unled = Vec::from_iter(groups.filter(|group| self.last(*group, until).is_err()));
-        let Some(catalog) = copies.last_mut().filter(|_| !unled.is_empty()) else { return Ok(()) };
+        if unled.is_empty() {
+            return Ok(());
+        }
+        let Some(catalog) = copies.last_mut() else { return Ok(()) };
         self.end(catalog, until, committed, pace)?;
         let first = whole::catalog_so_far(&self.target, self.last_node())?;
         for group in unled.into_iter().filter(|group| !whole::is_needed(*group, &first)) {
@@ -234,24 +247,27 @@ impl Backup {
         Ok(())
     }
 
-    /// Copies the newest entries in two quick passes. Returns where the first has ended.
+    /// Copies the newest entries of all journals in two quick passes. Returns where the first pass
+    /// has ended, since the copy only keeps the consumers' progress up to there.
     fn cut(
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
         pace: &mut Pace<'_>,
     ) -> Result<Progress> {
-        // This ends, because a journal begins anew only so often.
+        // The loop ends, since the copy of a journal fails after a limited number of restarts.
         loop {
             let mut until = committed()?;
             self.each(copies, |copy| self.end(copy, &mut until, committed, pace))?;
             if copies.len() == 1 {
                 return Ok(Progress::default());
             }
-            let ends =
-                copies.iter().map(|it| (it.journal.group(), LogIndex(it.journal.tail().index)));
-            let counted = Progress { until: ends.collect(), has_whole_transactions: false };
-            let (mut until, mut is_overtaken) = (committed()?, false);
+            let ends = copies
+                .iter()
+                .map(|copy| (copy.journal.group(), LogIndex(copy.journal.tail().index)));
+            let kept_progress = Progress { until: ends.collect(), has_whole_transactions: false };
+            let mut until = committed()?;
+            let mut is_overtaken = false;
             self.each(copies, |GroupCopy { journal, .. }| {
                 if journal.group() == CATALOG_GROUP {
                     until = committed()?;
@@ -260,12 +276,13 @@ impl Backup {
                 self.check_term(journal, &until)
             })?;
             if !is_overtaken {
-                return Ok(counted);
+                return Ok(kept_progress);
             }
         }
     }
 
-    /// Takes a step for each group. One that fails because it has left the node is given up.
+    /// Runs `step` on the copy of each group. If it fails for a group that has been moved to other
+    /// nodes, that group is left out of the backup.
     fn each(
         &self,
         copies: &mut Vec<GroupCopy>,
@@ -282,7 +299,7 @@ impl Backup {
         Ok(())
     }
 
-    /// The groups that the node has a replica of. The one with the catalog comes first.
+    /// The Raft groups of which the node has a replica. Group 0, with the catalog, comes first.
     fn groups(&self) -> Result<Vec<RaftGroupId>> {
         let names = names_in(&self.from)?;
         let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
@@ -325,26 +342,30 @@ impl Backup {
     ) -> Result<()> {
         let group = copy.journal.group();
         let mut must_ask = false;
-        // This ends, because a journal begins anew only so often.
+        // The loop ends, since the copy of a journal fails after a limited number of restarts.
         loop {
             let checkpoint = self.copy_checkpoint(group)?;
             let covered = checkpoint.as_ref().map(|checkpoint| checkpoint.applied.index);
-            let mut partitions = checkpoint.iter().flat_map(|it| it.partitions.iter());
-            let needs_dense = partitions.any(|it| it.log_start() < it.journal_from());
+            let mut partitions = checkpoint.iter().flat_map(|state| state.partitions.iter());
+            let needs_dense =
+                partitions.any(|partition| partition.log_start() < partition.journal_from());
             if copy.dense.hold()? || needs_dense || must_ask {
                 *until = committed()?;
             }
-            let last = self.last(group, until)?.map(|last| covered.map_or(last, |it| it.max(last)));
+            let last = self
+                .last(group, until)?
+                .map(|last| covered.map_or(last, |covered| covered.max(last)));
             if !copy.journal.go_on(last, pace)? {
                 return self.check_term(&copy.journal, until);
             }
-            // The journal now has the new log starts for which the segments were deleted.
+            // The node has deleted segments during the copy. The entries with the log starts that
+            // allowed this must be copied too, so the cluster is asked for its newest entries.
             must_ask = true;
         }
     }
 
     /// Checks that the copied entries are the committed ones. A former leader that is down may
-    /// still have entries of its own in their place, which the other nodes have replaced.
+    /// still have uncommitted entries at the same indexes, which the other nodes have replaced.
     fn check_term(&self, copy: &JournalCopy, committed: &Committed) -> Result<()> {
         let group = copy.group();
         match committed.get(&group).is_some_and(|(_, term)| copy.term() < *term) {
@@ -378,21 +399,22 @@ impl Backup {
         }
     }
 
-    /// Writes the checkpoints, votes and facts with which the copy starts.
+    /// Writes the checkpoints, the votes and `hutong.json`, with which the copy can start as a
+    /// node.
     fn begin(
         &self,
         copies: &[GroupCopy],
         files: &[GroupFiles],
-        counted: &Progress,
+        kept_progress: &Progress,
     ) -> Result<Alone> {
         let path = self.target.path();
         let directory = u128::from_ne_bytes(random()?);
         let node = self.last_node();
-        let alone = node.copied_with(files, &mut DirSource::new(path), directory, counted);
+        let alone = node.copied_with(files, &mut DirSource::new(path), directory, kept_progress);
         let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
         whole::check_all(
             path,
-            copies.iter().map(|it| &it.dense).zip(files),
+            copies.iter().map(|copy| &copy.dense).zip(files),
             &alone,
             node.segment_bytes,
         )
@@ -404,7 +426,7 @@ impl Backup {
         }
         vote_copies::renew(path, alone.groups.iter().map(|group| group.group))
             .map_err(|error| self.target.failed(&error))?;
-        // The command line says where the node is.
+        // The address is left empty, since the restored node takes it from its command line.
         let host = String::new();
         let own = NodeAddress { node: node.node, host, port: 0, directory };
         known_nodes::write(path, &[own]).map_err(|error| self.target.failed(&error))?;

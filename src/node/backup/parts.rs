@@ -1,7 +1,8 @@
-//! Uploads the files of a backup to a bucket, in parts. A part that the last backup has is shared.
+//! Uploads the files of a backup to a bucket. Each file is cut into objects, its *parts*. A part
+//! that the last backup has uploaded already is reused.
 //!
-//! Dense files pass through the scratch folder one at a time. Only their directories stay there,
-//! for the check of the whole backup.
+//! Dense files pass through the local scratch folder one at a time. After its upload, only a file's
+//! directory (its list of blocks) stays there, for the final check of the whole backup.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -32,13 +33,15 @@ use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// How many names a part is tried under.
+/// How many times the upload of a part is tried. Each attempt uses a new object name.
 const ATTEMPTS: u32 = 3;
 
-/// The origin of a file that has only needed blocks ends with this, and the number of deleted ones.
+/// Marks the `origin` of an uploaded dense file from which unneeded blocks were left out. The
+/// number of deleted blocks follows the mark.
 const WITHOUT: &str = " without ";
 
-/// What the checkpoints of a backup say about the blocks of its dense files.
+/// Tells which blocks of its dense files a backup needs, according to its checkpoints. Blocks are
+/// left out if their records are deleted, or are in tiered storage.
 #[derive(Default)]
 pub(super) struct Needed {
     log_starts: BTreeMap<PartitionKey, Offset>,
@@ -55,29 +58,32 @@ impl Needed {
         self.catalog = self.catalog.take().or(state.catalog);
     }
 
-    fn is_deleted(&self, (key, block): &(PartitionKey, Block)) -> bool {
-        self.log_starts.get(key).is_some_and(|start| block.next <= *start)
-            || self.catalog.as_ref().is_some_and(|catalog| catalog.was_deleted(*key))
+    fn is_deleted(&self, key: PartitionKey, block: &Block) -> bool {
+        self.log_starts.get(&key).is_some_and(|start| block.next <= *start)
+            || self.catalog.as_ref().is_some_and(|catalog| catalog.was_deleted(key))
     }
 
-    fn has(&self, keyed @ (key, block): &(PartitionKey, Block)) -> bool {
-        !self.is_deleted(keyed) && self.packed_ends.get(key).is_none_or(|end| block.next > *end)
+    fn has(&self, key: PartitionKey, block: &Block) -> bool {
+        let is_packed = self.packed_ends.get(&key).is_some_and(|end| block.next <= *end);
+        !is_packed && !self.is_deleted(key, block)
     }
 }
 
-/// The uploads of one backup.
+/// Uploads the files of one backup, and remembers which parts and files the bucket has already.
 pub(super) struct Uploader<'a> {
     bucket: &'a Bucket,
     folder: String,
+    /// How many object names were used so far. The parts are numbered from 1 within `folder`.
     count: u32,
     part_bytes: usize,
     budget: Arc<DiskBudget>,
-    /// The parts in the bucket by their hashes, and the dense files by their origins.
+    /// The parts that the bucket has, by their SHA-256 hashes.
     parts: BTreeMap<String, Part>,
+    /// The dense files that the bucket has, by the identity of the node's file that was copied.
     dense: BTreeMap<String, StoredFile>,
-    /// The files of this backup so far.
+    /// The files of this backup that are uploaded or reused so far, by their paths within it.
     pub files: BTreeMap<String, StoredFile>,
-    /// Whether each dense file that may have deleted records is written anew without them.
+    /// Whether each dense file that may have deleted records is uploaded again without them.
     pub erases: bool,
 }
 
@@ -92,28 +98,30 @@ impl<'a> Uploader<'a> {
         part_bytes: usize,
         budget: Arc<DiskBudget>,
     ) -> Self {
-        let (parts, dense, files) = Default::default();
         Uploader {
             bucket,
             folder,
             count: 0,
             part_bytes,
             budget,
-            parts,
-            dense,
-            files,
+            parts: BTreeMap::new(),
+            dense: BTreeMap::new(),
+            files: BTreeMap::new(),
             erases: false,
         }
     }
 
-    /// Notes a file that the bucket has whole.
+    /// Notes that the bucket has all parts of this file, so that they can be reused.
     pub fn share(&mut self, file: &StoredFile) {
         self.parts.extend(file.parts.iter().map(|part| (part.sha256.clone(), part.clone())));
         let original = file.origin.as_ref().and_then(|origin| origin.split(WITHOUT).next());
-        self.dense.extend(original.map(|original| (original.into(), file.clone())));
+        if let Some(original) = original {
+            self.dense.insert(original.into(), file.clone());
+        }
     }
 
-    /// Uploads a file of the scratch folder, which has only zeros behind `used`.
+    /// Uploads the file `name` from the folder `dir`. Only the first `used` bytes are uploaded, and
+    /// the rest of the file must be zeros.
     pub fn file(
         &mut self,
         dir: &Path,
@@ -124,7 +132,8 @@ impl<'a> Uploader<'a> {
         let unreadable = || format!("can't read {name} in {}", dir.display());
         let file = source::open(&dir.join(name)).with_context(unreadable)?;
         let mut stored = StoredFile { bytes: file.metadata()?.len(), ..StoredFile::default() };
-        let (used, mut piece) = (used.min(stored.bytes), AlignedMemory::zeroed(PIECE_BYTES));
+        let used = used.min(stored.bytes);
+        let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
         for at in (0..used).step_by(self.part_bytes) {
             let length = self.part_bytes.min((used - at) as usize);
             let mut bytes = Vec::with_capacity(align_up(length));
@@ -144,19 +153,22 @@ impl<'a> Uploader<'a> {
             );
             read.with_context(unreadable)?;
             anyhow::ensure!(bytes.len() >= length, unreadable());
+            // Reporting progress, even of no bytes, makes the backup renew its pins.
             pace.count(0);
             stored.parts.push(Part { at, ..self.part(bytes.into())? });
         }
         Ok(self.files.entry(name.into()).insert_entry(stored).into_mut())
     }
 
+    /// Uploads one part of a file, unless the bucket has a part with the same hash.
     fn part(&mut self, bytes: bytes::Bytes) -> Result<Part> {
-        let (sha256, last) = (sha256(&bytes), self.count + ATTEMPTS);
+        let sha256 = sha256(&bytes);
+        let last_attempt = self.count + ATTEMPTS;
         while !self.parts.contains_key(&sha256) {
             self.count += 1;
             let name = format!("{}{}", self.folder, self.count);
             match self.bucket.put(&name, bytes.clone()) {
-                Err(_) if self.count < last => continue,
+                Err(_) if self.count < last_attempt => continue,
                 put => put?,
             }
             self.parts.insert(
@@ -167,7 +179,8 @@ impl<'a> Uploader<'a> {
         Ok(self.parts[&sha256].clone())
     }
 
-    /// Uploads at least the needed blocks of a dense file. Returns its damaged blocks.
+    /// Uploads a dense file, or only its needed blocks, unless the bucket has the file already.
+    /// `origin` identifies the node's file. Returns the blocks that were found damaged.
     pub fn dense(
         &mut self,
         original: &Original<'_>,
@@ -177,49 +190,58 @@ impl<'a> Uploader<'a> {
         pace: &mut Pace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>> {
         let Original { group, id, bytes, .. } = *original;
-        let (path, name) = (
-            dense_path(room.path(), group, id),
-            dense_path(Path::new(""), group, id).display().to_string(),
-        );
-        let mut rotten = Vec::new();
-        let Some(directory) = original.directory(pace)? else { return Ok(rotten) };
-        let blocks = Vec::from_iter(directory.blocks.iter().copied().filter(|it| needed.has(it)));
-        let deleted = directory.blocks.iter().filter(|it| needed.is_deleted(it)).count();
-        // A kept segment lists no blocks for the records that were deleted before it was settled.
-        let must_sift = self.erases && (deleted > 0 || directory.class.is_kept());
-        let sifted = format!("{origin}{WITHOUT}{deleted}");
-        let known = self
+        let path = dense_path(room.path(), group, id);
+        let name = dense_path(Path::new(""), group, id).display().to_string();
+        let Some(directory) = original.directory(pace)? else { return Ok(Vec::new()) };
+        let mut blocks = directory.blocks.clone();
+        blocks.retain(|(key, block)| needed.has(*key, block));
+        if blocks.is_empty() {
+            return Ok(Vec::new());
+        }
+        let deleted =
+            directory.blocks.iter().filter(|(key, block)| needed.is_deleted(*key, block)).count();
+        // A journal segment that was kept as a dense file may contain deleted records for which its
+        // directory lists no block.
+        let must_filter = self.erases && (deleted > 0 || directory.class.is_kept());
+        let filtered_origin = format!("{origin}{WITHOUT}{deleted}");
+        let reusable = self
             .dense
             .get(&origin)
-            .filter(|known| !must_sift || known.origin.as_ref() == Some(&sifted));
-        if blocks.is_empty() {
-            return Ok(rotten);
-        } else if let Some(known) = known {
+            .filter(|known| !must_filter || known.origin.as_ref() == Some(&filtered_origin));
+        let mut rotten = Vec::new();
+        if let Some(known) = reusable {
             self.files.insert(name, known.clone());
         } else {
-            // A few records of other topics must not send a segment to the bucket a second time.
-            let is_sparse = bytes_of(blocks.iter().map(|it| &it.1))
-                < (bytes / 2).min(2 * self.part_bytes as u64);
-            let is_sifted = (must_sift || is_sparse)
+            // If most of a file is in tiered storage already, a few records of other topics must
+            // not cause the whole file to be uploaded a second time.
+            let needed_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
+            let is_sparse = needed_bytes < (bytes / 2).min(2 * self.part_bytes as u64);
+            let is_filtered = (must_filter || is_sparse)
                 && copy_blocks(original, &directory, &blocks, room, pace)
                     .map_err(|error| room.failed(&error))?;
-            if !is_sifted {
+            if !is_filtered {
                 let _ = fs::remove_file(&path);
                 rotten = copy_file(original, room, pace)?;
             }
             let stored = self.file(room.path(), &name, u64::MAX, pace)?;
-            stored.origin = rotten.is_empty().then_some(if is_sifted { sifted } else { origin });
+            // A copy with damaged blocks gets no origin, so the next backup reads the file again.
+            if rotten.is_empty() {
+                stored.origin = Some(if is_filtered { filtered_origin } else { origin });
+            }
             let stored = stored.clone();
             self.share(&stored);
         }
+        // The final check of the backup only reads the directory at the end of each dense file.
         let end = directory.encode(group);
-        let kept =
-            File::create(path).and_then(|it| it.write_all_at(&end, bytes - end.len() as u64));
-        kept.map(|()| rotten).map_err(|error| room.failed(&error))
+        File::create(path)
+            .and_then(|file| file.write_all_at(&end, bytes - end.len() as u64))
+            .map_err(|error| room.failed(&error))?;
+        Ok(rotten)
     }
 }
 
-/// Writes a dense file with only these blocks of another. Returns whether all could be read.
+/// Writes a new dense file that has only these blocks of the original. Returns false if any of the
+/// blocks can't be read.
 fn copy_blocks(
     &Original { group, id, file, .. }: &Original<'_>,
     directory: &Directory,
@@ -231,7 +253,8 @@ fn copy_blocks(
     let mut copy = File::create(dense_path(room.path(), group, id))?;
     let class = if directory.class.is_kept() { Class::Lasting } else { directory.class };
     let mut writer = Writer::new(group, id, class).in_memory(0);
-    let (mut piece, mut is_whole) = (AlignedMemory::zeroed(PIECE_BYTES), Ok(true));
+    let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
+    let mut is_whole = Ok(true);
     let mut read = |at, into: &mut [u8]| {
         read_paced(file, at, into, &mut piece, pace).map_err(|error| error.to_string())
     };

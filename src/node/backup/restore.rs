@@ -1,8 +1,8 @@
 //! Makes the data directory of one node from a backup.
 //!
-//! Each node computes the same layout from the backup of a cluster and the list of nodes, and takes
-//! the groups that this gives it. So all replicas of a group begin equal, and no node needs room
-//! for all. The copy of a node has its layout already.
+//! From the backup of a cluster and the list of new nodes, each node computes the same placement of
+//! Raft groups, and restores only its own groups. So all replicas of a group begin equal, and no
+//! node needs room for the whole backup. The copy of a single node has its placement already.
 
 use std::fs;
 use std::num::NonZero;
@@ -32,48 +32,58 @@ use hutong_core::shard::start::last_node::restore_catalog;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// Added to the origin of nodes that hold retention. Their catalogs differ from those of the
-/// others, so the two kinds must refuse each other. The id of a backup is odd.
+/// A restored node stores the backup's id as its *origin*, and refuses nodes with another origin.
+/// This number is added to the origin if the restore suspends retention, since the node's catalog
+/// then differs from that of a plain restore. Ids of backups are odd, so the sum is no other id.
 pub(super) const HOLDING: u64 = 1;
 
-/// How to restore a backup.
+/// The parameters of `hutong cluster restore`, which makes the data directory of one node.
 pub struct Order<'a> {
     pub to: &'a Path,
     pub node: NodeId,
     /// All nodes of the new cluster, in ascending order.
     pub nodes: &'a [NodeId],
+    /// Whether retention is suspended in the restored cluster, so that old records stay.
     pub holds_retention: bool,
 }
 
 /// A data directory that was restored.
 #[derive(Debug)]
 pub struct Restored {
-    /// How many of the backup's groups the node holds, and how many there are.
-    pub groups: (usize, usize),
+    /// How many of the backup's Raft groups the restored node has a replica of.
+    pub own_groups: usize,
+    /// How many Raft groups the backup has.
+    pub all_groups: usize,
     pub level: FeatureLevel,
-    /// What has passed its retention in the whole backup, and whether it stays all the same.
+    /// The records and committed offsets in the whole backup that are older than their retention.
     pub expired: Expired,
+    /// Whether retention is suspended, so that the expired records and offsets stay.
     pub holds_retention: bool,
 }
 
 impl Stored {
-    /// Writes a data directory. `progress` is called with the number of bytes that were read so
-    /// far. If it fails, the directory is empty again.
+    /// Writes a node's data directory from the backup. `progress` is called with the number of
+    /// bytes that were read so far. If the restore fails, the directory is emptied again.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the backup is damaged, or the directory can't take the files.
     pub fn restore(&self, order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Restored> {
-        let (all, first) = (self.groups()?, self.first_checkpoint(order)?);
+        let all = self.groups()?;
+        let first = self.first_checkpoint(order)?;
         let catalog = first.catalog.as_ref().context("the backup has no catalog")?;
-        let (layout, level) = (catalog.layout(), self.level.max(catalog.level()));
+        let layout = catalog.layout();
+        let level = self.level.max(catalog.level());
         let is_own = |group: &RaftGroupId| layout.holders(*group).contains(&order.node);
         let own = Vec::from_iter(all.iter().copied().filter(is_own));
-        let (mut target, mut pace) = (Target::at(order.to)?, Pace::new(None, progress));
+        let mut target = Target::at(order.to)?;
+        let mut pace = Pace::new(None, progress);
         if self.in_bucket.is_none() {
             self.verify_groups(&own, &mut pace)?;
         }
         for &group in &own {
-            self.in_bucket.iter().try_for_each(|it| it.fetch_group(group, &target, &mut pace))?;
+            if let Some(in_bucket) = &self.in_bucket {
+                in_bucket.fetch_group(group, &target, &mut pace)?;
+            }
             let mut checkpoint = self.copy_group(group, order.node, &first, &target, &mut pace)?;
             let version = checkpoint.members.version + 1;
             checkpoint.members =
@@ -81,19 +91,30 @@ impl Stored {
             checkpoint.catalog = (group == CATALOG_GROUP).then(|| catalog.clone());
             target.write(&target.group(group)?, "checkpoint", &checkpoint.encode(level))?;
         }
-        vote_copies::renew(target.path(), own.iter().copied()).map_err(|it| target.failed(&it))?;
+        vote_copies::renew(target.path(), own.iter().copied())
+            .map_err(|error| target.failed(&error))?;
         let mut expired = Expired::default();
         for &group in &all {
             let dir = if own.contains(&group) { target.path() } else { &self.dir };
             let manifest = Manifest::open(&group_files(dir, group)?, &mut DirSource::new(dir));
             expired.add(&self.checkpoint(group)?, manifest, catalog, now_ms());
         }
-        let (nodes, segment_bytes) = (order.nodes.to_vec(), self.segment_bytes);
-        let formation = Formation { nodes, groups: layout.formed_groups, segment_bytes, level };
+        let formation = Formation {
+            nodes: order.nodes.to_vec(),
+            groups: layout.formed_groups,
+            segment_bytes: self.segment_bytes,
+            level,
+        };
         self.write_facts(order, &formation, &target)?;
         target.keep()?;
         let holds_retention = catalog.broker_config().holds_retention;
-        Ok(Restored { groups: (own.len(), all.len()), level, expired, holds_retention })
+        Ok(Restored {
+            own_groups: own.len(),
+            all_groups: all.len(),
+            level,
+            expired,
+            holds_retention,
+        })
     }
 
     /// The checkpoint of group 0, with the catalog of the new cluster.
@@ -109,13 +130,16 @@ impl Stored {
                 self.dir.display()
             ),
         }
-        if let Some(catalog) = first.catalog.as_mut().filter(|_| order.holds_retention) {
+        if order.holds_retention
+            && let Some(catalog) = &mut first.catalog
+        {
             hold_retention(catalog).map_err(damaged)?;
         }
         Ok(first)
     }
 
-    /// Copies all files of a group but its checkpoint, and returns that.
+    /// Copies all files of a group except its checkpoint. Returns the checkpoint, which the caller
+    /// adapts to the new cluster.
     fn copy_group(
         &self,
         group: RaftGroupId,
@@ -124,10 +148,11 @@ impl Stored {
         target: &Target,
         pace: &mut Pace<'_>,
     ) -> Result<Checkpoint> {
-        let (source, checkpoint) = (Directory::of(&self.dir, node), self.checkpoint(group)?);
+        let source = Directory::of(&self.dir, node);
+        let checkpoint = self.checkpoint(group)?;
         let mut journal =
             JournalCopy::new(source.clone(), node, self.segment_bytes, group, target)?;
-        journal.patience = Duration::ZERO;
+        journal.timeout = Duration::ZERO;
         if !group_files(&self.dir, group)?.segments.is_empty() {
             let copied = journal.go_on(Some(checkpoint.applied.index), pace);
             copied.with_context(|| format!("can't restore group {group} from {source}"))?;
@@ -141,7 +166,8 @@ impl Stored {
         Ok(checkpoint)
     }
 
-    /// Writes the files without which no node starts.
+    /// Writes `hutong.json` and the other files that describe the data directory. They come last,
+    /// since no node starts without them.
     fn write_facts(&self, order: &Order<'_>, formation: &Formation, target: &Target) -> Result<()> {
         let Kind::Cluster(contents) = &self.kind else {
             for name in ["nodes.json", NEW_COPY, "hutong.json"] {

@@ -1,5 +1,6 @@
-//! The scratch folder of a command that makes or reads a backup in a bucket. It may have gigabytes
-//! and the users' keys, so the next command removes one that a killed command has left.
+//! The temporary folder of a command that makes or reads a backup in a bucket. The folder may hold
+//! gigabytes, and the users' credentials. So each command removes the folders that killed commands
+//! have left behind.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -13,7 +14,8 @@ use crate::data_dir::{names_in, random};
 const PREFIX: &str = "hutong-backup-";
 const FILES: &str = "files";
 
-/// A folder below `$TMPDIR`, which is locked until it is removed.
+/// A private folder below `$TMPDIR`. It is locked while this value exists, and removed when the
+/// value is dropped.
 pub(super) struct Scratch {
     dir: PathBuf,
     _lock: File,
@@ -23,18 +25,21 @@ impl Scratch {
     pub fn new() -> Result<Scratch> {
         let above = std::env::temp_dir();
         let others = names_in(&above).unwrap_or_default().into_iter();
-        others.filter(|name| name.starts_with(PREFIX)).for_each(|it| remove_left(&above.join(it)));
+        for name in others.filter(|name| name.starts_with(PREFIX)) {
+            remove_if_abandoned(&above.join(name));
+        }
         let dir = above.join(format!("{PREFIX}{:x}", u64::from_ne_bytes(random()?)));
         let made = DirBuilder::new().mode(0o700).create(&dir).and_then(|()| File::open(&dir));
         let lock = made.with_context(|| {
             format!("can't make a folder in {}: name another place in TMPDIR", above.display())
         })?;
-        // Where there are no locks, no other command gets one either.
+        // A failure is harmless: on a file system without locks, no other command can lock this
+        // folder either, and so none removes it.
         let _ = lock.lock();
         Ok(Scratch { dir, _lock: lock })
     }
 
-    /// The place for the files. It doesn't exist yet.
+    /// The path of the subfolder for the backup's files. The caller must create it.
     pub fn files(&self) -> PathBuf {
         self.dir.join(FILES)
     }
@@ -46,12 +51,13 @@ impl Drop for Scratch {
     }
 }
 
-/// A folder only gets files after its lock. So one that has files and no lock has lost its command.
-fn remove_left(dir: &Path) {
-    let is_own = |it: fs::Metadata| it.is_dir() && it.uid() == Uid::effective().as_raw();
+/// Removes this user's scratch folder if its command has died. A command locks its folder before it
+/// puts files there, so a folder with files and without a lock is abandoned.
+fn remove_if_abandoned(dir: &Path) {
+    let is_own = |found: fs::Metadata| found.is_dir() && found.uid() == Uid::effective().as_raw();
     if fs::symlink_metadata(dir).is_ok_and(is_own)
         && dir.join(FILES).exists()
-        && File::open(dir).is_ok_and(|it| it.try_lock().is_ok())
+        && File::open(dir).is_ok_and(|folder| folder.try_lock().is_ok())
     {
         let _ = fs::remove_dir_all(dir);
     }

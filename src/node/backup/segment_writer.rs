@@ -26,9 +26,10 @@ pub(crate) struct SegmentWriter {
     /// The segment that was written last, and the number of bytes written to it.
     segment: Option<SegmentId>,
     at: u64,
-    /// Whether an earlier backup has the same file.
+    /// Whether the last segment's file is a hard link into an earlier backup.
     is_shared: bool,
-    /// `None` while nothing is written: a node may have many groups, each with a writer.
+    /// The open file and its buffer. They are released between passes, since a node may have many
+    /// groups, each with a writer.
     open: Option<OpenSegment>,
 }
 
@@ -56,14 +57,16 @@ impl SegmentWriter {
     /// Appends an entry. `entry` is without the padding.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file system reports an error.
     pub fn put(&mut self, position: Position, entry: &[u8]) -> io::Result<()> {
         let segment = SegmentId(position.0 / self.segment_bytes);
         if self.segment != Some(segment) {
             self.finish()?;
             self.room.check(self.segment_bytes)?;
-            (self.segment, self.at, self.is_shared) = (Some(segment), 0, false);
-            let (group, segment_bytes, node) = (self.group, self.segment_bytes, self.node);
+            self.segment = Some(segment);
+            self.at = 0;
+            self.is_shared = false;
+            let SegmentWriter { group, segment_bytes, node, .. } = *self;
             self.open(segment)?.file.set_len(segment_bytes)?;
             self.append(&SegmentHeader { group, segment, segment_bytes, node }.encode())?;
         } else if self.open.is_none() {
@@ -105,7 +108,8 @@ impl SegmentWriter {
             let free = &mut open.buffer.bytes_mut()[open.filled..padded];
             free[..taken].copy_from_slice(now);
             free[taken..].fill(0);
-            (open.filled, bytes) = (padded, later);
+            open.filled = padded;
+            bytes = later;
             if padded == BUFFER_BYTES {
                 self.flush()?;
             }
@@ -124,34 +128,38 @@ impl SegmentWriter {
     /// Syncs all entries to the disk. More entries may follow.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file system reports an error.
     pub fn finish(&mut self) -> io::Result<()> {
         self.flush()?;
         self.open.take().map_or(Ok(()), |open| open.file.sync_all())
     }
 
-    /// Goes on behind the entries of an earlier copy, whose last one lies at `last`.
+    /// Prepares to append to the journal of an earlier backup, whose last entry begins at `last`
+    /// and ends at `end`.
     pub fn resume(&mut self, last: Position, end: Position) {
         let segment = last.0 / self.segment_bytes;
         self.is_shared = true;
-        (self.segment, self.at) = (Some(SegmentId(segment)), end.0 - segment * self.segment_bytes);
+        self.segment = Some(SegmentId(segment));
+        self.at = end.0 - segment * self.segment_bytes;
     }
 
     /// Deletes all segments that were written.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file system reports an error.
     pub fn begin_anew(&mut self) -> io::Result<()> {
-        (self.segment, self.open) = (None, None);
+        self.segment = None;
+        self.open = None;
         self.remove_before(SegmentId(u64::MAX))
     }
 
-    /// Deletes the segments before this one, but not the one that was written last.
+    /// Deletes the copied segments before `first`, but never the segment that was written last.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file system reports an error.
     pub fn remove_before(&self, first: SegmentId) -> io::Result<()> {
-        let (dir, first) = (self.room.group(self.group), first.min(self.segment.unwrap_or(first)));
+        let dir = self.room.group(self.group);
+        let first = first.min(self.segment.unwrap_or(first));
         for name in names_in(&dir).map_err(io::Error::other)? {
             if segment_of_name(&name, "segment-").is_some_and(|segment| segment < first) {
                 fs::remove_file(dir.join(name))?;

@@ -1,4 +1,5 @@
-//! Where a copy reads from: a data directory on this machine, or a node that answers for its own.
+//! The sources from which a backup reads files: a data directory on this machine, or a remote node
+//! that answers requests for its files.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -21,18 +22,18 @@ use hutong_core::shard::peers::backup_wire::{encode_listing, put_identity};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
-/// The files of a node that may run.
+/// Read access to the files of a node, which may be running and changing them.
 pub(crate) trait Source: fmt::Display {
-    /// The node that the headers of the segments name.
+    /// The node id that the headers of the source's journal segments contain.
     fn node(&self) -> NodeId;
 
     /// The segments and the dense files of a group.
     fn list(&self, group: RaftGroupId) -> Result<Listing>;
 
-    /// Opens a file.
+    /// Opens a checkpoint, a journal segment or a dense file of a Raft group.
     fn open(&self, group: RaftGroupId, file: GroupFile) -> io::Result<Box<dyn OpenFile>>;
 
-    /// A group's vote file, if it can be had.
+    /// Reads a group's vote file. Returns an empty one if the source can't provide it.
     fn vote(&self, _: RaftGroupId) -> VoteFile {
         VoteFile::default()
     }
@@ -40,7 +41,8 @@ pub(crate) trait Source: fmt::Display {
     /// A group's checkpoint, if it has one.
     fn checkpoint(&self, group: RaftGroupId) -> Result<Option<Vec<u8>>> {
         let read = || -> io::Result<Vec<u8>> {
-            let (file, mut bytes) = (self.open(group, GroupFile::Checkpoint)?, Vec::new());
+            let file = self.open(group, GroupFile::Checkpoint)?;
+            let mut bytes = Vec::new();
             let mut piece = AlignedMemory::zeroed(FILE_PART_BYTES_MAX);
             loop {
                 let read = file.read_at(piece.bytes_mut(), bytes.len() as u64)?;
@@ -55,16 +57,17 @@ pub(crate) trait Source: fmt::Display {
     }
 }
 
-/// A file of a source.
+/// An open file of the node that a backup copies.
 pub(crate) trait OpenFile {
-    /// What tells it from another of its name.
+    /// The file's inode, size and modification time, which tell it from another file of that name.
     fn identity(&self) -> io::Result<Identity>;
 
-    /// Fills aligned memory, unless the file ends first. Returns how many bytes it has read.
+    /// Reads from the position `at` until the aligned buffer is full or the file ends. Returns how
+    /// many bytes were read.
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize>;
 }
 
-/// A data directory.
+/// A data directory on this machine, as the source of a backup.
 pub(crate) struct Directory {
     path: PathBuf,
     node: NodeId,
@@ -130,7 +133,8 @@ fn identity(file: &Metadata) -> Identity {
     [file.ino(), file.len(), written as u64]
 }
 
-/// The part of an identity that stays when a dense file's remains are erased.
+/// A file's inode and size, without its modification time. These two stay the same when the node
+/// overwrites deleted records in a dense file.
 pub(super) fn without_time(&[inode, bytes, _]: &Identity) -> [u64; 2] {
     [inode, bytes]
 }
@@ -144,7 +148,9 @@ pub(super) fn list(data_dir: &Path, group: RaftGroupId) -> Result<Listing> {
         let path = path_of(data_dir, group, file);
         let found = unless_gone(fs::metadata(&path));
         let found = found.with_context(|| format!("can't open {}", path.display()))?;
-        listing.extend(found.map(|found| (file, identity(&found))));
+        if let Some(found) = found {
+            listing.insert(file, identity(&found));
+        }
     }
     Ok(listing)
 }
@@ -158,10 +164,11 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-/// A node's answer to a backup that runs elsewhere.
+/// Answers a backup's request for a list of this node's files, or for a piece of one file. The
+/// answer is empty if that file doesn't exist.
 ///
 /// # Errors
-/// A sentence: a file can't be read.
+/// If a file can't be read.
 pub(crate) fn answer(
     data_dir: &Path,
     group: RaftGroupId,
@@ -173,9 +180,11 @@ pub(crate) fn answer(
     };
     let path = path_of(data_dir, group, file);
     let mut read = || -> io::Result<Vec<u8>> {
-        let (file, mut piece) = (open(&path)?, AlignedMemory::zeroed(FILE_PART_BYTES_MAX));
+        let file = open(&path)?;
+        let mut piece = AlignedMemory::zeroed(FILE_PART_BYTES_MAX);
         let there = file.metadata()?.len().saturating_sub(at).min(bytes.into()) as usize;
-        let (wanted, mut read) = (align_up(there).min(bytes as usize), 0);
+        let wanted = align_up(there).min(bytes as usize);
+        let mut read = 0;
         claim.in_pieces(wanted, FILE_PART_BYTES_MAX, std::thread::sleep, |part| {
             if read == part.start {
                 read += OpenFile::read_at(&file, &mut piece.bytes_mut()[part], at + read as u64)?;

@@ -1,4 +1,4 @@
-//! A complete backup on its disk, of a cluster or of one node.
+//! Opens a complete backup of a cluster or of one node, in a directory or a bucket.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,32 +22,34 @@ use hutong_protocol::model::text::printable;
 /// How many damaged files a message names.
 const NAMED_MAX: usize = 10;
 
-/// The damaged files by their paths within a backup, each with the end of a sentence about it.
+/// The damaged files of a backup, by their paths within it. Each has a phrase that completes a
+/// sentence about the file, such as "is missing".
 pub(super) type Faults = BTreeMap<String, String>;
 
-/// A backup whose description can be read.
+/// A complete backup whose description could be read. Its other files may still be damaged.
 pub struct Stored {
     pub dir: PathBuf,
     pub kind: Kind,
     pub level: FeatureLevel,
     pub(super) segment_bytes: u64,
     pub(super) sums: Option<Checksums>,
-    /// If it lies in a bucket, `dir` only has its small files.
+    /// The backup's objects, if it is in a bucket. `dir` is then a scratch folder that only has the
+    /// description, the checkpoints and the votes.
     pub in_bucket: Option<InBucket>,
 }
 
-/// Which command has made a backup.
+/// Tells the backup of a whole cluster from the copy of a single node, and has its description.
 pub enum Kind {
     Cluster(Contents),
     Node(DirFacts),
 }
 
 impl Stored {
-    /// Opens the backup in a directory, or the newest one in a place. Without `by_checksums`, its
-    /// list of files isn't looked at.
+    /// Opens the backup in a directory, or the newest one if the directory has several. Unless
+    /// `by_checksums` is set, the backup's file of checksums is ignored.
     ///
     /// # Errors
-    /// A sentence: there is no backup, or a file that describes it is damaged.
+    /// If there is no backup, or a file that describes it is damaged.
     pub fn open(path: &Path, by_checksums: bool) -> Result<Stored> {
         let dir = place::backups_in(path)?.pop().unwrap_or(path.to_path_buf());
         if !by_checksums {
@@ -66,13 +68,14 @@ impl Stored {
         }
     }
 
-    /// Opens a backup in a bucket.
+    /// Opens a backup in a bucket, and downloads its checkpoints and votes to a scratch folder.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the backup can't be downloaded, or is damaged.
     pub fn open_in(bucket: hutong_bucket::Bucket, name: ClaimName) -> Result<Stored> {
         let found = InBucket::open(bucket, name)?;
-        let (scratch, dir) = (&found.scratch, found.scratch.path().to_path_buf());
+        let scratch = &found.scratch;
+        let dir = scratch.path().to_path_buf();
         found.download(
             scratch,
             |_, name| matches!(name, "checkpoint" | "vote"),
@@ -82,35 +85,41 @@ impl Stored {
         Ok(Stored { in_bucket: Some(found), ..Stored::with(&dir, None)? })
     }
 
-    /// Whether some of its records are in packs.
+    /// Whether some of the backup's records are in the packs of tiered storage.
     ///
     /// # Errors
-    /// A sentence: a checkpoint is damaged.
+    /// If a checkpoint is damaged.
     pub fn has_packs(&self) -> Result<bool> {
-        self.groups()?
-            .into_iter()
-            .try_fold(false, |has, group| Ok(has || self.checkpoint(group)?.has_packs()))
+        for group in self.groups()? {
+            if self.checkpoint(group)?.has_packs() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    /// Opens the backup in a directory, with this list of its files.
+    /// Opens the backup in a directory. If `sums` is given, the files at the top of the directory
+    /// are verified against these checksums.
     pub(super) fn with(dir: &Path, sums: Option<Checksums>) -> Result<Stored> {
-        let faults = sums.as_ref().map(|it| it.check(dir, "", &mut Pace::new(None, &mut |_| ())));
+        let faults =
+            sums.as_ref().map(|sums| sums.check(dir, "", &mut Pace::new(None, &mut |_| ())));
         check_faults(dir, &faults.unwrap_or_default())?;
         let shown = dir.display();
-        let (level, segment_bytes, kind) = match read_facts(dir)? {
+        let kind = match read_facts(dir)? {
             Some(facts) if dir.join(NEW_COPY).exists() => {
                 known_nodes::read(dir)?.ok_or_else(|| damaged(dir, "nodes.json is missing"))?;
-                (facts.level(), facts.segment_bytes, Kind::Node(facts))
+                Kind::Node(facts)
             }
             Some(_) => bail!(
                 "{shown} lacks the file '{NEW_COPY}', so a node has run on it: 'hutong journal \
                  verify' checks a data directory"
             ),
             None if dir.join(NEW_COPY).exists() => bail!(damaged(dir, "hutong.json is missing")),
-            None => {
-                let contents = read_contents(dir)?;
-                (FeatureLevel(contents.level), contents.segment_bytes, Kind::Cluster(contents))
-            }
+            None => Kind::Cluster(read_contents(dir)?),
+        };
+        let (level, segment_bytes) = match &kind {
+            Kind::Node(facts) => (facts.level(), facts.segment_bytes),
+            Kind::Cluster(contents) => (FeatureLevel(contents.level), contents.segment_bytes),
         };
         ensure!(
             level <= FeatureLevel::NEWEST,
@@ -122,7 +131,7 @@ impl Stored {
         Ok(Stored { dir: dir.to_path_buf(), kind, level, segment_bytes, sums, in_bucket: None })
     }
 
-    /// What it holds, if it is the backup of a cluster.
+    /// The backup's description, if this is the backup of a whole cluster.
     pub(super) fn contents(&self) -> Option<&Contents> {
         match &self.kind {
             Kind::Cluster(contents) => Some(contents),
@@ -130,7 +139,8 @@ impl Stored {
         }
     }
 
-    /// The state with which a group begins. An error is the end of a sentence about its file.
+    /// Reads the checkpoint with which a restored group begins. An error is a phrase that completes
+    /// a sentence about the file, such as "is missing".
     pub(super) fn try_checkpoint(&self, group: RaftGroupId) -> Result<Checkpoint, String> {
         let bytes = fs::read(group_dir(&self.dir, group).join("checkpoint")).map_err(unreadable)?;
         checkpoint::decode(&bytes).map_err(|why| format!("can't be used ({why})"))
@@ -141,7 +151,7 @@ impl Stored {
             .map_err(|why| damaged(&self.dir, &format!("group-{group}/checkpoint {why}")))
     }
 
-    /// All groups that its catalog knows.
+    /// The Raft groups of the cluster, according to the backup's catalog.
     pub(super) fn groups(&self) -> Result<Vec<RaftGroupId>> {
         let catalog = self.checkpoint(CATALOG_GROUP)?.catalog;
         let catalog =
@@ -165,7 +175,7 @@ pub(super) fn read_contents(dir: &Path) -> Result<Contents> {
     contents.map_err(|why| damaged(dir, &format!("{CONTENTS} {why}")))
 }
 
-/// The error about a backup that can't be restored.
+/// Builds the error which says that a backup is damaged, and can't be restored.
 pub(super) fn damaged(dir: &Path, why: &str) -> Error {
     anyhow!("{} is damaged: {}. Restore from another backup", dir.display(), printable(why))
 }

@@ -17,15 +17,16 @@ use hutong_core::journal::source::GroupFiles;
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
-/// The mode of the directory until the copy is complete.
+/// The Unix permissions of a backup's directory until the copy is complete.
 const PRIVATE: u32 = 0o700;
 
-/// An error that another attempt wouldn't cure.
+/// An error of a backup that a retry wouldn't cure.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Final(pub String);
 
-/// The directory of a copy.
+/// The directory into which a backup or a restore writes. Its contents are deleted when this value
+/// is dropped, unless the copy was completed.
 pub struct Target {
     path: PathBuf,
     /// Whether the directory was created for the copy.
@@ -43,12 +44,13 @@ pub(crate) struct Room {
 }
 
 impl Target {
-    /// Creates the directory, or takes an empty one.
+    /// Creates the directory `to` for a copy of the data directory `from`, or accepts an empty one.
     ///
     /// # Errors
-    /// A sentence: what is wrong with it, and what to do.
+    /// If the directory can't be made, or isn't fit for a copy.
     pub fn make(from: &Path, segment_bytes: u64, to: &Path) -> Result<Target> {
-        let (shown, path) = (to.display(), resolve(to)?);
+        let shown = to.display();
+        let path = resolve(to)?;
         if path.starts_with(from) {
             bail!(
                 "{shown} lies in the data directory itself: choose a place outside of {}, on \
@@ -63,12 +65,14 @@ impl Target {
         Ok(target)
     }
 
-    /// The same for a copy whose original isn't in use on this machine.
+    /// Creates the directory `to`, or accepts an empty one. Unlike `make`, this reserves no disk
+    /// space for a node on the same machine.
     ///
     /// # Errors
-    /// A sentence: what is wrong with it, and what to do.
+    /// If the directory can't be made, or isn't fit for a copy.
     pub fn at(to: &Path) -> Result<Target> {
-        let (shown, path) = (to.display(), resolve(to)?);
+        let shown = to.display();
+        let path = resolve(to)?;
         let is_new = match fs::DirBuilder::new().mode(PRIVATE).create(&path) {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
@@ -87,7 +91,8 @@ impl Target {
                 (false, false) => format!("{shown} isn't empty: name a new directory"),
             });
         }
-        // Of two backups that found it empty, one makes this directory. It gets the users' keys.
+        // If two backups have found the directory empty, only one can create the folder of group 0.
+        // That folder is private, since it gets the users' credentials.
         let catalog = group_dir(&path, CATALOG_GROUP);
         if let Err(error) = fs::DirBuilder::new().mode(PRIVATE).create(catalog) {
             match error.kind() {
@@ -101,12 +106,12 @@ impl Target {
         Ok(Target { path, is_new, is_whole: false, room })
     }
 
-    /// Leaves a node on the same disk the room that it needs.
+    /// Reserves the disk space that the node with this data directory needs for its next segments.
     pub(super) fn spare(&mut self, data_dir: &Path, segment_bytes: u64) {
         self.room.kept = room_of_node(data_dir, segment_bytes);
     }
 
-    /// Its absolute path.
+    /// The absolute path of the copy's directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -119,17 +124,18 @@ impl Target {
     /// Creates the directory of a group, if it doesn't exist.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn group(&self, group: RaftGroupId) -> Result<PathBuf> {
         let dir = group_dir(&self.path, group);
         fs::create_dir_all(&dir).map_err(|error| self.failed(&error))?;
         Ok(dir)
     }
 
-    /// The files of a group. The votes of the original node mean nothing in a cluster of its own.
+    /// Lists the copied files of a group, after writing an empty vote file for it. The votes of the
+    /// original node mean nothing in a restored cluster.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn files(&self, group: RaftGroupId) -> Result<GroupFiles> {
         self.write(&self.group(group)?, "vote", &[])?;
         group_files(&self.path, group)
@@ -138,7 +144,7 @@ impl Target {
     /// Removes what was copied of a group.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn remove(&self, group: RaftGroupId) -> Result<()> {
         fs::remove_dir_all(group_dir(&self.path, group)).map_err(|error| self.failed(&error))
     }
@@ -146,20 +152,21 @@ impl Target {
     /// Writes a file and syncs it to the disk.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn write(&self, dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
         replace_file(dir, name, bytes).map_err(|error| self.failed(&error))
     }
 
-    /// Explains a failed write.
+    /// Turns a failed write into an error for the operator, with its cause and a cure.
     pub fn failed(&self, error: &io::Error) -> anyhow::Error {
         self.room.failed(error)
     }
 
-    /// Keeps the copy, because it is complete. Root gives it to the owner of the original.
+    /// Marks the copy as complete, so that it isn't deleted. If this process runs as root, the
+    /// files are given to the user who owns the original.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn finish(&mut self, from: &Path) -> Result<()> {
         let original =
             fs::metadata(from).with_context(|| format!("can't open {}", from.display()))?;
@@ -174,10 +181,10 @@ impl Target {
         self.keep()
     }
 
-    /// Keeps the copy as it is.
+    /// Syncs the directory and marks the copy as complete, without changing the owner of its files.
     ///
     /// # Errors
-    /// A sentence.
+    /// If the file system reports an error.
     pub fn keep(&mut self) -> Result<()> {
         sync_dir(&self.path).map_err(|error| self.failed(&error))?;
         self.is_whole = true;
@@ -190,7 +197,7 @@ impl Drop for Target {
         if self.is_whole {
             return;
         }
-        // This first: without it, no node starts on what is left.
+        // `hutong.json` is deleted first, since no node starts on an incomplete copy without it.
         let _ = fs::remove_file(self.path.join("hutong.json"));
         for name in names_in(&self.path).unwrap_or_default() {
             let path = self.path.join(&name);
@@ -212,7 +219,7 @@ impl Room {
         &self.path
     }
 
-    /// The directory of a group in it.
+    /// The folder of a Raft group within the copy.
     pub fn group(&self, group: RaftGroupId) -> PathBuf {
         group_dir(&self.path, group)
     }
@@ -220,15 +227,15 @@ impl Room {
     /// Checks that the node has enough space left if the copy grows by `bytes` bytes.
     ///
     /// # Errors
-    /// As the system would say it: there is no space.
+    /// `ENOSPC`, if the copy would take the space that is reserved for the node.
     pub fn check(&self, bytes: u64) -> io::Result<()> {
-        match self.kept > 0 && space(&self.path).0 < bytes + self.kept {
+        match self.kept > 0 && space(&self.path).free < bytes + self.kept {
             true => Err(Errno::ENOSPC.into()),
             false => Ok(()),
         }
     }
 
-    /// Explains a failed write.
+    /// Turns a failed write into an error for the operator, with its cause and a cure.
     pub fn failed(&self, error: &io::Error) -> anyhow::Error {
         let shown = self.path.display();
         let why = match (is_full(error), self.kept) {
@@ -247,7 +254,7 @@ impl Room {
     }
 }
 
-/// The absolute path of a directory that may not exist yet, in one that does.
+/// Makes a directory's path absolute. The directory needn't exist yet, but its parent must.
 fn resolve(to: &Path) -> Result<PathBuf> {
     let shown = to.display();
     let above = to.parent().filter(|above| !above.as_os_str().is_empty());
@@ -266,17 +273,28 @@ fn resolve(to: &Path) -> Result<PathBuf> {
     }
 }
 
-/// The free space of a directory's disk that any user may use, and its size. The node needn't be
-/// root, though this command may be.
-fn space(path: &Path) -> (u64, u64) {
-    disk(path).filter(|(_, size)| *size > 0).unwrap_or((u64::MAX, u64::MAX))
+/// The free space and the size of a disk, in bytes.
+struct Space {
+    /// The space that any user may use. The node needn't be root, though this command may be.
+    free: u64,
+    size: u64,
 }
 
-/// Whether two directories share their free space. Those of btrfs and ZFS may do so though the
-/// system counts them as devices of their own. Taking two equal disks for one does little harm.
+/// Measures the disk that a directory lies on. A disk of unknown size is taken to be unlimited.
+fn space(path: &Path) -> Space {
+    match disk(path) {
+        Some((free, size)) if size > 0 => Space { free, size },
+        _ => Space { free: u64::MAX, size: u64::MAX },
+    }
+}
+
+/// Whether two directories share their free space. On btrfs and ZFS they may do so although their
+/// device numbers differ, so the disks' sizes are compared too. Mistaking two equal disks for one
+/// does little harm.
 fn is_same_disk(one: &Path, other: &Path, segment_bytes: u64) -> bool {
     let device = |path: &Path| fs::metadata(path).map(|told| told.dev()).ok();
-    let ((free, size), (other_free, other_size)) = (space(one), space(other));
+    let Space { free, size } = space(one);
+    let Space { free: other_free, size: other_size } = space(other);
     device(one) == device(other) || size == other_size && free.abs_diff(other_free) < segment_bytes
 }
 
@@ -295,6 +313,7 @@ fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
             give(&entry?.path(), user, group)?;
         }
     }
-    // Not what a link leads to: the directory may have been there, with links of its owner.
+    // Symbolic links aren't followed: the directory may have existed before, with links that its
+    // owner has put there.
     lchown(path, Some(user), Some(group))
 }

@@ -36,11 +36,18 @@ struct Running {
     top: TempDir,
     journal: Journal,
     term: Term,
-    /// The last entry.
+    /// The last entry that was appended to the journal.
     last: Chain,
-    /// Writes are done for the journal, and reach their file later.
+    /// Whether the journal is told that writes are done, although they only reach their file later.
     is_late: bool,
-    late: Vec<(File, u64, Vec<u8>)>,
+    late: Vec<LateWrite>,
+}
+
+/// A write that the journal takes for done, and that hasn't reached its file yet.
+struct LateWrite {
+    file: File,
+    at: u64,
+    bytes: Vec<u8>,
 }
 
 impl Running {
@@ -97,14 +104,14 @@ impl Running {
                 JournalOutput::Write { write, segment, at, page } => {
                     let path = self.path("data", segment.0);
                     let file = File::options().write(true).open(path).unwrap();
-                    self.late.push((file, at, page.bytes().to_vec()));
+                    self.late.push(LateWrite { file, at, bytes: page.bytes().to_vec() });
                     if !self.is_late {
                         self.write_late();
                     }
                     self.journal.on_written(write);
                 }
                 JournalOutput::RemoveSegment { segment } => {
-                    // Kept for reuse, and reused.
+                    // The node renames a deleted segment's file, and reuses it for a later segment.
                     let (path, spare) = (self.path("data", segment.0), self.top.join("spare"));
                     fs::rename(path, &spare).unwrap();
                     fs::write(spare, [7; SEGMENT_BYTES as usize]).unwrap();
@@ -115,7 +122,9 @@ impl Running {
     }
 
     fn write_late(&mut self) {
-        self.late.drain(..).for_each(|(file, at, bytes)| file.write_all_at(&bytes, at).unwrap());
+        for LateWrite { file, at, bytes } in self.late.drain(..) {
+            file.write_all_at(&bytes, at).unwrap();
+        }
     }
 
     fn copy(&self) -> (Target, JournalCopy) {
@@ -147,7 +156,7 @@ impl Running {
         copied.map_err(|why| why.to_string())
     }
 
-    /// The segments of the copy, each of which must be as it is here.
+    /// Lists the segments of the copy, and asserts that each equals its original.
     fn copied(&self) -> Vec<u64> {
         let is_there = |segment: &u64| self.path("copy", *segment).exists();
         let copied: Vec<u64> = (0..100).filter(is_there).collect();
@@ -159,7 +168,7 @@ impl Running {
     }
 }
 
-/// The facts of one node of two.
+/// The `hutong.json` of a node in a cluster of two nodes.
 fn facts() -> DirFacts {
     DirFacts {
         format_version: 2,
@@ -182,7 +191,7 @@ fn go_on(copy: &mut JournalCopy, until: Option<u64>) -> bool {
 
 #[test]
 fn a_journal_is_copied_to_its_end_or_to_an_entry_and_on_from_there() {
-    // Seven to a segment.
+    // Seven entries fit into a segment.
     let mut node = Running::with(17);
     let (_target, mut copy) = node.copy();
     assert!(go_on(&mut copy, None));
@@ -234,7 +243,7 @@ fn a_bad_sector_only_stops_a_copy_if_it_may_hide_an_entry() {
         let target = Target::make(&data_dir, SEGMENT_BYTES, &node.top.join("copy")).unwrap();
         let from = Rc::new(BadSectorAt(data_dir, Position(block * 4096)));
         let mut copy = JournalCopy::new(from, NODE, SEGMENT_BYTES, GROUP, &target).unwrap();
-        copy.patience = Duration::ZERO;
+        copy.timeout = Duration::ZERO;
         match copy.go_on(None, &mut Pace::new(None, &mut |_| ())) {
             Ok(_) => assert!(is_harmless && node.copied() == [0, 1], "block {block}"),
             Err(why) => assert!(!is_harmless && why.to_string().contains("damaged"), "{why}"),
@@ -248,7 +257,7 @@ fn what_was_let_go_of_before_it_was_copied_is_left_out() {
     let (_target, mut copy) = node.copy();
     go_on(&mut copy, None);
     node.append(30);
-    // Only what was copied goes: the copy may keep it.
+    // The node only deletes entries that were copied already, so the copy needn't start again.
     node.trim(SEGMENT_BYTES);
     assert!(!go_on(&mut copy, Some(12)));
     node.trim(4 * SEGMENT_BYTES);
@@ -278,7 +287,7 @@ fn a_journal_of_which_no_entry_is_left_is_copied() {
     node.save();
     node.trim(SEGMENT_BYTES);
     let (_target, mut copy) = node.copy();
-    copy.patience = Duration::from_millis(1);
+    copy.timeout = Duration::from_millis(1);
     assert!(go_on(&mut copy, Some(7)));
     assert!(!go_on(&mut copy, None));
     assert_eq!((node.copied(), copy.bytes(), copy.term()), (vec![], 0, Term(1)));
@@ -294,13 +303,15 @@ fn an_entry_that_comes_while_it_is_looked_for_is_no_damage() {
     node.append(1);
     let late = std::mem::take(&mut node.late);
     node.is_late = false;
-    // These say that the one before them was on the disk.
+    // The later entries record that the entry before them had reached the disk.
     node.append(2);
     let (_target, mut copy) = node.copy();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             std::thread::sleep(Duration::from_millis(50));
-            late.iter().for_each(|(file, at, bytes)| file.write_all_at(bytes, *at).unwrap());
+            for LateWrite { file, at, bytes } in &late {
+                file.write_all_at(bytes, *at).unwrap();
+            }
         });
         go_on(&mut copy, None);
     });
@@ -311,8 +322,8 @@ fn an_entry_that_comes_while_it_is_looked_for_is_no_damage() {
 fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
     let node = Running::with(20);
     let (_target, mut copy) = node.copy();
-    copy.patience = Duration::from_millis(1);
-    // The third of the second segment.
+    copy.timeout = Duration::from_millis(1);
+    // The third entry of the second segment.
     let file = File::options().write(true).open(node.path("data", 1)).unwrap();
     file.write_all_at(&[1], 3 * 4096 + 20).unwrap();
     let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
@@ -323,10 +334,10 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
 fn damage_in_the_last_entry_is_not_taken_for_the_end() {
     let node = Running::with(5);
     let (_target, mut copy) = node.copy();
-    copy.patience = Duration::from_millis(1);
+    copy.timeout = Duration::from_millis(1);
     let file = File::options().write(true).open(node.path("data", 0)).unwrap();
     file.write_all_at(&[1], 5 * 4096 + 20).unwrap();
-    // Only the vote file says that there were five.
+    // Only the vote file says that the journal had five entries.
     let mut vote = VoteFile::default();
     vote.flushed = Position(6 * 4096);
     let mut bytes = vec![0; 2 * 4096];

@@ -1,8 +1,8 @@
 //! Finds the damaged files of a backup. A restore and the next backup use the same checks as
 //! `hutong cluster verify`.
 //!
-//! If the backup has a list of its files, each byte is compared with that. Otherwise, the checksums
-//! of entries and blocks cover all that a node would ever read.
+//! If the backup has a file of checksums, each byte is verified against that file. Otherwise the
+//! checksums within journal entries and blocks are used, which cover all that a node would read.
 
 use std::fs;
 use std::path::Path;
@@ -31,12 +31,20 @@ use hutong_protocol::model::ids::{
 };
 use hutong_protocol::model::position::Position;
 
-/// The damage in the files of a group.
+/// The damage that was found in the files of one Raft group of a backup.
 #[derive(Default)]
 pub(super) struct Damage {
     pub faults: Faults,
-    /// Blocks that may have been damaged on the node already. They only matter if they count.
+    /// Damaged blocks that may have been copied from the node in that state. They only matter if
+    /// their records are live.
     rotten: Vec<(PartitionKey, Block)>,
+}
+
+/// The first segment of a backup's journal that is damaged or missing.
+struct BadSegment {
+    segment: SegmentId,
+    /// A phrase that completes a sentence about the file, such as "is missing".
+    why: String,
 }
 
 /// The path of a file within a backup.
@@ -45,13 +53,14 @@ pub(super) fn name_of(group: RaftGroupId, file: GroupFile) -> String {
 }
 
 impl Stored {
-    /// Reads all files, and checks that they can be restored. `progress` is called with the number
-    /// of bytes that were read so far.
+    /// Reads all files of the backup, and checks that they can be restored. `progress` is called
+    /// with the number of bytes that were read so far.
     ///
     /// # Errors
-    /// A sentence that names the damaged files.
+    /// If any files are damaged. The message names them.
     pub fn verify(&self, progress: &mut dyn FnMut(u64)) -> Result<()> {
-        let (groups, mut pace) = (self.groups()?, Pace::new(None, progress));
+        let groups = self.groups()?;
+        let mut pace = Pace::new(None, progress);
         match &self.in_bucket {
             Some(found) => found.verify(&mut pace),
             None => self.verify_groups(&groups, &mut pace),
@@ -60,52 +69,62 @@ impl Stored {
 
     pub(super) fn verify_groups(&self, groups: &[RaftGroupId], pace: &mut Pace<'_>) -> Result<()> {
         let found = Vec::from_iter(groups.iter().map(|group| self.damage(*group, pace)));
-        check_faults(&self.dir, &found.iter().flat_map(|it| it.faults.clone()).collect())?;
+        check_faults(&self.dir, &found.iter().flat_map(|damage| damage.faults.clone()).collect())?;
         let first = self.checkpoint(CATALOG_GROUP)?;
         for (&group, Damage { rotten, .. }) in groups.iter().zip(found) {
-            let (files, checkpoint) = (group_files(&self.dir, group)?, self.checkpoint(group)?);
+            let files = group_files(&self.dir, group)?;
+            let checkpoint = self.checkpoint(group)?;
             whole::check_group(&self.dir, &rotten, &files, &checkpoint, &first)
                 .map_err(|why| damaged(&self.dir, &why))?;
         }
         Ok(())
     }
 
-    /// Reads the files of a group.
+    /// Reads all files of one Raft group in the backup, and returns the damage in them.
     pub(super) fn damage(&self, group: RaftGroupId, pace: &mut Pace<'_>) -> Damage {
         let present =
             Vec::from_iter(source::list(&self.dir, group).unwrap_or_default().into_keys());
         let Some(sums) = &self.sums else { return self.damage_within(group, &present, pace) };
         let mut faults = sums.check(&self.dir, &format!("group-{group}"), pace);
-        let foreign = present.iter().map(|file| name_of(group, *file)).filter(|it| !sums.has(it));
+        let foreign =
+            present.iter().map(|file| name_of(group, *file)).filter(|name| !sums.has(name));
         faults.extend(foreign.map(|name| (name, "doesn't belong to it".into())));
         Damage { faults, rotten: Vec::new() }
     }
 
-    /// The same by the checksums within the files.
+    /// Finds the damage in a group's files by the checksums within them. This is for a backup that
+    /// has no file of checksums.
     fn damage_within(
         &self,
         group: RaftGroupId,
         present: &[GroupFile],
         pace: &mut Pace<'_>,
     ) -> Damage {
-        let (mut faults, mut rotten) = (Faults::new(), Vec::new());
-        let mut note = |name: String, why: Option<String>| faults.extend(why.map(|it| (name, it)));
+        let mut faults = Faults::new();
+        let mut rotten = Vec::new();
+        let mut note = |name: String, why: Option<String>| {
+            if let Some(why) = why {
+                faults.insert(name, why);
+            }
+        };
         note(format!("group-{group}/vote"), self.check_vote(group).err());
-        let listed = self.contents().and_then(|it| it.groups.get(&group.0));
+        let listed = self.contents().and_then(|contents| contents.groups.get(&group.0));
         match self.try_checkpoint(group) {
             Err(why) => note(name_of(group, GroupFile::Checkpoint), Some(why)),
             Ok(checkpoint) => {
-                let fits = listed.is_none_or(|it| it.last.is(checkpoint.applied));
+                let fits = listed.is_none_or(|listed| listed.last.is(checkpoint.applied));
                 note(
                     CONTENTS.into(),
                     (!fits).then(|| format!("doesn't fit group-{group}/checkpoint")),
                 );
-                if let Err((segment, why)) = self.check_journal(group, present, &checkpoint, pace) {
+                if let Err(BadSegment { segment, why }) =
+                    self.check_journal(group, present, &checkpoint, pace)
+                {
                     note(name_of(group, GroupFile::Segment(segment)), Some(why));
                 }
             }
         }
-        for (&id, &[_, bytes, _]) in listed.iter().flat_map(|it| &it.dense) {
+        for (&id, &[_, bytes, _]) in listed.iter().flat_map(|listed| &listed.dense) {
             let id = DenseId(id);
             let found = check_length(&dense_path(&self.dir, group, id), bytes)
                 .and_then(|()| self.rotten_blocks(group, id, pace));
@@ -114,7 +133,7 @@ impl Stored {
         }
         for &file in present {
             if let GroupFile::Dense(id) = file
-                && !listed.is_some_and(|it| it.dense.contains_key(&id.0))
+                && !listed.is_some_and(|listed| listed.dense.contains_key(&id.0))
             {
                 let found = self.rotten_blocks(group, id, pace);
                 note(name_of(group, file), found.map(|blocks| rotten.extend(blocks)).err());
@@ -123,7 +142,8 @@ impl Stored {
         Damage { faults, rotten }
     }
 
-    /// The vote file of a backup was written once, so it is known byte for byte from its vote.
+    /// Verifies a group's vote file. In a backup that file was written only once, so all its bytes
+    /// follow from the vote in it.
     fn check_vote(&self, group: RaftGroupId) -> Result<(), String> {
         let path = group_dir(&self.dir, group).join("vote");
         check_length(&path, VOTE_FILE_BYTES as u64)?;
@@ -141,26 +161,31 @@ impl Stored {
         pace: &mut Pace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>, String> {
         let bytes = fs::metadata(dense_path(&self.dir, group, id)).map_err(unreadable)?.len();
-        let (mut source, mut rotten) = (DirSource::new(&self.dir), Vec::new());
+        let mut source = DirSource::new(&self.dir);
+        let mut rotten = Vec::new();
         let mut read = |at, into: &mut [u8]| source.read_dense(group, id, at, into);
         let directory = Directory::read(group, id, bytes, &mut read);
         let directory = directory.map_err(|why| format!("can't be used ({why})"))?;
         read_blocks(&directory.blocks, &mut read, |key, block, found| {
-            rotten.extend(found.is_err().then_some((key, block)));
+            if found.is_err() {
+                rotten.push((key, block));
+            }
         });
         pace.count(bytes);
         if directory.is_frail { Err(CHANGED.into()) } else { Ok(rotten) }
     }
 
-    /// Checks that the entries follow each other up to the checkpoint. Returns the first bad file.
+    /// Checks that a group's journal has intact entries without a gap, up to the last entry that
+    /// the checkpoint covers.
     fn check_journal(
         &self,
         group: RaftGroupId,
         present: &[GroupFile],
         checkpoint: &Checkpoint,
         pace: &mut Pace<'_>,
-    ) -> Result<(), (SegmentId, String)> {
-        let (last, segment_bytes) = (checkpoint.applied, self.segment_bytes);
+    ) -> Result<(), BadSegment> {
+        let last = checkpoint.applied;
+        let segment_bytes = self.segment_bytes;
         let there = present.iter().filter_map(|file| match file {
             GroupFile::Segment(segment) => Some(segment.0),
             _ => None,
@@ -172,34 +197,46 @@ impl Stored {
         }
         let segments = numbers.clone().map(SegmentId).map(|segment| {
             let checked = check_length(&segment_path(&self.dir, group, segment), segment_bytes);
-            checked.map(|()| segment).map_err(|why| (segment, why))
+            checked.map(|()| segment).map_err(|why| BadSegment { segment, why })
         });
         let segments = &segments.collect::<Result<Vec<_>, _>>()?;
-        let (node, truncation, flushed) = (NodeId(0), None, Position(0));
-        let files = JournalFiles { group, node, segment_bytes, segments, truncation, flushed };
+        let files = JournalFiles {
+            group,
+            node: NodeId(0),
+            segment_bytes,
+            segments,
+            truncation: None,
+            flushed: Position(0),
+        };
         let start = Position(numbers.start * segment_bytes + SEGMENT_HEADER_BYTES);
-        let (mut source, mut end, mut is_whole) = (DirSource::new(&self.dir), start, false);
+        let mut source = DirSource::new(&self.dir);
+        let mut end = start;
+        let mut is_whole = false;
         let walked = recover(&files, start, None, &mut source, |entry| {
-            // Without a chain, recovery may begin with the second segment.
+            // Recovery isn't told the previous entry, so it may skip a damaged first segment.
+            // Entries only count here if they begin at the very start.
             if end > start || entry.header.position == start {
                 pace.count(entry.end().0 - end.0);
                 end = entry.end();
-                is_whole |= (end, entry.crc) == (last.end, last.crc);
+                is_whole |= end == last.end && entry.crc == last.crc;
             }
         });
         match walked {
             _ if is_whole => Ok(()),
             Err(RecoverError::Segment { segment, problem, .. }) => {
-                Err((segment, format!("can't be used ({problem})")))
+                Err(BadSegment { segment, why: format!("can't be used ({problem})") })
             }
             _ => {
-                // After the last entry of a segment there are zeros.
-                let (segment, mut block) = (end.0 / segment_bytes, [0; ENTRY_ALIGN_BYTES]);
+                // Zeros follow the last entry of a segment. If there are zeros here, the missing
+                // entry belongs to the next segment.
+                let segment = end.0 / segment_bytes;
+                let mut block = [0; ENTRY_ALIGN_BYTES];
                 let read =
                     source.read(group, SegmentId(segment), end.0 % segment_bytes, &mut block);
                 let is_over = end > start && read.is_ok() && block.iter().all(|byte| *byte == 0);
                 let segment = SegmentId((segment + u64::from(is_over)).min(numbers.end - 1));
-                Err((segment, format!("lacks a whole entry behind position {end}")))
+                let why = format!("lacks a whole entry behind position {end}");
+                Err(BadSegment { segment, why })
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Checks that the files of a copy fit the checkpoint with which it starts.
+//! Checks that a backup's files have all records that its checkpoints expect in them.
 
 use std::ops::Range;
 use std::path::Path;
@@ -39,27 +39,32 @@ pub(super) fn check_all<'a>(
 }
 
 fn checkpoint_of(alone: &Alone, group: RaftGroupId) -> Result<Option<Checkpoint>, String> {
-    let found = alone.groups.iter().find(|it| it.group == group);
-    found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
+    let found = alone.groups.iter().find(|state| state.group == group);
+    found.map(|state| checkpoint::decode(&state.checkpoint)).transpose()
 }
 
-/// The state of group 0 after all entries that were copied so far. It has the catalog.
+/// Replays the entries of group 0 that were copied so far. The resulting checkpoint has the catalog
+/// of topics.
 pub(super) fn catalog_so_far(target: &Target, node: LastNode<'_>) -> anyhow::Result<Checkpoint> {
-    let (files, mut source) = ([target.files(CATALOG_GROUP)?], DirSource::new(target.path()));
+    let files = [target.files(CATALOG_GROUP)?];
+    let mut source = DirSource::new(target.path());
     let alone = node.of_cluster(&files, &mut source, &Progress::default());
-    let first = alone.and_then(|it| checkpoint_of(&it, CATALOG_GROUP)?.ok_or("it is gone".into()));
+    let first =
+        alone.and_then(|alone| checkpoint_of(&alone, CATALOG_GROUP)?.ok_or("it is gone".into()));
     first.map_err(|why| anyhow!("the catalog can't be read: {why}"))
 }
 
-/// Whether a backup needs a group. One that was added later only has partitions, and stays when
-/// their topics are deleted. `first` is the checkpoint of group 0.
+/// Whether a backup must have this Raft group. A group that was added after the cluster was formed
+/// only stores partitions, so it isn't needed once their topics are deleted. `first` is the
+/// checkpoint of group 0.
 pub(super) fn is_needed(group: RaftGroupId, first: &Checkpoint) -> bool {
     first.catalog.as_ref().is_none_or(|catalog| {
         group.0 < catalog.layout().formed_groups || catalog.topics_in(group).next().is_some()
     })
 }
 
-/// Checks that a group has all of its settled records. `first` is the checkpoint of group 0.
+/// Checks that a group's dense files have all records that are neither in its journal nor in tiered
+/// storage. `rotten` lists their damaged blocks, and `first` is the checkpoint of group 0.
 pub(super) fn check_group(
     dir: &Path,
     rotten: &[(PartitionKey, Block)],
@@ -83,11 +88,11 @@ pub(super) fn check_group(
     Ok(())
 }
 
-/// Checks that intact blocks have the `settled` offsets of a partition, and none that came after
-/// the `end` of its journal.
+/// Checks that intact blocks cover the `settled` offsets of a partition, which have left its
+/// journal. No block may reach past `end`, the partition's log end in the journal.
 ///
 /// # Errors
-/// What is wrong, as the end of a sentence.
+/// If offsets are missing, damaged, or past the end. The message names them.
 pub fn check(
     manifest: &Manifest,
     key: PartitionKey,

@@ -1,4 +1,5 @@
-//! The last backup in a place: whether it is of the same cluster, and what the next one may share.
+//! The last backup in a directory of backups. This file checks that it is of the same cluster as
+//! the next backup, and tells which of its files the next backup may reuse.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,12 +23,13 @@ use hutong_protocol::model::text::printable;
 pub(super) struct Earlier {
     pub stored: Stored,
     faults: Faults,
-    /// The ids of all backups in its place.
+    /// The random ids of all backups in the same directory.
     ids: Vec<u64>,
 }
 
 impl Earlier {
-    /// Finds it, and reads all its files. `shared` learns of each damaged backup.
+    /// Finds the newest usable backup in the directory `place`, and verifies all its files. The
+    /// damage that is found on the way is noted in `shared`.
     pub fn find(
         place: &Path,
         cluster_id: &str,
@@ -41,7 +43,7 @@ impl Earlier {
                 Err(error) if error.is::<Final>() => return Err(error),
                 Err(error) => {
                     shared.pass_over(&error);
-                    // It may only have lost its list of files.
+                    // The backup may be usable all the same, if only its file of checksums is lost.
                     Stored::with(dir, Checksums::read(dir).ok().flatten()).ok()
                 }
             };
@@ -68,22 +70,26 @@ impl Earlier {
         !self.faults.contains_key(&name_of(group, file))
     }
 
-    /// Whether all segments of a group are intact, and it is sure where they end.
+    /// Whether the backup's journal of a group can be continued: its segments are intact, and so
+    /// are the checkpoint and the description, which say where it ends.
     pub fn has_journal(&self, group: RaftGroupId) -> bool {
         let segments = format!("group-{group}/segment-");
         self.is_intact(group, GroupFile::Checkpoint)
             && !self.faults.keys().any(|name| name == CONTENTS || name.starts_with(&segments))
     }
 
-    /// Whether it was read from this node, or the node was restored from its place.
+    /// Whether this backup was read from the node, or the node was restored from any backup in the
+    /// same directory.
     pub fn knows(&self, node: &Hello) -> bool {
-        let mut groups = self.stored.contents().into_iter().flat_map(|it| it.groups.values());
+        let mut groups =
+            self.stored.contents().into_iter().flat_map(|contents| contents.groups.values());
         groups.any(|group| group.directory == node.directory)
             || self.ids.iter().any(|id| node.origin.wrapping_sub(*id) <= HOLDING)
     }
 
-    /// Checks that a cluster with none of the known nodes has the same past. All its nodes may have
-    /// been replaced, or restored from another backup. `first` has the cluster's catalog.
+    /// Checks that a cluster shares a past with this backup, although the backup knows none of its
+    /// nodes. All nodes may have been replaced, or restored from a backup elsewhere. `first` is the
+    /// cluster's checkpoint of group 0, which has the catalog of topics.
     pub fn check_descendant(&self, first: &Checkpoint) -> Result<()> {
         let backed_up = self.stored.try_checkpoint(CATALOG_GROUP).ok();
         let backed_up = backed_up.and_then(|checkpoint| checkpoint.catalog);

@@ -21,7 +21,7 @@ use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 
-/// The node that the files of a backup belong to, whichever nodes they came from.
+/// The node id in all files of a cluster's backup, whichever nodes the files were read from.
 pub(super) const BACKUP_NODE: NodeId = NodeId(0);
 
 /// A group that is being copied from one of its replicas.
@@ -29,19 +29,21 @@ pub(super) struct GroupCopy {
     pub from: Shard,
     journal: JournalCopy,
     pub dense: DenseCopy,
-    /// Whether it has had its first pass, so that only what is new is left.
+    /// Whether the dense files have been copied once, so that only newer files are left to copy.
     pub has_most: bool,
 }
 
 impl GroupCopy {
-    /// Begins a copy. It takes over the intact files of an earlier one.
+    /// Begins to copy a group from the shard `from`. If the backup `before` was read from the same
+    /// data directory, its intact files are reused.
     pub fn new(
         from: &Shard,
         led: GroupCut,
         target: &Target,
         before: Option<&Earlier>,
     ) -> Result<GroupCopy> {
-        let (group, source): (_, Rc<dyn Source>) = (led.group, Rc::new(from.clone()));
+        let group = led.group;
+        let source: Rc<dyn Source> = Rc::new(from.clone());
         let journal = JournalCopy::new(
             source.clone(),
             BACKUP_NODE,
@@ -56,8 +58,8 @@ impl GroupCopy {
             has_most: false,
         };
         target.remove(group).and_then(|()| target.group(group))?;
-        let earlier = before.and_then(|it| it.group(group));
-        let earlier = earlier.filter(|it| it.directory == from.hello().directory);
+        let earlier = before.and_then(|before| before.group(group));
+        let earlier = earlier.filter(|copied| copied.directory == from.hello().directory);
         let Some((before, earlier)) = before.zip(earlier) else { return Ok(copy) };
         let dir = &before.stored.dir;
         let is_continued = before.has_journal(group)
@@ -73,10 +75,11 @@ impl GroupCopy {
                 GroupFile::Segment(_) if is_continued => {}
                 _ => continue,
             }
-            let (old, new) = (path_of(dir, group, file), path_of(target.path(), group, file));
-            // Some file systems have no hard links.
+            let old = path_of(dir, group, file);
+            let new = path_of(target.path(), group, file);
+            // The file is copied on file systems that have no hard links.
             let copied = |_| fs::copy(&old, &new).and_then(|_| fs::File::open(&new)?.sync_all());
-            fs::hard_link(&old, &new).or_else(copied).map_err(|it| target.failed(&it))?;
+            fs::hard_link(&old, &new).or_else(copied).map_err(|error| target.failed(&error))?;
         }
         copy.dense.resume(dense.into_iter().collect());
         if is_continued {
@@ -85,11 +88,13 @@ impl GroupCopy {
         Ok(copy)
     }
 
-    /// Whether the node has the last entry of an earlier backup. It may have deleted it, or have
-    /// gone another way from an old copy of its directory. The first block has the checksum.
+    /// Whether the node's journal still has the last entry of an earlier backup. The node may have
+    /// deleted the entry, or may have other entries there after a start on an old copy of its
+    /// directory. Only the entry's first disk block is compared, since that has its checksum.
     fn has_last_of(&self, dir: &Path, earlier: &GroupContents) -> bool {
         let Some(at) = earlier.last.at else { return false };
-        let (group, segment_bytes) = (self.journal.group(), self.from.hello().segment_bytes);
+        let group = self.journal.group();
+        let segment_bytes = self.from.hello().segment_bytes;
         let block = |source: &dyn Source| {
             let file =
                 source.open(group, GroupFile::Segment(SegmentId(at / segment_bytes))).ok()?;
@@ -100,8 +105,9 @@ impl GroupCopy {
         block(&*Directory::of(dir, BACKUP_NODE)).is_some_and(|own| Some(own) == block(&self.from))
     }
 
-    /// Copies the journal as far as it was committed. Then takes the checkpoint, and the dense
-    /// files that there are after that, so that both are older than any later cut.
+    /// Copies the committed journal, then the checkpoint, and then the dense files that the node
+    /// has after that. So the checkpoint and the files are older than any end that is chosen for
+    /// the journal afterwards.
     pub fn prepare(&mut self, led: GroupCut, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
         self.dense.catch_up(pace)?;
         self.take_checkpoint(led, target, pace)?;
@@ -114,7 +120,8 @@ impl GroupCopy {
         self.journal.go_on(Some(led.committed), pace).map(drop)
     }
 
-    /// The same, and then copies the checkpoint and all entries that it covers.
+    /// Copies the committed journal, then the checkpoint, and then all further entries that the
+    /// checkpoint covers.
     pub fn take_checkpoint(
         &mut self,
         led: GroupCut,
@@ -127,7 +134,7 @@ impl GroupCopy {
         self.end(GroupCut { committed: checkpoint.applied.index, ..led }, pace)
     }
 
-    /// Copies the checkpoint alone, if there is one.
+    /// Copies only the group's checkpoint, if it has one, and returns it.
     pub fn copy_checkpoint(
         &self,
         group: RaftGroupId,
@@ -140,7 +147,8 @@ impl GroupCopy {
         Ok(Some(checkpoint))
     }
 
-    /// Copies the journal up to the cut.
+    /// Copies the journal up to the entry that `cut` names. Fails if the node has deleted entries
+    /// before they were copied.
     pub fn end(&mut self, cut: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
         let has_begun_anew = self.journal.go_on(Some(cut.committed), pace)?;
         ensure!(
@@ -153,21 +161,23 @@ impl GroupCopy {
         Ok(())
     }
 
-    /// Lets the copy of the journal begin again.
+    /// Discards the progress of the journal's copy, so that it begins again at the oldest segment.
     pub fn forget_journal(&mut self, target: &Target) -> Result<()> {
-        let (from, segment_bytes) = (Rc::new(self.from.clone()), self.from.hello().segment_bytes);
+        let from = Rc::new(self.from.clone());
+        let segment_bytes = self.from.hello().segment_bytes;
         self.journal =
             JournalCopy::new(from, BACKUP_NODE, segment_bytes, self.journal.group(), target)?;
         Ok(())
     }
 
-    /// Whether the copy ends with the entry of the cut. A former leader may have another there.
+    /// Whether the copied journal ends with the entry that `cut` names. A former leader may have an
+    /// entry of another term at that index.
     pub fn ends_at(&self, cut: GroupCut) -> bool {
         let last = self.journal.tail();
         (last.index, last.term) == (cut.committed.0, cut.term.0)
     }
 
-    /// What the next backup must know of it.
+    /// Describes the copy for `backup.json`, so that the next backup can continue it.
     pub fn contents(&self) -> GroupContents {
         let dense = self.dense.intact().into_iter().map(|(DenseId(id), identity)| (id, identity));
         GroupContents {

@@ -1,22 +1,39 @@
 //! Copies all groups of a running cluster over the network, each from one of its replicas.
 //!
-//! The checkpoints and the dense files of all groups come first. Then the leaders make a *cut*
-//! (`shard/peers/cut`), and each journal is copied up to exactly that entry.
+//! The checkpoints and the dense files of all groups are copied first. Then the leaders make a
+//! *cut* (`shard/peers/cut`): they choose a last entry for each journal, so that the groups are
+//! consistent with each other. Each journal is copied up to exactly that entry.
 //!
-//! - `shards`, `own`: ask the cluster, and the shards of this process
-//! - `objects`: a backup into a bucket
-//! - `shared`: checks the files that a backup shares with the last one, in any place
-//! - `group`: copies one group
+//! A backup's *place* is the directory or the bucket that has the backups of a cluster.
+//!
+//! - `shards`, `own`: ask the shards of the cluster, and those of this process
+//! - `group`: copies one Raft group
+//! - `shared`: verifies the files that a new backup reuses from the last one
+//!
+//! For a backup in a directory:
+//!
 //! - `place`: the directory with the backups
-//! - `earlier`: the last of them
+//! - `earlier`: the last backup in that directory
+//!
+//! For a backup in a bucket:
+//!
+//! - `order`: the parameters of a manual or an automatic backup
+//! - `objects`: writes the backup's claims, copies packs, and deletes older backups
+//! - `last`: the last backup in the bucket
+//! - `upload`: uploads the checkpoints, journals and dense files
+//! - `pins`: keeps the shards from deleting files during the upload
 
 mod earlier;
 mod group;
+mod last;
 pub mod objects;
+pub(crate) mod order;
 pub(crate) mod own;
+mod pins;
 pub(super) mod place;
 pub(crate) mod shards;
 mod shared;
+mod upload;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,29 +59,30 @@ use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::release::FeatureLevel;
 pub use place::Contents;
-use place::{CONTENTS, GroupContents, Place};
-use shards::{Shard, Survey};
+use place::{BackupsDir, CONTENTS, GroupContents};
+use shards::{Replica, Shard, Survey};
 use shared::SharedFiles;
 
-/// How often a backup goes on after a leader has changed, or a node was faster than the copy.
+/// How many times a backup tries to bring its copies to a consistent end. An attempt fails if a
+/// leader changes, or a node deletes its journal faster than it is copied.
 const ROUNDS_MAX: u32 = 10;
-/// The pause before that, which is longer than an election.
+/// The pause before a backup's next attempt. It is longer than a leader election takes.
 const PAUSE: Duration = Duration::from_secs(1);
 
 const HAS_PACKS: &str = "old records of this cluster are in its bucket, and a plain directory \
     can't hold these: name a bucket or file:///PATH as the place, and the cluster's with --bucket";
 
-/// How to make a backup.
+/// The parameters of `hutong cluster backup`.
 pub struct Order<'a> {
     pub place: &'a Path,
-    /// How many backups stay in the place.
+    /// How many backups are kept, including the new one. Older backups are deleted.
     pub keep: usize,
     pub limits: Limits,
     pub dialer: Dialer,
     pub timeout: Duration,
-    /// Asks for the addresses of the shards that run.
+    /// Asks the cluster for the host and port of each running shard.
     pub brokers: &'a dyn Fn() -> Result<Vec<(String, u16)>>,
-    /// Asks for the last entry of each leader.
+    /// Asks the leader of each Raft group for the index of its last journal entry.
     pub appended: &'a dyn Fn() -> Result<Indexes>,
 }
 
@@ -80,13 +98,20 @@ impl Order<'_> {
 /// A backup that is complete.
 #[derive(Debug)]
 pub struct Made {
-    /// Its directory, or its name in a bucket.
+    /// The backup's directory, or words that name the backup in its bucket.
     pub name: String,
     pub contents: Contents,
     /// How many bytes were read from the cluster.
     pub read: u64,
     /// Warnings about the damage that was found in earlier backups.
     pub damage: Vec<String>,
+}
+
+/// A backup whose copied files have passed all checks.
+struct Finished {
+    contents: Contents,
+    /// Whether some of the cluster's records are in tiered storage.
+    has_packs: bool,
 }
 
 /// A backup that is being made.
@@ -97,24 +122,26 @@ struct Backup<'a> {
     pace: Pace<'a>,
 }
 
-/// Makes a backup. `progress` is called with the number of bytes that were read so far. If it
-/// fails, the earlier backups stay as they are.
+/// Makes a backup of a cluster in a directory. `progress` is called with the number of bytes that
+/// were read so far. If the backup fails, the earlier backups stay as they are.
 ///
 /// # Errors
-/// A sentence.
+/// If the cluster can't be read, or the directory can't take the backup.
 pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made> {
     let survey = || order.survey();
     let mut found = survey()?;
-    let hello = found.leader(CATALOG_GROUP)?.0.hello().clone();
-    let may_pack = hello.levels.marked >= FeatureLevel::BUCKETS;
-    ensure!(!may_pack || !found.claim().is_ok_and(|(_, claim)| claim.has_packs()), HAS_PACKS);
-    let (place, mut shared) = (Place::open(order.place)?, SharedFiles::default());
+    let hello = found.leader(CATALOG_GROUP)?.shard.hello().clone();
+    let has_packs = hello.levels.marked >= FeatureLevel::BUCKETS
+        && found.claim().is_ok_and(|(_, claim)| claim.has_packs());
+    ensure!(!has_packs, HAS_PACKS);
+    let place = BackupsDir::open(order.place)?;
+    let mut shared = SharedFiles::default();
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
     let pace = Pace::new(order.limits.per_second, progress);
     let target = Target::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
     let mut rounds = 1;
-    let (counted, made_at_ms) = loop {
+    let (kept_progress, made_at_ms) = loop {
         match backup.round(&found, order) {
             Ok(cut) => break cut,
             Err(error) if rounds == ROUNDS_MAX || error.is::<Final>() => return Err(error),
@@ -124,22 +151,23 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
         std::thread::sleep(PAUSE);
         found = survey()?;
     };
-    let (contents, has_packs) = backup.finish(&hello, &counted, made_at_ms)?;
+    let Finished { contents, has_packs } = backup.finish(&hello, &kept_progress, made_at_ms)?;
     ensure!(!has_packs, HAS_PACKS);
     backup.keep(&contents)?;
     let name = place.finish(order.keep)?.display().to_string();
     Ok(Made { name, contents, read: backup.pace.read(), damage: shared.warnings() })
 }
 
-/// The node that a backup of this node's cluster stands for.
+/// Describes the imaginary single node that owns all files of a cluster's backup.
 fn last_node(hello: &Hello) -> LastNode<'_> {
     let Hello { groups, segment_bytes, ref formed, levels, .. } = *hello;
     LastNode { node: BACKUP_NODE, formed, groups, formed_level: levels.formed, segment_bytes }
 }
 
 impl Backup<'_> {
-    /// Brings all copies up to one cut. Returns the progress that counts, and the time. Most of the
-    /// work is kept if it fails.
+    /// Copies all groups up to a consistent set of last entries. Returns the entries up to which a
+    /// restore keeps the consumers' progress, and the time of the backup. If this fails, most of
+    /// the copied data is kept for the next attempt.
     fn round(&mut self, found: &Survey, order: &Order<'_>) -> Result<(Progress, i64)> {
         let all = found.groups()?;
         let groups = self.choose_groups(found, &all)?;
@@ -148,7 +176,8 @@ impl Backup<'_> {
             self.target.remove(group)?;
         }
         leaders.values().try_for_each(|led| self.choose_source(found, *led))?;
-        // These take longest, and journals are soon out of date.
+        // Dense files are copied first: they take longest, and a copied journal is soon out of
+        // date.
         for copy in self.copies.values_mut().filter(|copy| !copy.has_most) {
             copy.dense.catch_up(&mut self.pace)?;
             copy.has_most = true;
@@ -157,14 +186,17 @@ impl Backup<'_> {
         self.each(&leaders, |copy, led, _, pace| copy.follow(led, pace))?;
         self.pace.begin_catching_up(order.limits.catch_up);
         let settled = self.copies.values_mut().map(|copy| copy.dense.catch_up(&mut self.pace));
-        // Another pass over the journals puts the cut off. It only pays if they are being trimmed.
+        // Another pass over the journals delays the end of the backup. That only pays if there are
+        // new dense files, which shows that the nodes are trimming their journals.
         if settled.sum::<Result<u64>>()? > 0 {
             leaders = found.again()?.leaders(&groups)?;
         }
         self.each(&leaders, GroupCopy::prepare)?;
-        let (cut, made_at_ms) = (found.cut(&groups, order.appended)?, now_ms());
+        let cut = found.cut(&groups, order.appended)?;
+        let made_at_ms = now_ms();
         ensure!(found.groups()? == all, "groups keep being added: try again later");
-        // What is left doesn't grow any more, so only the operator's own limit ends it.
+        // The data that is left to copy no longer grows, so the default time limit is lifted. A
+        // limit from the operator still applies.
         self.pace.may_finish = order.limits.catch_up.is_none();
         let ended = self.each(&cut.ends, |copy, cut, _, pace| copy.end(cut, pace));
         self.pace.may_finish = false;
@@ -179,23 +211,33 @@ impl Backup<'_> {
         Ok((Progress { until: cut.progress, has_whole_transactions: true }, made_at_ms))
     }
 
-    /// Checks that the place is this cluster's, and leaves out the groups that have neither a
-    /// leader nor anything to copy. If either is in doubt, the catalog is copied first.
+    /// Checks that the earlier backups are of this cluster, and returns the Raft groups to copy. A
+    /// group without a leader is left out if it has nothing to copy. If either question needs the
+    /// catalog of topics, that is copied first.
     fn choose_groups(&mut self, found: &Survey, all: &[RaftGroupId]) -> Result<Vec<RaftGroupId>> {
         let is_led = |group: &RaftGroupId| found.leader(*group).is_ok();
-        let is_strange = |it: &&Earlier| !found.shards().any(|shard| it.knows(shard.hello()));
-        if all.iter().all(is_led) && self.earlier.as_ref().filter(is_strange).is_none() {
+        let knows_a_node =
+            |earlier: &Earlier| found.shards().any(|shard| earlier.knows(shard.hello()));
+        let is_known = self.earlier.as_ref().is_none_or(knows_a_node);
+        if is_known && all.iter().all(is_led) {
             return Ok(all.to_vec());
         }
-        let (leader, led) = found.leader(CATALOG_GROUP)?;
+        let Replica { shard: leader, state: led } = found.leader(CATALOG_GROUP)?;
         self.choose_source(found, led)?;
         self.each(&BTreeMap::from([(CATALOG_GROUP, led)]), GroupCopy::take_checkpoint)?;
         let first = whole::catalog_so_far(&self.target, last_node(leader.hello()))?;
-        self.earlier.iter().filter(is_strange).try_for_each(|it| it.check_descendant(&first))?;
-        Ok(all.iter().copied().filter(|it| is_led(it) || whole::is_needed(*it, &first)).collect())
+        if !is_known && let Some(earlier) = &self.earlier {
+            earlier.check_descendant(&first)?;
+        }
+        Ok(all
+            .iter()
+            .copied()
+            .filter(|group| is_led(group) || whole::is_needed(*group, &first))
+            .collect())
     }
 
-    /// Takes a step for each of these groups. After a failure, that group's journal is copied anew.
+    /// Runs `step` on the copy of each group in `cuts`. If it fails for a group, the next attempt
+    /// copies that group's journal from the start.
     fn each(
         &mut self,
         cuts: &BTreeMap<RaftGroupId, GroupCut>,
@@ -209,41 +251,40 @@ impl Backup<'_> {
         Ok(())
     }
 
-    /// Stays with the replica whose dense files are there already. Otherwise takes the leader.
+    /// Chooses the replica from which a group is copied. An in-sync replica whose dense files are
+    /// already copied, by this backup or the last one, is preferred to the leader.
     fn choose_source(&mut self, found: &Survey, led: GroupCut) -> Result<()> {
         let earlier = self.earlier.as_ref();
-        let directory = earlier.and_then(|it| it.group(led.group)).map(|it| it.directory);
-        let fit = |is_it: &dyn Fn(&Hello) -> bool| {
-            found
-                .replicas(led.group)
-                .find(|(shard, cut)| cut.counts && is_it(shard.hello()))
-                .map(|it| it.0)
-        };
-        let present = self.copies.get(&led.group).map(|copy| copy.from.hello().incarnation);
-        if fit(&|hello| Some(hello.incarnation) == present).is_none() {
-            let known = fit(&|hello| directory == Some(hello.directory));
-            let from = known.unwrap_or(found.leader(led.group)?.0);
+        let directory =
+            earlier.and_then(|earlier| earlier.group(led.group)).map(|copied| copied.directory);
+        let current = self.copies.get(&led.group).map(|copy| copy.from.hello().incarnation);
+        if !found.in_sync(led.group).any(|shard| Some(shard.hello().incarnation) == current) {
+            let known =
+                found.in_sync(led.group).find(|shard| Some(shard.hello().directory) == directory);
+            let from = known.unwrap_or(found.leader(led.group)?.shard);
             self.copies.insert(led.group, GroupCopy::new(from, led, &self.target, earlier)?);
             self.pace.stop_catching_up();
         }
         Ok(())
     }
 
-    /// Checks the copies, and gives them the checkpoints and votes with which a cluster starts.
-    /// Also returns whether records are in packs.
+    /// Checks that the copied files are complete, and adds the checkpoints and votes with which a
+    /// restored cluster starts.
     fn finish(
         &mut self,
         hello: &Hello,
-        counted: &Progress,
+        kept_progress: &Progress,
         made_at_ms: i64,
-    ) -> Result<(Contents, bool)> {
-        let (path, segment_bytes) = (self.target.path(), hello.segment_bytes);
-        let groups = BTreeMap::from_iter(self.copies.iter().map(|(id, it)| (id.0, it.contents())));
+    ) -> Result<Finished> {
+        let path = self.target.path();
+        let segment_bytes = hello.segment_bytes;
+        let groups =
+            BTreeMap::from_iter(self.copies.iter().map(|(id, copy)| (id.0, copy.contents())));
         let files = self.copies.keys().map(|group| self.target.files(*group));
         let files = files.collect::<Result<Vec<GroupFiles>>>()?;
         let mut source = UpToCut { dir: DirSource::new(path), groups: &groups, segment_bytes };
         let alone = last_node(hello)
-            .of_cluster(&files, &mut source, counted)
+            .of_cluster(&files, &mut source, kept_progress)
             .map_err(|why| anyhow!("the backup can't be used: {why}"))?;
         ensure!(
             alone.emptied.is_empty(),
@@ -252,7 +293,7 @@ impl Backup<'_> {
         );
         whole::check_all(
             path,
-            self.copies.values().map(|it| &it.dense).zip(&files),
+            self.copies.values().map(|copy| &copy.dense).zip(&files),
             &alone,
             segment_bytes,
         )
@@ -280,24 +321,26 @@ impl Backup<'_> {
             bytes: bytes.sum(),
             groups,
         };
-        Ok((contents, alone.has_packs))
+        Ok(Finished { contents, has_packs: alone.has_packs })
     }
 
-    /// Describes a backup in a directory, and keeps it.
+    /// Writes the description and the checksums of a backup in a directory, and marks the backup as
+    /// complete.
     fn keep(&mut self, contents: &Contents) -> Result<()> {
         let json =
             serde_json::to_vec_pretty(contents).context("can't write the contents as JSON")?;
         self.target.write(self.target.path(), CONTENTS, &json)?;
         if FeatureLevel(contents.level) >= FeatureLevel::SAFE_RESTORES {
-            let earlier = self.earlier.as_ref().map(|it| &it.stored);
-            let sums = earlier.and_then(|it| Some((&*it.dir, it.sums.as_ref()?)));
+            let earlier = self.earlier.as_ref().map(|earlier| &earlier.stored);
+            let sums = earlier.and_then(|stored| Some((&*stored.dir, stored.sums.as_ref()?)));
             Checksums::write(&self.target, sums)?;
         }
         self.target.keep()
     }
 }
 
-/// The files of a backup, without the entries that a backup which was cut off has left behind them.
+/// Reads the copied files of a backup, with zeros behind the last entry of each journal. An
+/// interrupted backup may have left further entries there.
 struct UpToCut<'a> {
     dir: DirSource,
     groups: &'a BTreeMap<u32, GroupContents>,

@@ -1,4 +1,4 @@
-//! Asks a shard of this process for a backup. That needs no listener and no login.
+//! Lets an automatic backup ask the shards of its own process, without a connection or a login.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use hutong_core::shard::report::bucket::BucketFacts;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A shard of this node.
+/// A shard of this process, which other threads ask through its mailbox.
 pub(crate) struct OwnShard {
     node: NodeFacts,
     shard: usize,
@@ -45,7 +45,8 @@ impl OwnShard {
                 Claim::new(&self.node.disk, DiskUser::Backups),
             );
         }
-        // A question is answered after the turn that takes the mail before it.
+        // The first message lets the shard act on the request, and the second fetches the answer. A
+        // shard only answers a question after it has handled the mail that came before it.
         tell(&self.node.shards[self.shard], BucketEvent::Visit(visit.encode()));
         self.ask(|reply| Question::Backup(visit.clone(), reply))
     }

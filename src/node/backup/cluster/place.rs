@@ -8,8 +8,9 @@
 //! PLACE/000007/group-N/      as in a data directory
 //! ```
 //!
-//! A backup shares the files that it has in common with the one before it, by hard links. Release
-//! 0.3.0 added to shared segments, so its backups may have entries behind those that they name.
+//! A backup shares unchanged files with the previous backup, by hard links. A backup made by
+//! release 0.3.0 may have entries behind those that it names, since that release appended to shared
+//! segments.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -28,45 +29,46 @@ use hutong_core::shard::boundary::files::Identity;
 pub(in crate::backup) const CONTENTS: &str = "backup.json";
 const PARTIAL: &str = "partial";
 
-/// What a backup holds.
+/// The description of a cluster's backup, as `backup.json` stores it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Contents {
-    /// The cluster's level. Releases that don't support it can't read the backup.
+    /// The cluster's feature level. Releases that don't support this level can't read the backup.
     pub level: u16,
     pub cluster_id: String,
     /// A random number, by which restored nodes know that they have the same backup.
     pub id: u64,
-    /// When its journals ended, in milliseconds since 1970.
+    /// When the ends of the backup's journals were chosen, in milliseconds since 1970.
     pub made_at_ms: i64,
     pub segment_bytes: u64,
     pub topics: usize,
     pub partitions: usize,
     pub consumer_groups: usize,
     pub users: usize,
-    /// The size of its journals and dense files.
+    /// The size in bytes of the backup's journals and dense files.
     pub bytes: u64,
     pub(in crate::backup) groups: BTreeMap<u32, GroupContents>,
 }
 
-/// What a backup holds of one group.
+/// The description of one Raft group in a cluster's backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::backup) struct GroupContents {
-    /// The data directory that it was read from. Each node has dense files of its own.
+    /// The id of the data directory from which the group was read. Dense files differ between
+    /// nodes, so the next backup can only reuse them if it reads the same directory.
     #[serde(with = "directory_text")]
     pub directory: u128,
     pub last: Tail,
     pub dense: BTreeMap<u32, Identity>,
 }
 
-/// A place in which a backup is being made.
-pub(super) struct Place {
+/// The directory with a cluster's backups, locked while a new backup is made in it.
+pub(super) struct BackupsDir {
     path: PathBuf,
     _lock: Flock<File>,
 }
 
-impl Place {
-    /// Creates or takes the directory, and removes what is left of a backup that was cut off.
-    pub fn open(path: &Path) -> Result<Place> {
+impl BackupsDir {
+    /// Creates or opens the directory, locks it, and removes the remains of an interrupted backup.
+    pub fn open(path: &Path) -> Result<BackupsDir> {
         let shown = path.display();
         let above = path.parent().filter(|above| !above.as_os_str().is_empty());
         if let Some(above) = above.filter(|above| !above.exists()) {
@@ -88,7 +90,7 @@ impl Place {
         let Ok(_lock) = Flock::lock(lock, FlockArg::LockExclusiveNonblock) else {
             bail!("another backup writes to {shown}: try again when it is done");
         };
-        let place = Place { path: path.to_path_buf(), _lock };
+        let place = BackupsDir { path: path.to_path_buf(), _lock };
         place.remove_partial()?;
         Ok(place)
     }
@@ -103,8 +105,8 @@ impl Place {
         removed.map(drop).with_context(|| format!("can't remove {}", self.partial().display()))
     }
 
-    /// Gives the new backup its number, and removes all but the newest `keep`. Returns its
-    /// directory.
+    /// Gives the new backup its number, and removes all but the newest `keep` backups. Returns the
+    /// new backup's directory.
     pub fn finish(&self, keep: usize) -> Result<PathBuf> {
         let older = numbers(&self.path)?;
         let dir = self.path.join(name(older.last().map_or(1, |last| last + 1)));
@@ -114,7 +116,8 @@ impl Place {
             .and_then(|()| sync_dir(&self.path))
             .with_context(failed)?;
         for number in older.iter().rev().skip(keep.saturating_sub(1)) {
-            // So no backup is left in part.
+            // The rename comes first, so that a crash leaves no half-deleted backup under its
+            // number.
             fs::rename(self.path.join(name(*number)), self.partial()).with_context(failed)?;
             self.remove_partial()?;
         }
@@ -126,16 +129,17 @@ fn name(number: u64) -> String {
     format!("{number:06}")
 }
 
-/// The directories of the backups in a place, the newest last.
+/// The directories of the numbered backups below `path`, the newest last.
 pub(in crate::backup) fn backups_in(path: &Path) -> Result<Vec<PathBuf>> {
     Ok(numbers(path)?.into_iter().map(|number| path.join(name(number))).collect())
 }
 
-/// The numbers of the backups in a place, in ascending order.
+/// The numbers of the backups below `path`, in ascending order.
 fn numbers(path: &Path) -> Result<Vec<u64>> {
     let names = names_in(path)?.into_iter();
-    let mut numbers =
-        Vec::from_iter(names.filter_map(|it| it.parse().ok().filter(|n| name(*n) == it)));
+    let mut numbers = Vec::from_iter(
+        names.filter_map(|text| text.parse().ok().filter(|number| name(*number) == text)),
+    );
     numbers.sort_unstable();
     Ok(numbers)
 }

@@ -24,16 +24,18 @@ use hutong_protocol::model::release::FeatureLevel;
 
 const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wrong";
 
-/// A shard that has answered.
+/// A shard of the cluster that a backup can ask, in this process or over the network.
 #[derive(Clone)]
 pub(crate) struct Shard(Rc<Link>);
 
 struct Link {
+    /// The shard's description of itself and its cluster, from the first contact.
     hello: Hello,
     way: Way,
 }
 
 enum Way {
+    /// A shard of another process is asked over a connection, which `dial` can open again.
     Far {
         dial: Box<dyn Fn() -> Result<NodeConnection>>,
         connection: RefCell<Option<NodeConnection>>,
@@ -42,10 +44,25 @@ enum Way {
     Own(OwnShard),
 }
 
-/// What each shard has said of each of its groups.
-pub(crate) struct Survey(Vec<(Shard, Vec<GroupCut>)>);
+/// The state of all Raft groups, as the shards of the cluster have reported it at one time.
+pub(crate) struct Survey {
+    answers: Vec<Answer>,
+}
 
-/// A file of another machine. Only a segment may change while it is read.
+/// One shard's report on the Raft groups of which it has a replica.
+struct Answer {
+    shard: Shard,
+    groups: Vec<GroupCut>,
+}
+
+/// A shard that has a replica of a Raft group, with the state that it has reported for the group.
+#[derive(Clone, Copy)]
+pub(crate) struct Replica<'a> {
+    pub shard: &'a Shard,
+    pub state: GroupCut,
+}
+
+/// A file that is read by asking its shard. Only a journal segment may change while it is read.
 struct FarFile {
     shard: Shard,
     group: RaftGroupId,
@@ -56,7 +73,8 @@ struct FarFile {
 impl Shard {
     /// Connects to a shard.
     pub fn open(dialer: &Dialer, host: &str, port: u16, timeout: Duration) -> Result<Shard> {
-        let (dialer, host) = (dialer.clone(), host.to_owned());
+        let dialer = dialer.clone();
+        let host = host.to_owned();
         let dial = Box::new(move || NodeConnection::open_by(&dialer, &host, port, "", timeout));
         let connection = dial()?;
         let hello = connection.hello.clone();
@@ -64,7 +82,7 @@ impl Shard {
         Ok(Shard(Rc::new(Link { hello, way })))
     }
 
-    /// A shard of this process.
+    /// Reaches a shard of this process, without a connection.
     pub fn own(shard: OwnShard) -> Result<Shard> {
         Ok(Shard(Rc::new(Link { hello: shard.facts()?.hello, way: Way::Own(shard) })))
     }
@@ -73,9 +91,11 @@ impl Shard {
         &self.0.hello
     }
 
-    /// Checks that its cluster can be backed up.
+    /// Checks that the shard's release and the cluster's feature level allow a backup of the whole
+    /// cluster.
     pub fn check_level(&self) -> Result<()> {
-        let (hello, needed) = (self.hello(), FeatureLevel::ZONES);
+        let hello = self.hello();
+        let needed = FeatureLevel::ZONES;
         ensure!(
             hello.version >= BALANCE_FROM && hello.levels.marked >= needed,
             "a backup of the whole cluster needs cluster level {needed}: raise it with 'hutong \
@@ -84,7 +104,9 @@ impl Shard {
         Ok(())
     }
 
-    /// Asks on a new connection if the old one fails, since a node closes those that are silent.
+    /// Asks the shard a question: with `ask_own` in this process, and otherwise with `ask`. If the
+    /// kept connection fails, the question is repeated on a new one, since a node closes idle
+    /// connections.
     fn with<T>(
         &self,
         ask_own: impl FnOnce(&OwnShard) -> Result<T>,
@@ -166,7 +188,8 @@ impl OpenFile for FarFile {
         let (identity, read) = self.shard.read(self.group, self.file, at, into)?;
         let is_same = match self.file {
             GroupFile::Segment(_) => true,
-            // The blocks of another file wouldn't fit the directory that was read first.
+            // If the file was replaced, its blocks don't fit the list of blocks that was read
+            // first.
             GroupFile::Dense(_) => without_time(&identity) == without_time(&self.identity),
             GroupFile::Checkpoint => identity == self.identity,
         };
@@ -181,49 +204,56 @@ impl Survey {
     /// Asks these shards in their order, and leaves out those that don't answer.
     ///
     /// # Errors
-    /// If none does.
+    /// If no shard answers.
     pub fn of(shards: impl IntoIterator<Item = Result<Shard>>) -> Result<Survey> {
-        let (mut told, mut problem) = (Vec::new(), Error::msg("no node answers"));
+        let mut answers = Vec::new();
+        let mut problem = Error::msg("no node answers");
         for shard in shards {
-            match shard.and_then(|shard| Ok((shard.cut(0)?, shard))) {
-                Ok((groups, shard)) => told.push((shard, groups)),
+            match shard.and_then(|shard| Ok(Answer { groups: shard.cut(0)?, shard })) {
+                Ok(answer) => answers.push(answer),
                 Err(error) => problem = error,
             }
         }
-        if told.is_empty() { Err(problem) } else { Ok(Survey(told)) }
+        if answers.is_empty() { Err(problem) } else { Ok(Survey { answers }) }
     }
 
-    /// Asks the same shards again.
+    /// Makes a new survey of the shards that have answered this one.
     pub fn again(&self) -> Result<Survey> {
         Survey::of(self.shards().cloned().map(Ok))
     }
 
     pub fn shards(&self) -> impl Iterator<Item = &Shard> {
-        self.0.iter().map(|(shard, _)| shard)
+        self.answers.iter().map(|answer| &answer.shard)
     }
 
     /// The replicas of a group that have answered.
-    pub fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = (&Shard, GroupCut)> {
-        let all =
-            self.0.iter().flat_map(|(shard, groups)| groups.iter().map(move |it| (shard, *it)));
-        all.filter(move |(_, cut)| cut.group == group)
+    fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = Replica<'_>> {
+        let all = self.answers.iter().flat_map(|Answer { shard, groups }| {
+            groups.iter().map(move |&state| Replica { shard, state })
+        });
+        all.filter(move |replica| replica.state.group == group)
     }
 
-    /// The leader of a group.
-    pub fn leader(&self, group: RaftGroupId) -> Result<(&Shard, GroupCut)> {
-        let leaders = self.replicas(group).filter(|(_, cut)| cut.leads);
+    /// The shards whose replica of a Raft group is a voter, and keeps up with the leader.
+    pub fn in_sync(&self, group: RaftGroupId) -> impl Iterator<Item = &Shard> {
+        self.replicas(group).filter(|replica| replica.state.counts).map(|replica| replica.shard)
+    }
+
+    /// The leader of a Raft group. If several replicas say that they lead, the highest term wins.
+    pub fn leader(&self, group: RaftGroupId) -> Result<Replica<'_>> {
+        let leaders = self.replicas(group).filter(|replica| replica.state.leads);
         leaders
-            .max_by_key(|(_, cut)| cut.term)
+            .max_by_key(|replica| replica.state.term)
             .with_context(|| format!("{}: {WHEN_WELL}", leaderless(group)))
     }
 
-    /// What the leaders of these groups have said.
+    /// The state of each of these Raft groups, as its leader has reported it.
     pub fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
-        groups.iter().map(|group| Ok((*group, self.leader(*group)?.1))).collect()
+        groups.iter().map(|group| Ok((*group, self.leader(*group)?.state))).collect()
     }
 
     fn layout(&self) -> Result<Layout> {
-        let (controller, _) = self.leader(CATALOG_GROUP)?;
+        let controller = self.leader(CATALOG_GROUP)?.shard;
         let layout = controller.with(
             |own| Ok(Some(own.facts()?.layout)),
             |node| Ok(wire::layout(&node.ask(&Request::Layout)?)?),
@@ -237,23 +267,31 @@ impl Survey {
         Ok(layout.group_ids().filter(|group| !layout.is_given_up(*group)).collect())
     }
 
-    /// Asks the leaders about their objects in the bucket.
+    /// Asks the leader of each Raft group for the group's live objects in the bucket, and its last
+    /// journal entry.
     pub fn packs(&self) -> Result<BTreeMap<RaftGroupId, GroupPacks>> {
         let mut all = BTreeMap::new();
-        for (shard, _) in self.0.iter().filter(|(_, groups)| groups.iter().any(|it| it.leads)) {
-            let is_leader = |it: &GroupPacks| {
-                self.leader(it.group).is_ok_and(|(leader, _)| Rc::ptr_eq(&leader.0, &shard.0))
-            };
-            let told = GroupPacks::decode_all(&shard.visit(&Visit::Packs)?)?;
-            all.extend(told.into_iter().filter(is_leader).map(|it| (it.group, it)));
+        for Answer { shard, groups } in &self.answers {
+            if !groups.iter().any(|group| group.leads) {
+                continue;
+            }
+            for packs in GroupPacks::decode_all(&shard.visit(&Visit::Packs)?)? {
+                let leader = self.leader(packs.group);
+                if leader.is_ok_and(|leader| Rc::ptr_eq(&leader.shard.0, &shard.0)) {
+                    all.insert(packs.group, packs);
+                }
+            }
         }
         Ok(all)
     }
 
-    /// The cluster's owner, if it has one, and the claim to all that it has or may still add.
+    /// Builds a claim that protects all packs which the cluster has or may still add. Also returns
+    /// the cluster's owner number in the bucket, if the cluster has one.
     pub fn claim(&self) -> Result<(Option<u64>, Claim)> {
-        let (layout, packs) = (self.layout()?, self.packs()?);
-        let (mut claim, mut next) = (Claim::default(), BTreeMap::new());
+        let layout = self.layout()?;
+        let packs = self.packs()?;
+        let mut claim = Claim::default();
+        let mut next = BTreeMap::new();
         for group in layout.group_ids() {
             let told = packs.get(&group);
             ensure!(
@@ -261,14 +299,15 @@ impl Survey {
                 "{}: {WHEN_WELL}",
                 leaderless(group)
             );
-            claim.hold(group, told.iter().flat_map(|it| it.spans.clone()));
-            next.insert(group.0, told.map_or(u32::MAX, |it| it.next));
+            claim.hold(group, told.iter().flat_map(|told| told.spans.clone()));
+            next.insert(group.0, told.map_or(u32::MAX, |told| told.next));
         }
         claim.next = Some(next);
-        Ok((packs.get(&CATALOG_GROUP).and_then(|it| it.owner), claim))
+        Ok((packs.get(&CATALOG_GROUP).and_then(|catalog| catalog.owner), claim))
     }
 
-    /// Asks where the journals of these groups are to end.
+    /// Agrees with the leaders on the entry at which a backup ends each of these groups' journals.
+    /// `appended` asks for the last entry of each leader.
     pub fn cut(
         &self,
         groups: &[RaftGroupId],
@@ -279,7 +318,7 @@ impl Survey {
     }
 }
 
-/// The shards of a survey while they are asked for a cut.
+/// Lets `Cut::make` ask the shards of a survey where the backup's journals are to end.
 struct Asking<'a> {
     found: &'a Survey,
     appended: &'a dyn Fn() -> Result<Indexes>,
@@ -288,11 +327,11 @@ struct Asking<'a> {
 
 impl Shards for Asking<'_> {
     fn count(&self) -> usize {
-        self.found.0.len()
+        self.found.answers.len()
     }
 
     fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>> {
-        self.found.0[shard].0.cut(hold_ms).ok()
+        self.found.answers[shard].shard.cut(hold_ms).ok()
     }
 
     fn appended(&mut self) -> Result<Indexes, String> {

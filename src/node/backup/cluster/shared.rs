@@ -1,5 +1,5 @@
-//! Checks the files that a new backup would share with the last one, in a directory or a bucket.
-//! A damaged file is named in a warning, and the new backup gets it anew.
+//! Verifies the files that a new backup would reuse from the last one, in a directory or a bucket.
+//! A damaged file is named in a warning, and is copied again for the new backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,38 +14,43 @@ use hutong_core::packs::Name;
 use hutong_core::packs::claims::Objects;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// So many automatic backups together read all parts. That takes a day, by default.
+/// Each automatic backup verifies only a share of the objects that it reuses, and so many backups
+/// in a row cover them all. With the default interval, that takes a day.
 const ROUNDS: usize = 96;
 
 /// Files of earlier backups that a new one may share.
 pub(super) trait Shareable {
-    /// As much as is read at a time.
+    /// The unit that is verified at a time: the files of one Raft group, or one object.
     type Piece;
 
     fn pieces(&self) -> Vec<Self::Piece>;
 
-    /// Reads a piece, and returns its damaged files. It fails if the place is away.
+    /// Reads a piece of an earlier backup, and returns its damaged files. Fails if the bucket can't
+    /// be reached, or refuses the request.
     fn faults_of(&self, piece: &Self::Piece) -> Result<Faults>;
 
-    /// Sentences about these faults.
+    /// Describes damaged files in sentences for the operator.
     fn describe(&self, faults: &Faults) -> Vec<String> {
         faults.values().cloned().collect()
     }
 }
 
-/// The findings of all checks before one backup.
+/// The damage that a new backup has found in the files of earlier backups.
 #[derive(Default)]
 pub(super) struct SharedFiles {
     damaged: BTreeSet<String>,
     sentences: Vec<String>,
-    /// Whether a check has left files to later backups.
+    /// Whether only a share of the reused files was verified, and the rest is left to later
+    /// backups.
     has_unread: bool,
 }
 
 impl SharedFiles {
-    /// Reads all files, or only those of an automatic backup's `round`. Returns the damaged ones.
+    /// Verifies the files of an earlier backup, and returns the damaged ones. With a `round`, the
+    /// serial number of an automatic backup, only that round's share is verified.
     pub fn check(&mut self, earlier: &impl Shareable, round: Option<usize>) -> Result<Faults> {
-        let (pieces, mut faults) = (earlier.pieces(), Faults::new());
+        let pieces = earlier.pieces();
+        let mut faults = Faults::new();
         let rounds = round.map_or(1, |_| ROUNDS.min(pieces.len()).max(1));
         for piece in pieces.iter().skip(round.unwrap_or(0) % rounds).step_by(rounds) {
             faults.extend(earlier.faults_of(piece)?);
@@ -66,15 +71,15 @@ impl SharedFiles {
         !self.damaged.contains(name)
     }
 
-    /// The warnings for the time when the new backup is complete.
+    /// The warnings about damaged earlier backups, to be shown once the new backup is complete.
     pub fn warnings(&self) -> Vec<String> {
-        let verdict = match self.has_unread {
+        let outcome = match self.has_unread {
             true => {
                 "the new backup doesn't use it, and 'hutong cluster verify' checks all that it uses"
             }
             false => "the new backup is whole",
         };
-        self.sentences.iter().map(|sentence| format!("{sentence}; {verdict}")).collect()
+        self.sentences.iter().map(|sentence| format!("{sentence}; {outcome}")).collect()
     }
 }
 
@@ -95,7 +100,7 @@ impl Shareable for Stored {
     }
 }
 
-/// The parts of a backup in a bucket.
+/// The objects that have the files of an earlier backup in a bucket.
 pub(super) struct PartsIn<'a> {
     pub place: &'a Bucket,
     pub claim: &'a Claim,
@@ -114,7 +119,8 @@ impl<'a> Shareable for PartsIn<'a> {
     }
 }
 
-/// The packs of a cluster that earlier backups have copied to another place than its bucket.
+/// The copies of a cluster's packs that earlier backups have put into another bucket than the
+/// cluster's own.
 pub(super) struct PacksIn<'a> {
     pub place: &'a Bucket,
     pub claim: &'a Claim,
