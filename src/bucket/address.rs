@@ -1,4 +1,5 @@
-//! Where a bucket is. An error never repeats the text, into which someone may have put a secret.
+//! Parses the address of a bucket, and its options. An error message never repeats the text, since
+//! someone may have put a secret into it.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,12 +19,13 @@ pub struct Options {
     pub credentials: Option<String>,
 }
 
-/// A checked address with its options. It holds no secret.
+/// The validated address of a bucket, with its options. It contains no secret.
 #[derive(Clone, Debug)]
-pub struct Address(pub(crate) Place);
+pub struct Address(pub(crate) Location);
 
+/// Tells a bucket in a local directory from one in a cloud's object store.
 #[derive(Clone, Debug)]
-pub enum Place {
+pub enum Location {
     Directory(PathBuf),
     Cloud(Remote),
 }
@@ -32,7 +34,7 @@ pub enum Place {
 pub struct Remote {
     pub provider: Provider,
     pub name: String,
-    /// Empty, or with a slash at its end.
+    /// The prefix of all object names in the bucket. It is empty, or ends with a slash.
     pub prefix: String,
     pub endpoint: Option<String>,
     pub region: Option<String>,
@@ -47,7 +49,7 @@ pub enum Provider {
     Azure,
 }
 
-/// The one place that credentials come from.
+/// The single source from which the credentials for a bucket are taken.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Source {
     Env,
@@ -58,11 +60,12 @@ pub enum Source {
 }
 
 impl Address {
-    /// Checks an address, without any I/O. `?endpoint=..&region=..&ca=..&credentials=..` at its end
-    /// beats the options, and an empty value there unsets one. A directory has no options.
+    /// Parses and validates a bucket's address, without any I/O. A query such as
+    /// `?endpoint=..&region=..&ca=..&credentials=..` at its end overrides the options, and an empty
+    /// value there unsets an option. A directory has no options.
     ///
     /// # Errors
-    /// A sentence that says what to write.
+    /// If the address or an option is malformed. The message says what to write instead.
     pub fn parse(text: &str, options: &Options) -> Result<Address, String> {
         let (scheme, rest) = text.trim().split_once("://").ok_or(FORMS)?;
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -72,7 +75,7 @@ impl Address {
             "gs" => Provider::Google,
             "az" => Provider::Azure,
             "file" if path.starts_with('/') => {
-                return Ok(Address(Place::Directory(Path::new(path).components().collect())));
+                return Ok(Address(Location::Directory(Path::new(path).components().collect())));
             }
             _ => return Err(FORMS.into()),
         };
@@ -86,7 +89,7 @@ impl Address {
             "" => String::new(),
             prefix => check_name(prefix).map(|()| format!("{prefix}/"))?,
         };
-        Ok(Address(Place::Cloud(Remote {
+        Ok(Address(Location::Cloud(Remote {
             provider,
             name: name.into(),
             prefix,
@@ -115,7 +118,7 @@ impl Options {
 }
 
 fn given(option: &Option<String>) -> Option<&str> {
-    option.as_deref().map(str::trim).filter(|it| !it.is_empty())
+    option.as_deref().map(str::trim).filter(|value| !value.is_empty())
 }
 
 fn source(text: &str, provider: Provider) -> Result<Source, &'static str> {
@@ -154,7 +157,8 @@ pub fn is_word(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// Checks that a name stays below its prefix, and means the same in each kind of store.
+/// Checks that an object's name stays below the bucket's prefix, and means the same in each kind of
+/// store.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_odd = |part: &str| matches!(part, "" | "." | "..") || part.contains(char::is_control);
     if name.len() > 1024 || name.split('/').any(is_odd) {
@@ -168,8 +172,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Place::Directory(root) => write!(f, "file://{}", root.display()),
-            Place::Cloud(Remote { provider, name, prefix, .. }) => {
+            Location::Directory(root) => write!(f, "file://{}", root.display()),
+            Location::Cloud(Remote { provider, name, prefix, .. }) => {
                 let scheme = ["s3", "gs", "az"][*provider as usize];
                 f.write_str(format!("{scheme}://{name}/{prefix}").trim_end_matches('/'))
             }

@@ -1,4 +1,4 @@
-//! The four requests to a store in a cloud, each with its deadline.
+//! Puts, gets, lists and deletes objects in a cloud's object store, each request with a timeout.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -17,14 +17,20 @@ use hutong_tls::secret_file::meant;
 
 use super::Listed;
 use super::address::Remote;
-use super::credentials::{Client, Setup, Variables};
-use super::failure::{Failure, PATIENCE, length_to_read, patience_for, within};
+use super::credentials::{AzureAccess, Client, Setup, Variables};
+use super::failure::{Failure, REQUEST_TIMEOUT, length_to_read, timeout_for, within};
 use super::transport::causes;
 
 pub struct Cloud {
     setup: Setup,
-    /// With the text of the file of credentials that it was made from.
-    client: Mutex<Option<(String, Arc<Client>)>>,
+    client: Mutex<Option<CachedClient>>,
+}
+
+/// A client of the object store, which is reused until the file of credentials changes.
+struct CachedClient {
+    /// The contents of the file of credentials from which the client was made.
+    credentials: String,
+    client: Arc<Client>,
 }
 
 impl Cloud {
@@ -39,15 +45,18 @@ impl Cloud {
         Ok(Cloud { setup: Setup { remote: remote.clone(), env, tls }, client: Mutex::default() })
     }
 
-    /// Reading a small file costs little beside a request, and no change is ever missed.
+    /// Returns a client with the current credentials. Their file is read for each request: that
+    /// costs little compared with the request, and no change is ever missed.
     fn client(&self) -> Result<Arc<Client>, Failure> {
         let text = self.setup.read_file().map_err(Failure::Refused)?;
         let mut known = self.client.lock().expect("no holder panics");
-        if let Some((_, client)) = known.as_ref().filter(|(from, _)| *from == text) {
-            return Ok(client.clone());
+        if let Some(cached) = &*known
+            && cached.credentials == text
+        {
+            return Ok(cached.client.clone());
         }
         let client = Arc::new(self.setup.client(&text).map_err(Failure::Refused)?);
-        *known = Some((text, client.clone()));
+        *known = Some(CachedClient { credentials: text, client: client.clone() });
         Ok(client)
     }
 
@@ -56,21 +65,25 @@ impl Cloud {
     }
 
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
-        let (client, path) = (self.client()?, self.path(name));
-        let patience = patience_for(bytes.len());
+        let client = self.client()?;
+        let path = self.path(name);
+        let timeout = timeout_for(bytes.len());
         let put = async { client.store.put(&path, bytes.into()).await.map_err(failure) };
-        within(patience, put).await.map(drop).map_err(not_missing)
+        within(timeout, put).await.map(drop).map_err(not_missing)
     }
 
     pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
-        let (client, path) = (self.client()?, self.path(name));
+        let client = self.client()?;
+        let path = self.path(name);
         let options = GetOptions { range: range.clone().map(Into::into), ..Default::default() };
         let head = async { client.store.get_opts(&path, options).await.map_err(failure) };
-        let head = within(PATIENCE, head).await?;
+        let head = within(REQUEST_TIMEOUT, head).await?;
         let length = length_to_read(range, head.meta.size)?;
-        let (mut parts, mut bytes) = (head.into_stream(), Vec::with_capacity(length));
+        let mut parts = head.into_stream();
+        let mut bytes = Vec::with_capacity(length);
         while bytes.len() <= length {
-            match within(PATIENCE, async { parts.try_next().await.map_err(failure) }).await? {
+            match within(REQUEST_TIMEOUT, async { parts.try_next().await.map_err(failure) }).await?
+            {
                 Some(part) => bytes.extend_from_slice(&part),
                 None if bytes.len() == length => return Ok(bytes.into()),
                 None => break,
@@ -83,22 +96,28 @@ impl Cloud {
         let mut objects = self.client()?.store.list(Some(&self.path(folder)));
         let mut listed = Vec::new();
         loop {
-            let next = within(PATIENCE, async { objects.try_next().await.map_err(failure) });
+            let next = within(REQUEST_TIMEOUT, async { objects.try_next().await.map_err(failure) });
             let Some(object) = next.await.map_err(not_missing)? else { return Ok(listed) };
             let name = object.location.as_ref().strip_prefix(&self.setup.remote.prefix);
-            // Web consoles make an empty object for the folder itself.
-            listed.extend(name.filter(|name| *name != folder).map(|name| Listed {
-                name: name.into(),
-                bytes: object.size,
-                modified_ms: object.last_modified.timestamp_millis(),
-            }));
+            // The web consoles of clouds make an empty object for a folder itself. Such an object
+            // is left out of the listing.
+            if let Some(name) = name
+                && name != folder
+            {
+                listed.push(Listed {
+                    name: name.into(),
+                    bytes: object.size,
+                    modified_ms: object.last_modified.timestamp_millis(),
+                });
+            }
         }
     }
 
     pub async fn delete(&self, name: &str) -> Result<(), Failure> {
-        let (client, path) = (self.client()?, self.path(name));
+        let client = self.client()?;
+        let path = self.path(name);
         let delete = async {
-            let Some((account, credentials, transport)) = &client.azure else {
+            let Some(AzureAccess { account, credentials, transport }) = &client.azure else {
                 return client.store.delete(&path).await.map_err(failure);
             };
             let mut url = Url::parse(&transport.url).expect("it was checked");
@@ -110,27 +129,29 @@ impl Cloud {
             signed.map_err(failure)?;
             transport.send(request).await.map(drop)
         };
-        within(PATIENCE, delete).await
+        within(REQUEST_TIMEOUT, delete).await
     }
 }
 
-/// Finds the transport's verdict. Without one, an answer began well and then made no sense.
+/// Converts an error of `object_store`. Usually its cause is a [`Failure`] from Hutong's transport.
+/// Otherwise the store has answered with success, and the library couldn't parse the answer.
 fn failure(error: object_store::Error) -> Failure {
-    let verdict = causes(&error).find_map(|it| it.downcast_ref::<Failure>().cloned());
-    verdict.unwrap_or_else(|| {
-        let cause = causes(&error).last().map(|it| it.to_string()).unwrap_or_default();
-        // Azurite accepts a range that begins at the end. The type of this error is private.
+    let from_transport = causes(&error).find_map(|cause| cause.downcast_ref::<Failure>().cloned());
+    from_transport.unwrap_or_else(|| {
+        let cause = causes(&error).last().map(|cause| cause.to_string()).unwrap_or_default();
+        // Azurite, the emulator of Azure, accepts a range that begins at the object's end, and the
+        // library then fails. The type of that error is private, so its text is compared.
         if cause.starts_with("Wanted range starting at") {
             return Failure::too_short();
         }
-        // A parser's quote may be a part of a token.
+        // The message is cut before any quoted text, which may be part of a secret token.
         let cause = cause.split(['"', '`', '<']).next().unwrap_or_default().trim();
         Failure::Away(format!("the answer is unusable ({cause:.140}): check --bucket-endpoint"))
     })
 }
 
-/// For requests that need no object. A store says that one is missing if it takes the bucket's name
-/// for a part of the object's.
+/// Turns "no such object" into a refusal, for a PUT or a listing, which need no existing object. A
+/// store gives that answer if it mistakes the bucket's name for a part of the object's name.
 fn not_missing(failure: Failure) -> Failure {
     let why = "the store finds no bucket there: leave the bucket's name out of --bucket-endpoint";
     if matches!(failure, Failure::Missing(_)) { Failure::Refused(why.into()) } else { failure }

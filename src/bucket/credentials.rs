@@ -1,8 +1,9 @@
-//! Sets the library up with the credentials of the one source that the operator has named.
+//! Builds a client of `object_store` with the credentials of the one source that the operator has
+//! named.
 //!
-//! A builder that has no credentials asks a metadata address. So each source gives its builder all
-//! that it needs, or fails before. The library panics on a value that doesn't fit into a header or
-//! a URL, so all are checked here.
+//! If the library's builder gets no credentials, it asks the cloud's metadata service. So each
+//! source either gives the builder all that it needs, or fails first. The library panics on a value
+//! that doesn't fit into an HTTP header or a URL, so all values are checked here.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,14 +17,14 @@ use hutong_tls::client::ClientTls;
 use hutong_tls::secret_file::{meant, read_small, read_small_bytes};
 
 use super::address::{Provider, Remote, Source, endpoint, is_word, region};
-use super::failure::PATIENCE;
+use super::failure::REQUEST_TIMEOUT;
 use super::transport::Transport;
 
 const POD_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 const TASK_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 
-/// Other names of variables: those of other tools, of Azure's connection strings, and of the CSV
-/// file that the console of AWS saves.
+/// Alternative names of each variable with credentials. Other tools use them, and so do Azure's
+/// connection strings and the CSV file that the AWS console saves.
 const ALIASES: &[(&str, &[&str])] = &[
     ("AWS_ACCESS_KEY_ID", &["ACCESS KEY ID"]),
     ("AWS_SECRET_ACCESS_KEY", &["SECRET ACCESS KEY"]),
@@ -33,8 +34,9 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("AZURE_STORAGE_SAS_TOKEN", &["SHAREDACCESSSIGNATURE"]),
 ];
 
-/// The variables of the environment or of a file.
+/// Settings and credentials as names with values, from the environment or from a file.
 pub struct Variables {
+    /// Words that name the environment or the file in error messages.
     origin: String,
     values: BTreeMap<String, String>,
 }
@@ -48,24 +50,27 @@ impl Variables {
         all
     }
 
-    /// Reads lines like `NAME=value`. Of several profiles, the named one counts, or else `default`.
+    /// Parses a file of credentials, with lines like `NAME=value` or as CSV. If the file has
+    /// several profiles, the named one is used, or else `default`.
     pub fn of_text(origin: &str, text: &str, profile: Option<&str>) -> Variables {
         let mut all = Variables { origin: origin.into(), values: BTreeMap::new() };
-        let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
-        let lines = lines.filter_map(|it| it.split(" #").next()?.split(" ;").next());
-        let lines: Vec<_> = lines.filter(|it| !it.is_empty()).collect();
+        let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
+        let lines = lines.filter_map(|line| line.split(" #").next()?.split(" ;").next());
+        let lines: Vec<_> = lines.filter(|line| !line.is_empty()).collect();
         if let [names, values] = lines[..]
             && !names.contains('=')
         {
             names.split(',').zip(values.split(',')).for_each(|(name, value)| all.set(name, value));
         }
-        let has_several = lines.iter().filter(|it| it.starts_with('[')).count() > 1;
-        let (profile, mut counts) = (profile.or(has_several.then_some("default")), true);
+        let has_several = lines.iter().filter(|line| line.starts_with('[')).count() > 1;
+        let profile = profile.or(has_several.then_some("default"));
+        let mut is_in_profile = true;
         for line in lines {
             if let (Some(section), Some(profile)) = (line.strip_prefix('['), profile) {
-                counts = section.trim_start_matches("profile ").trim_matches([']', ' ']) == profile;
+                is_in_profile =
+                    section.trim_start_matches("profile ").trim_matches([']', ' ']) == profile;
                 all.origin = format!("the profile [{profile}] of {origin}");
-            } else if counts {
+            } else if is_in_profile {
                 all.set_each(line.trim_start_matches("export "));
             }
         }
@@ -73,13 +78,13 @@ impl Variables {
     }
 
     fn set_each(&mut self, pairs: &str) {
-        for (name, value) in pairs.split(';').filter_map(|it| it.split_once('=')) {
+        for (name, value) in pairs.split(';').filter_map(|pair| pair.split_once('=')) {
             self.set(name, value);
         }
     }
 
     fn set(&mut self, name: &str, value: &str) {
-        let [name, value] = [name, value].map(|it| it.trim().trim_matches(['"', '\'']));
+        let [name, value] = [name, value].map(|text| text.trim().trim_matches(['"', '\'']));
         let name = name.to_ascii_uppercase();
         if name == "AZURE_STORAGE_CONNECTION_STRING" {
             self.set_each(value);
@@ -89,8 +94,10 @@ impl Variables {
     }
 
     fn get(&self, name: &str) -> Option<&str> {
-        let mut others = ALIASES.iter().filter(|it| it.0 == name).flat_map(|it| it.1);
-        let value = self.values.get(name).or_else(|| others.find_map(|it| self.values.get(*it)));
+        let mut others =
+            ALIASES.iter().filter(|(main, _)| *main == name).flat_map(|(_, aliases)| *aliases);
+        let value =
+            self.values.get(name).or_else(|| others.find_map(|alias| self.values.get(*alias)));
         value.map(String::as_str)
     }
 
@@ -103,10 +110,11 @@ impl Variables {
         }
     }
 
-    /// A value that goes into a header.
+    /// The value of a required variable that goes into an HTTP header, and so must be printable
+    /// ASCII without spaces.
     fn word(&self, name: &str) -> Result<&str, String> {
         let value = self.need(name)?;
-        let fits = value.bytes().all(|it| it.is_ascii_graphic());
+        let fits = value.bytes().all(|byte| byte.is_ascii_graphic());
         fits.then_some(value).ok_or_else(|| self.unusable(name))
     }
 
@@ -115,7 +123,8 @@ impl Variables {
         endpoint(text).map_err(|_| self.unusable(name))
     }
 
-    /// The path of a token, which the library reads for each renewal.
+    /// The path in a variable, checked to name a readable file. The library reads the token in that
+    /// file each time that it renews the credentials.
     fn token_file(&self, name: &str) -> Result<&str, String> {
         let path = self.need(name)?;
         read_small(Path::new(path)).map(|_| path).map_err(|why| format!("{why}: check {name}"))
@@ -126,7 +135,8 @@ impl Variables {
     }
 }
 
-/// All that a client is made from, except for the file that may change.
+/// The inputs for a client of an object store, except for the file of credentials, which may
+/// change.
 pub struct Setup {
     pub remote: Remote,
     pub env: Variables,
@@ -135,18 +145,24 @@ pub struct Setup {
 
 pub struct Client {
     pub store: Box<dyn ObjectStore>,
-    /// The account and what else a single DELETE needs. For Azure, the library only has batches.
-    pub azure: Option<(String, AzureCredentialProvider, Transport)>,
+    pub azure: Option<AzureAccess>,
+}
+
+/// The means to send a single DELETE request to Azure, for which the library only sends batches.
+pub struct AzureAccess {
+    pub account: String,
+    pub credentials: AzureCredentialProvider,
+    pub transport: Transport,
 }
 
 impl Setup {
-    /// The text of the file with the credentials. It is empty if the source has none.
+    /// Reads the file with the credentials. Returns an empty text if the source has no such file.
     pub fn read_file(&self) -> Result<String, String> {
         let path = match (&self.remote.source, self.remote.provider) {
             (Source::File(path), _) => path.as_path(),
             (Source::Env, Provider::Google) => {
                 let name = "GOOGLE_APPLICATION_CREDENTIALS";
-                if self.env.get(name).is_some_and(|it| it.contains('{') || it.len() > 1024) {
+                if self.env.get(name).is_some_and(|path| path.contains('{') || path.len() > 1024) {
                     return Err(format!("{name} holds a key: set it to the path of a file"));
                 }
                 Path::new(self.env.need(name)?)
@@ -163,7 +179,8 @@ impl Setup {
         read_small(&meant(path)?)
     }
 
-    /// A client for that text. No request is sent yet.
+    /// Builds a client from `text`, the contents of the file of credentials. No request is sent
+    /// yet.
     pub fn client(&self, text: &str) -> Result<Client, String> {
         let keys = match &self.remote.source {
             Source::File(path) => {
@@ -178,7 +195,7 @@ impl Setup {
         }
     }
 
-    /// The endpoint, and a transport to the bucket there.
+    /// Returns the URL of the store's server, and a transport for requests to the bucket on it.
     fn server(&self, default: &str) -> Result<(String, Transport), String> {
         let endpoint = endpoint(self.remote.endpoint.as_deref().unwrap_or(default))?;
         let url = format!("{endpoint}/{}", self.remote.name);
@@ -231,7 +248,7 @@ impl Setup {
                 s3.with_metadata_endpoint(keys.url("AWS_EC2_METADATA_SERVICE_ENDPOINT", usual)?)
             }
         };
-        Ok(Client { store: Box::new(s3.build().map_err(|it| it.to_string())?), azure: None })
+        Ok(Client { store: Box::new(s3.build().map_err(|error| error.to_string())?), azure: None })
     }
 
     fn google(&self, key: &str) -> Result<Client, String> {
@@ -241,7 +258,8 @@ impl Setup {
             .with_base_url(&server)
             .with_retry(retries())
             .with_http_connector(transport);
-        // The library can't be told to ignore this file.
+        // The library would prefer gcloud's login file to the instance's account, and can't be told
+        // to ignore the file.
         let login = Path::new(self.env.get("HOME").unwrap_or_default())
             .join(".config/gcloud/application_default_credentials.json");
         if self.remote.source != Source::Instance {
@@ -272,12 +290,12 @@ impl Setup {
         let application = |azure: MicrosoftAzureBuilder| {
             keys.need("AZURE_CLIENT_ID")?;
             let host = keys.url("AZURE_AUTHORITY_HOST", Some("login.microsoftonline.com"))?;
-            let tenant = Some(keys.need("AZURE_TENANT_ID")?).filter(|it| is_word(it));
+            let tenant = Some(keys.need("AZURE_TENANT_ID")?).filter(|id| is_word(id));
             let tenant = tenant.ok_or_else(|| keys.unusable("AZURE_TENANT_ID"))?;
             Ok::<_, String>(azure.with_authority_host(host).with_tenant_id(tenant))
         };
         let secrets = ["AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET"];
-        let (kind, azure) = match (&self.remote.source, secrets.map(|it| keys.get(it))) {
+        let (kind, azure) = match (&self.remote.source, secrets.map(|secret| keys.get(secret))) {
             (Source::Instance, _) => ("managed_identity", azure),
             (Source::Container, _) => {
                 ("managed_identity", azure.with_msi_endpoint(keys.url("IDENTITY_ENDPOINT", None)?))
@@ -296,12 +314,17 @@ impl Setup {
         };
         let store = azure.with_credential_type(kind).build();
         let store = store.map_err(|_| keys.unusable("Azure's key or token"))?;
-        let azure = Some((account.into(), store.credentials().clone(), transport));
+        let azure = Some(AzureAccess {
+            account: account.into(),
+            credentials: store.credentials().clone(),
+            transport,
+        });
         Ok(Client { store: Box::new(store), azure })
     }
 }
 
-/// Few, so that callers soon hear the cause. They try again anyway.
+/// The library's own retries of a request. They are few, so that callers soon learn the cause of a
+/// failure. The callers retry anyway.
 fn retries() -> RetryConfig {
-    RetryConfig { max_retries: 3, retry_timeout: PATIENCE * 2 / 3, ..Default::default() }
+    RetryConfig { max_retries: 3, retry_timeout: REQUEST_TIMEOUT * 2 / 3, ..Default::default() }
 }

@@ -1,5 +1,6 @@
-//! A directory as a bucket. Its root is never created, since it may be on an unmounted share. The
-//! library's own store would create it, and make files that all may read.
+//! A directory that serves as a bucket. Its root is never created, since it may lie on a network
+//! file system that isn't mounted. The local store of `object_store` isn't used, because it would
+//! create the root, and make files that all users may read.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
@@ -12,21 +13,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::failure::{Failure, PATIENCE, length_to_read, within};
+use super::failure::{Failure, REQUEST_TIMEOUT, length_to_read, within};
 use super::{Listed, random_name};
 
-/// The threads for calls that block. They start when needed, and end when idle.
+/// How many threads make blocking calls to the file system. They start when needed, and end when
+/// idle.
 pub const THREADS_MAX: usize = 8;
-/// How the name of a file in the root begins while it is written.
+/// The prefix of a temporary file in the root. An object is written to such a file, and then
+/// renamed.
 const PARTIAL: &str = ".hutong-partial-";
-/// A partial file that hasn't changed for this long has lost its writer.
+/// A temporary file that hasn't changed for so many seconds has lost its writer, and is deleted.
 const ABANDONED_SECONDS: i64 = 3600;
-/// A share shows no progress, so a transfer that is slower than this counts as hung.
+/// A transfer that moves fewer bytes a second is taken to hang. A call to a file system reports no
+/// progress, so only its total time can be limited.
 const BYTES_A_SECOND_MIN: u64 = 100_000;
+
+/// How many times the rename of a written file to its object's name is retried.
+const RENAME_RETRIES: usize = 10;
 
 pub struct Directory {
     root: PathBuf,
-    /// Work waits here, where its deadline frees its bytes even if all threads hang.
+    /// One permit for each thread. A request waits for a permit and not in the threads' queue, so
+    /// its timeout frees its memory even if all threads hang.
     threads: Arc<Semaphore>,
 }
 
@@ -46,8 +54,8 @@ impl Directory {
     pub async fn get(&self, name: String, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
         let path = self.root.join(&name);
         let found = self.run(0, move |root| fs::metadata(root.join(name))).await?;
-        let size = found.filter(|it| it.is_file()).ok_or_else(Failure::absent)?.len();
-        let start = range.as_ref().map_or(0, |it| it.start);
+        let size = found.filter(|metadata| metadata.is_file()).ok_or_else(Failure::absent)?.len();
+        let start = range.as_ref().map_or(0, |range| range.start);
         let length = length_to_read(range, size)?;
         let read = self.run(length, move |_| {
             let mut bytes = vec![0; length];
@@ -58,11 +66,12 @@ impl Directory {
     }
 
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
-        let (mut listed, mut folders) = (Vec::new(), vec![PathBuf::from(folder)]);
+        let mut listed = Vec::new();
+        let mut folders = vec![PathBuf::from(folder)];
         while let Some(next) = folders.pop() {
-            // Hutong's own objects must never seem to be missing. They are below an owner's number.
+            // A folder that this user may not read is skipped, unless it may have Hutong's objects.
+            // These must never seem to be missing.
             let name = next.to_string_lossy().into_owned();
-            let is_owner = |top: &str| top.len() == 16 && u64::from_str_radix(top, 16).is_ok();
             let is_foreign = name != folder && !name.split('/').next().is_some_and(is_owner);
             let found = self.run(0, move |root| match read_folder(root, &next) {
                 Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error),
@@ -80,14 +89,15 @@ impl Directory {
     pub async fn delete(&self, name: String) -> Result<(), Failure> {
         let deleted = self.run(0, move |root| {
             fs::remove_file(root.join(&name))?;
-            // This stops at the first folder that isn't empty.
+            // The object's folders are removed from the innermost on, until one isn't empty.
             let _ = folders_of(root, &name).rev().try_for_each(fs::remove_dir);
             Ok(())
         });
         deleted.await.map(drop)
     }
 
-    /// Does work that blocks. `None` means that the root is there, and something below it isn't.
+    /// Runs blocking file operations on another thread, with a timeout that grows with `bytes`.
+    /// Returns `None` if the root exists, but a file or folder below it doesn't.
     async fn run<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -105,8 +115,14 @@ impl Directory {
             });
             done.await.expect("the work doesn't panic")
         };
-        within(PATIENCE + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN), done).await
+        within(REQUEST_TIMEOUT + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN), done).await
     }
+}
+
+/// Whether a folder in the root is named like a cluster's owner number, below which the cluster's
+/// objects lie. `core/packs` defines these names, but this crate doesn't depend on the core.
+fn is_owner(folder: &str) -> bool {
+    folder.len() == 16 && u64::from_str_radix(folder, 16).is_ok()
 }
 
 fn is_absent(error: &io::Error) -> bool {
@@ -130,9 +146,10 @@ fn folders_of(root: &Path, name: &str) -> impl DoubleEndedIterator<Item = PathBu
 
 fn write(root: &Path, partial: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(partial)?;
-    // The new file tells the time of the share, which may not be ours.
+    // The new file's date gives the file server's time, which may differ from this machine's.
     remove_abandoned(root, file.metadata()?.mtime());
-    // The nodes must be able to read what a command under sudo writes. Only root can give it away.
+    // The nodes must be able to read the objects that a command under sudo writes. So root gives
+    // its files to the user who owns the bucket. Other users can't change a file's owner.
     let user = fs::metadata(root.join("claims")).or_else(|_| fs::metadata(root))?.uid();
     let user = (file.metadata()?.uid() == 0).then_some(user);
     let _ = fchown(&file, user, None);
@@ -147,16 +164,23 @@ fn write(root: &Path, partial: &Path, name: &str, bytes: &[u8]) -> io::Result<()
         }
         fs::rename(partial, root.join(name))
     };
-    // A delete removes empty folders, even one that was just made.
-    (0..10).fold(place(), |placed, _| placed.or_else(|_| place()))?;
-    // Another writer may have made a folder, and not flushed its parent yet.
-    folders_of(root, name).chain([root.into()]).try_for_each(|it| File::open(it)?.sync_all())
+    // A concurrent delete removes empty folders, even one that was just made, so this is retried.
+    let mut placed = place();
+    for _ in 0..RENAME_RETRIES {
+        placed = placed.or_else(|_| place());
+    }
+    placed?;
+    // All folders above the object are synced, since another writer may have made one of them
+    // without having synced its parent yet.
+    folders_of(root, name)
+        .chain([root.into()])
+        .try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
 fn remove_abandoned(root: &Path, now: i64) {
     for entry in fs::read_dir(root).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(PARTIAL)
-            && entry.metadata().is_ok_and(|it| it.mtime() < now - ABANDONED_SECONDS)
+            && entry.metadata().is_ok_and(|metadata| metadata.mtime() < now - ABANDONED_SECONDS)
         {
             let _ = fs::remove_file(entry.path());
         }
@@ -165,20 +189,22 @@ fn remove_abandoned(root: &Path, now: i64) {
 
 /// The objects and the folders that are directly in a folder.
 fn read_folder(root: &Path, folder: &Path) -> io::Result<(Vec<Listed>, Vec<PathBuf>)> {
-    let (mut files, mut folders) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut folders = Vec::new();
     for entry in fs::read_dir(root.join(folder))? {
         let own = entry?.file_name();
-        // File systems have entries of their own, such as `.snapshot` and `.nfs0001`.
+        // The entries that file systems make for themselves are skipped, such as `.snapshot` and
+        // `.nfs0001`.
         if own.as_encoded_bytes().starts_with(b".") || own == "lost+found" {
             continue;
         }
         let path = folder.join(own);
         match fs::metadata(root.join(&path)) {
-            Ok(it) if it.is_dir() => folders.push(path),
-            Ok(it) => files.push(Listed {
+            Ok(metadata) if metadata.is_dir() => folders.push(path),
+            Ok(metadata) => files.push(Listed {
                 name: path.to_string_lossy().into(),
-                bytes: it.len(),
-                modified_ms: it.mtime() * 1000 + it.mtime_nsec() / 1_000_000,
+                bytes: metadata.len(),
+                modified_ms: metadata.mtime() * 1000 + metadata.mtime_nsec() / 1_000_000,
             }),
             Err(error) if is_absent(&error) => {}
             Err(error) => return Err(error),

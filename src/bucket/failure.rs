@@ -3,9 +3,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// The time for a request without a payload, with its retries.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-/// An upload that is slower than this counts as hung. Several may share a slow link.
+/// The timeout for a request without a payload, including the library's retries.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// An upload that moves fewer bytes a second is taken to hang. The limit is low, since several
+/// uploads may share a slow link.
 const BYTES_A_SECOND_MIN: u64 = 16_000;
 const GET_BYTES_MAX: u64 = 1 << 30;
 const PART_CHARS_MAX: usize = 300;
@@ -13,16 +14,17 @@ const PART_CHARS_MAX: usize = 300;
 /// Why a request failed: one line with the address, the cause and the cure, and without a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The store says that this object isn't there, or it ends before the range does.
+    /// The object doesn't exist, or it ends before the requested range does.
     #[error("{0}")]
     Missing(String),
     /// An operator must change something: keys, rights, the bucket, its region or the CA.
     #[error("{0}")]
     Refused(String),
-    /// The store is unreachable, slow or failing. That may pass.
+    /// The store is unreachable, slow or failing, perhaps only for now. The request may still take
+    /// effect.
     #[error("{0}")]
     Away(String),
-    /// The store has turned the request down for now, and is done with it.
+    /// The store has rejected the request for now, and no longer works on it. So a retry is safe.
     #[error("{0}")]
     Busy(String),
 }
@@ -36,7 +38,7 @@ impl Failure {
         Failure::Missing("the object ends before the wanted bytes do".into())
     }
 
-    /// Puts a subject first, and makes one bounded line of both.
+    /// Puts `subject` before the failure's message, and makes one line of limited length from both.
     pub(crate) fn after(mut self, subject: &str) -> Failure {
         let (Failure::Missing(why)
         | Failure::Refused(why)
@@ -48,18 +50,18 @@ impl Failure {
     }
 }
 
-/// The time for a request that moves so many bytes.
-pub fn patience_for(bytes: usize) -> Duration {
-    PATIENCE + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN)
+/// The timeout for a request that uploads so many bytes.
+pub fn timeout_for(bytes: usize) -> Duration {
+    REQUEST_TIMEOUT + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN)
 }
 
-/// Gives up work that takes too long.
+/// Runs a request, and fails with [`Failure::Away`] if it doesn't finish within the timeout.
 pub async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    tokio::time::timeout(patience, work).await.unwrap_or_else(|_| {
-        let why = format!("no answer within {patience:.0?}: check the store and the network");
+    tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
+        let why = format!("no answer within {timeout:.0?}: check the store and the network");
         Err(Failure::Away(why))
     })
 }

@@ -1,10 +1,11 @@
 //! Puts, gets, lists and deletes the objects of a bucket. Only this crate names `object_store`
 //! and tokio.
 //!
-//! An `address` names a `directory` or a store in a `cloud`. The library signs requests with
-//! the `credentials` of one source, and `transport` sends them. Each request has a deadline,
-//! and its `failure` tells an absent object from a store that refuses or is away.
-//! An `upload` goes on while its bytes move, and `listing` leaves foreign keys out.
+//! An `address` names a `directory` or an object store in a `cloud`. The library `object_store`
+//! signs requests with the `credentials` of one source, and `transport` sends them. Each request
+//! has a timeout, and its `failure` tells an absent object from a store that refuses or is
+//! unreachable. An `upload` only times out if its bytes stop moving. `listing` hides the objects
+//! whose keys the library can't parse.
 
 #![forbid(unsafe_code)]
 
@@ -31,7 +32,7 @@ use tracing::Dispatch;
 use tracing::instrument::WithSubscriber;
 
 pub use address::{Address, Options};
-use address::{Place, check_name};
+use address::{Location, check_name};
 use cloud::Cloud;
 use credentials::Variables;
 use directory::Directory;
@@ -42,29 +43,32 @@ use failure::within;
 #[derive(Clone)]
 pub struct Bucket {
     shared: Arc<Shared>,
-    /// For how long a call that waits repeats its request.
+    /// For how long a blocking call retries its request while the store is busy or unreachable.
     retry_for: Duration,
 }
 
-/// How long a patient bucket repeats a request, and its longest backoff.
+/// For how long a bucket from [`Bucket::with_retries`] retries a request.
 const RETRY_FOR: Duration = Duration::from_secs(60);
+/// The longest pause between two retries of a request.
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Relative to the prefix, and not to the listed folder.
+    /// The object's name relative to the bucket's prefix, and not to the listed folder.
     pub name: String,
     pub bytes: u64,
-    /// Since 1970, by the bucket's clock.
+    /// When the object was stored, in milliseconds since 1970 by the bucket's clock.
     pub modified_ms: i64,
 }
 
-/// The finished calls of one kind. Retries and further pages of a listing don't count.
+/// Counters of the finished requests of one kind, for the metrics. The library's own retries and
+/// the further pages of a listing aren't counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub requests: u64,
-    /// Without [`Failure::Missing`], which is the answer of a working store.
+    /// The number of failed requests. [`Failure::Missing`] isn't counted, since it is the answer of
+    /// a working store.
     pub failures: u64,
     pub bytes: u64,
 }
@@ -88,7 +92,7 @@ struct Shared {
     address: Address,
     store: Store,
     counts: Mutex<[Counts; 4]>,
-    /// Only `drop` takes it.
+    /// The tokio runtime that runs the requests. It is only `None` while the bucket is dropped.
     runtime: Option<Runtime>,
 }
 
@@ -97,44 +101,50 @@ impl Bucket {
     /// absent keys or a missing directory only show in [`Bucket::probe`].
     ///
     /// # Errors
-    /// The CA's file is unusable, or no thread can start.
+    /// If the file of `--bucket-ca` is unusable, or no thread can be started.
     pub fn open(address: &Address) -> Result<Bucket, String> {
         Bucket::open_with(address, Variables::of_process())
     }
 
     fn open_with(address: &Address, variables: Variables) -> Result<Bucket, String> {
         let store = match &address.0 {
-            Place::Directory(root) => Store::Directory(Directory::new(root)),
-            Place::Cloud(remote) => Store::Cloud(Box::new(Cloud::new(remote, variables)?)),
+            Location::Directory(root) => Store::Directory(Directory::new(root)),
+            Location::Cloud(remote) => Store::Cloud(Box::new(Cloud::new(remote, variables)?)),
         };
         let runtime = Builder::new_multi_thread()
-            // One goes on while the other hashes a large object.
+            // With two threads, one can serve requests while the other hashes a large object.
             .worker_threads(2)
             .max_blocking_threads(directory::THREADS_MAX)
             .thread_name("bucket")
-            // A SIGTERM that came here would end the process without its orderly stop.
+            // If these threads received a SIGTERM, the process would end without its orderly
+            // shutdown.
             .on_thread_start(|| _ = SigSet::all().thread_block())
             .enable_all()
             .build()
             .map_err(|error| format!("can't start the threads for {address}: {error}"))?;
-        let (address, runtime) = (address.clone(), Some(runtime));
-        let shared = Arc::new(Shared { address, store, counts: Mutex::default(), runtime });
+        let shared = Arc::new(Shared {
+            address: address.clone(),
+            store,
+            counts: Mutex::default(),
+            runtime: Some(runtime),
+        });
         Ok(Bucket { shared, retry_for: Duration::ZERO })
     }
 
-    /// Whether it is a plain directory, which checks nothing by itself.
+    /// Whether the bucket is a plain directory, which keeps no checksums of its own.
     pub fn is_directory(&self) -> bool {
         matches!(self.shared.store, Store::Directory(_))
     }
 
-    /// The same bucket for long work, which a short outage of the store must not end.
-    pub fn patient(&self) -> Bucket {
+    /// Returns a handle to this bucket whose blocking calls retry for up to a minute. It is for
+    /// long work such as a backup, which a short outage of the store must not end.
+    pub fn with_retries(&self) -> Bucket {
         Bucket { shared: self.shared.clone(), retry_for: RETRY_FOR }
     }
 
-    /// Stores an object durably. Only a PUT that was turned down is ever repeated, since some
-    /// stores lose a good object when another PUT of it breaks off. After a failure, the object may
-    /// still appear.
+    /// Stores an object durably. A PUT is only retried if the store has clearly rejected it, since
+    /// some stores lose an intact object when a second PUT of it breaks off. After a failure, the
+    /// object may still appear.
     pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
         self.retry(Verb::Put, |shared| shared.put(name.into(), bytes.clone()))
     }
@@ -144,7 +154,7 @@ impl Bucket {
         self.retry(Verb::Get, |shared| shared.get(name.into(), range.clone()))
     }
 
-    /// All objects in and below a folder, sorted by name. The folder "" has all.
+    /// Lists all objects in and below a folder, sorted by name. The folder "" is the whole bucket.
     pub fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
         self.retry(Verb::List, |shared| shared.list(folder.trim_end_matches('/').into()))
     }
@@ -174,7 +184,8 @@ impl Bucket {
         self.start_get(name, range, Box::new(done));
     }
 
-    // These two aren't generic, so that a caller's crate doesn't compile the requests again.
+    // `start_put` and `start_get` aren't generic, so that a caller's crate doesn't compile the code
+    // of the requests again.
     fn start_put(&self, name: &str, bytes: Bytes, done: Done<()>) {
         self.start(self.shared.clone().put(name.into(), bytes), done);
     }
@@ -183,24 +194,27 @@ impl Bucket {
         self.start(self.shared.clone().get(name.into(), range), done);
     }
 
-    /// Tries each kind of request on a small object. `patience` is for all four together.
-    pub fn probe(&self, patience: Duration) -> Result<(), Failure> {
-        let (shared, name) = (self.shared.clone(), format!("probes/{}", random_name()));
+    /// Tests the bucket by putting, getting, listing and deleting a small object. The `timeout` is
+    /// for all four requests together.
+    pub fn probe(&self, timeout: Duration) -> Result<(), Failure> {
+        let shared = self.shared.clone();
+        let name = format!("probes/{}", random_name());
         self.wait(async move {
             let mut verb = Verb::Put;
-            let tried = within(patience, async { Ok(shared.probe(&name, &mut verb).await) }).await;
+            let tried = within(timeout, async { Ok(shared.probe(&name, &mut verb).await) }).await;
             tried.unwrap_or_else(|late| shared.finish(verb, &name, 0, Err(late)))
         })
     }
 
-    /// The counts for "put", "get", "list" and "delete".
+    /// The counters of each kind of request: "put", "get", "list" and "delete".
     pub fn counts(&self) -> [(&'static str, Counts); 4] {
         let counts = *self.shared.counts.lock().expect("counting doesn't panic");
         std::array::from_fn(|at| (VERBS[at], counts[at]))
     }
 
     fn start<T: 'static>(&self, work: impl Work<T>, done: Done<T>) {
-        // The library would log each retry.
+        // Logging is turned off for the request, since `object_store` would log each of its
+        // retries.
         let work = work.with_subscriber(Dispatch::none());
         let task: futures_lite::future::Boxed<()> = Box::pin(async move { done(work.await) });
         self.shared.runtime.as_ref().expect("the bucket is open").spawn(task);
@@ -211,9 +225,12 @@ impl Bucket {
         verb: Verb,
         request: impl Fn(Arc<Shared>) -> W,
     ) -> Result<T, Failure> {
-        let (began, mut backoff) = (Instant::now(), BACKOFF_MAX / 16);
-        // A store that has never answered more likely has another address than an outage.
-        let has_answered = || self.counts().iter().any(|(_, it)| it.requests > it.failures);
+        let began = Instant::now();
+        let mut backoff = BACKOFF_MAX / 16;
+        // If the store has never answered, a wrong address is more likely than an outage, and a
+        // retry wouldn't help.
+        let has_answered =
+            || self.counts().iter().any(|(_, counts)| counts.requests > counts.failures);
         loop {
             match self.wait(request(self.shared.clone())) {
                 result if began.elapsed() >= self.retry_for => return result,
@@ -243,8 +260,8 @@ impl Shared {
         let length = bytes.len();
         let result = match (check_name(&name), &self.store) {
             (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(it)) => it.put(name.clone(), bytes).await,
-            (_, Store::Cloud(it)) => it.put(&name, bytes).await,
+            (_, Store::Directory(directory)) => directory.put(name.clone(), bytes).await,
+            (_, Store::Cloud(cloud)) => cloud.put(&name, bytes).await,
         };
         self.finish(Verb::Put, &name, length, result)
     }
@@ -254,14 +271,14 @@ impl Shared {
         name: String,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, Failure> {
-        // HTTP can't ask for no bytes.
+        // An HTTP request can't express an empty range.
         if range.as_ref().is_some_and(Range::is_empty) {
             return Ok(Bytes::new());
         }
         let result = match (check_name(&name), &self.store) {
             (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(it)) => it.get(name.clone(), range).await,
-            (_, Store::Cloud(it)) => it.get(&name, range).await,
+            (_, Store::Directory(directory)) => directory.get(name.clone(), range).await,
+            (_, Store::Cloud(cloud)) => cloud.get(&name, range).await,
         };
         self.finish(Verb::Get, &name, result.as_ref().map_or(0, Bytes::len), result)
     }
@@ -269,19 +286,19 @@ impl Shared {
     async fn list(self: Arc<Self>, folder: String) -> Result<Vec<Listed>, Failure> {
         let result = match (check_name(&folder), &self.store) {
             (Err(why), _) if !folder.is_empty() => Err(Failure::Refused(why)),
-            (_, Store::Directory(it)) => it.list(&folder).await,
-            (_, Store::Cloud(it)) => it.list(&folder).await,
+            (_, Store::Directory(directory)) => directory.list(&folder).await,
+            (_, Store::Cloud(cloud)) => cloud.list(&folder).await,
         };
         let mut listed = self.finish(Verb::List, &folder, 0, result)?;
-        listed.sort_by(|a, b| a.name.cmp(&b.name));
+        listed.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(listed)
     }
 
     async fn delete(self: Arc<Self>, name: String) -> Result<(), Failure> {
         let result = match (check_name(&name), &self.store) {
             (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(it)) => it.delete(name.clone()).await,
-            (_, Store::Cloud(it)) => it.delete(&name).await,
+            (_, Store::Directory(directory)) => directory.delete(name.clone()).await,
+            (_, Store::Cloud(cloud)) => cloud.delete(&name).await,
         };
         match self.finish(Verb::Delete, &name, 0, result) {
             Err(Failure::Missing(_)) => Ok(()),
@@ -289,7 +306,8 @@ impl Shared {
         }
     }
 
-    /// `verb` is kept at the request that is under way.
+    /// Puts, gets, lists and deletes a small object. `verb` always names the running request, so
+    /// that the caller can say which one has timed out.
     async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), Failure> {
         let lost = |verb| {
             let why = "the store doesn't show what was just put there: check --bucket-endpoint";
@@ -305,14 +323,15 @@ impl Shared {
             }
             *verb = Verb::List;
             let listed = self.clone().list("probes".into()).await?;
-            if listed.iter().any(|it| it.name == name) { Ok(()) } else { lost(Verb::List) }
+            if listed.iter().any(|object| object.name == name) { Ok(()) } else { lost(Verb::List) }
         };
         let read = read.await;
         *verb = Verb::Delete;
         read.and(self.clone().delete(name.into()).await)
     }
 
-    /// Counts a request, and names it in its failure.
+    /// Adds a finished request to the counters. If it has failed, its verb and object are put at
+    /// the start of the message.
     fn finish<T>(
         &self,
         verb: Verb,
@@ -338,7 +357,8 @@ impl Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        // The last owner may be one of these threads, and another may hang on a dead share.
+        // The threads aren't awaited: this code may run on one of them, and another may hang on a
+        // dead network file system.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

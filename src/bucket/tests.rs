@@ -27,7 +27,8 @@ fn fails<T: fmt::Debug>(result: Result<T, Failure>, kind: &str, words: &str) {
     assert!(!text.contains("SECRET") && !text.contains('<'), "{text}");
 }
 
-/// Starts a server that answers by a request's number. Returns its URL, and the heads of requests.
+/// Starts a mock store whose answer depends on how many requests came before. Returns its URL, and
+/// the HTTP headers of the requests that it gets.
 fn mock(
     answer: impl Fn(usize) -> (u16, String) + Send + 'static,
 ) -> (String, mpsc::Receiver<String>) {
@@ -38,8 +39,10 @@ fn mock(
         for (number, socket) in listener.incoming().enumerate() {
             let (mut socket, mut head) = (BufReader::new(socket.unwrap()), String::new());
             while socket.read_line(&mut head).unwrap() > 2 {}
-            let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
-            socket.read_exact(&mut vec![0; length.map_or(0, |it| it.parse().unwrap())]).unwrap();
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+            socket
+                .read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())])
+                .unwrap();
             let _ = sender.send(head);
             let (status, body) = answer(number);
             let head = format!("connection: close\r\netag: 1\r\ncontent-length: {}", body.len());
@@ -75,7 +78,7 @@ fn a_directory_is_a_private_bucket_whose_root_is_never_made() {
     fails(bucket.list("a"), "Refused", "mount");
     fails(bucket.delete("a/b"), "Refused", "mount");
     fs::create_dir(&root).unwrap();
-    let [old, new] = ["old", "new"].map(|it| root.join(format!(".hutong-partial-{it}")));
+    let [old, new] = ["old", "new"].map(|age| root.join(format!(".hutong-partial-{age}")));
     fs::File::create(&old).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     fs::File::create(&new).unwrap();
     bucket.probe(Duration::from_secs(240)).unwrap();
@@ -83,9 +86,10 @@ fn a_directory_is_a_private_bucket_whose_root_is_never_made() {
     for name in ["ab", "a/b/c"] {
         bucket.put(name, "12345".into()).unwrap();
     }
-    let names = |it| Vec::from_iter(bucket.list(it).unwrap().into_iter().map(|it| it.name));
-    assert_eq!(["", "a/", "x"].map(|it| names(it).join(" ")), ["a/b/c ab", "a/b/c", ""]);
-    assert_eq!(["a", "ab"].map(|it| root.join(it).metadata().unwrap().mode() & 0o77), [0, 0]);
+    let names =
+        |folder| Vec::from_iter(bucket.list(folder).unwrap().into_iter().map(|object| object.name));
+    assert_eq!(["", "a/", "x"].map(|folder| names(folder).join(" ")), ["a/b/c ab", "a/b/c", ""]);
+    assert_eq!(["a", "ab"].map(|name| root.join(name).metadata().unwrap().mode() & 0o77), [0, 0]);
     fails(bucket.get("ab", Some(4..6)), "Missing", "ends before");
     fails(bucket.get("x", None), "Missing", "root/x");
     fails(bucket.get("../x", None), "Refused", "'..'");
@@ -94,7 +98,7 @@ fn a_directory_is_a_private_bucket_whose_root_is_never_made() {
     bucket.delete("x").unwrap();
     assert_eq!(bucket.counts()[0], ("put", Counts { requests: 4, failures: 1, bytes: 16 }));
     let (sender, read) = mpsc::channel();
-    bucket.get_then("ab", Some(1..3), move |it| sender.send(it).unwrap());
+    bucket.get_then("ab", Some(1..3), move |result| sender.send(result).unwrap());
     drop(bucket);
     assert_eq!(read.recv().unwrap().unwrap(), "23");
 }
@@ -152,10 +156,10 @@ fn a_get_is_repeated_and_a_put_is_not() {
 }
 
 #[test]
-fn a_patient_bucket_outlasts_a_busy_store_but_repeats_no_put_that_may_go_on() {
+fn a_bucket_with_retries_outlasts_a_busy_store_but_repeats_no_put_that_may_go_on() {
     let statuses = [503, 503, 200, 503, 503, 503, 503, 503, 200, 504, 200];
     let (url, _) = mock(move |number| (statuses[number], "yes".into()));
-    let bucket = open(&format!("s3://b?endpoint={url}"), KEYS).patient();
+    let bucket = open(&format!("s3://b?endpoint={url}"), KEYS).with_retries();
     bucket.put("x", "1".into()).unwrap();
     assert_eq!(bucket.get("x", None).unwrap(), "yes");
     fails(bucket.put("x", "1".into()), "Away", "504");
@@ -169,7 +173,7 @@ fn foreign_keys_are_left_out_of_a_listing() {
     });
     let (url, _) = mock(move |_| (200, format!("<Result>{}</Result>", rows.concat())));
     let listed = open(&format!("s3://b/p?endpoint={url}"), KEYS).list("").unwrap();
-    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.name)), ["b'", "f"]);
+    assert_eq!(Vec::from_iter(listed.iter().map(|object| &object.name)), ["b'", "f"]);
 }
 
 /// Google's S3 API refuses or ignores conditions, a signed encoding and deletes in bulk.
@@ -248,14 +252,15 @@ fn keys_that_expire_are_renewed_with_the_newest_token() {
     }
 }
 
-/// It stops before any request, so it asks no metadata address even when it fails.
+/// This test only builds clients and sends no request, so it can't reach a cloud's metadata service
+/// even if it fails.
 #[test]
 fn a_source_without_credentials_makes_no_client() {
     let sources = ["env", "file:/dev/null", "web-identity", "container"];
     for (scheme, count) in [("s3", 4), ("gs", 2), ("az", 4)] {
         for source in &sources[..count] {
             let text = format!("{scheme}://b?credentials={source}");
-            let Place::Cloud(remote) = parse(&text).unwrap().0 else { panic!("{text}") };
+            let Location::Cloud(remote) = parse(&text).unwrap().0 else { panic!("{text}") };
             let env = Variables::of_text("env", "AZURE_STORAGE_ACCOUNT=a\nAWS_ROLE_ARN=r", None);
             assert!(Setup { remote, env, tls: None }.client("").is_err(), "{text}");
         }

@@ -1,7 +1,8 @@
-//! Sends the library's requests with Hutong's TLS, and judges the answers.
+//! Sends the HTTP requests of the library `object_store` with Hutong's TLS, and interprets error
+//! responses.
 //!
-//! A bad answer becomes a [`Failure`] here, since the library takes each 404 for a missing object,
-//! and its messages quote whole answers, in which stores repeat tokens.
+//! An error response becomes a [`Failure`] here. The library would take every 404 for a missing
+//! object, and its messages quote whole responses, in which stores repeat secret tokens.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -27,12 +28,13 @@ use object_store::client::{
 
 use hutong_tls::client::{ClientSettings, ClientTls};
 
-use super::failure::{Failure, PATIENCE, patience_for, within};
+use super::failure::{Failure, REQUEST_TIMEOUT, timeout_for, within};
 use super::listing;
 use super::upload::{UNSEEN_BYTES, Upload, while_moving};
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
-/// Some stores close an idle connection after 5 s. A PUT that met this moment would fail.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an idle connection is reused. Some stores close one after 5 s, and a PUT that is sent
+/// at that moment would fail.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
@@ -46,9 +48,9 @@ type Route = Arc<dyn Fn(Request<Upload>) -> ResponseFuture + Send + Sync>;
 
 #[derive(Clone)]
 pub struct Transport {
-    /// The bucket's URL. Any request that isn't for it asks for credentials.
+    /// The bucket's URL. The library only sends requests to other URLs to fetch credentials.
     pub url: String,
-    /// From `--bucket-ca`, and only for the bucket's server.
+    /// The TLS settings with the CA from `--bucket-ca`. They only apply to the bucket's server.
     tls: Option<ClientTls>,
     routes: Arc<Mutex<HashMap<String, Route>>>,
 }
@@ -61,32 +63,38 @@ impl Transport {
     /// Sends a request once. It follows no redirect, which could lead to a host that nobody named.
     pub async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
         let uri = request.uri().clone();
-        let host = uri.authority().map_or("", |it| it.as_str());
-        // The library escapes the name of a Google bucket.
+        let host = uri.authority().map_or("", |authority| authority.as_str());
+        // `object_store` escapes the name of a Google bucket, which is undone for the comparison
+        // with the bucket's URL.
         let url = uri.to_string().replace("%2D", "-").replace("%2E", ".").replace("%5F", "_");
         let is_store = url.starts_with(&self.url);
         let server = if is_store { host.into() } else { format!("{host}, asked for credentials,") };
-        let (length, mut patience) = (request.body().content_length(), PATIENCE / 2);
+        let length = request.body().content_length();
+        let mut timeout = REQUEST_TIMEOUT / 2;
         if matches!(*request.method(), Method::PUT | Method::POST) {
             request.headers_mut().insert(CONTENT_LENGTH, length.into());
-            patience = patience_for(length.min(UNSEEN_BYTES));
+            timeout = timeout_for(length.min(UNSEEN_BYTES));
         }
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("hutong"));
         let has_moved = Arc::new(tokio::sync::Notify::new());
         let sent =
             self.route(&uri, host)?(request.map(|body| Upload::new(body, has_moved.clone())));
         let sent = async { sent.await.map_err(|error| unreached(&server, &error)) };
-        let mut response = while_moving(patience, &has_moved, sent).await?.map(|body| {
+        let mut response = while_moving(timeout, &has_moved, sent).await?.map(|body| {
             let broken = |error| HttpError::new(HttpErrorKind::Interrupted, error);
             HttpResponseBody::new(body.map_err(broken))
         });
         if !response.status().is_success() {
-            return within(PATIENCE, async { Err(judge(&server, is_store, response).await) }).await;
+            return within(REQUEST_TIMEOUT, async {
+                Err(judge(&server, is_store, response).await)
+            })
+            .await;
         }
-        if let Some(tags) = listing::tags(&uri).filter(|_| is_store) {
-            return listing::sifted(response, tags).await;
+        if is_store && let Some(tags) = listing::tags(&uri) {
+            return listing::without_foreign_keys(response, tags).await;
         }
-        // Some stores send a range with the status 200. The library checks that it is ours.
+        // Some stores answer a request for a range with the status 200 instead of 206. The library
+        // still checks that the range is the requested one.
         if response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
@@ -97,7 +105,7 @@ impl Transport {
         let origin = format!("{}://{host}/", uri.scheme_str().unwrap_or_default());
         let mut routes = self.routes.lock().expect("no holder panics");
         if !routes.contains_key(&origin) {
-            let tls = self.tls.clone().filter(|_| self.url.starts_with(&origin));
+            let tls = if self.url.starts_with(&origin) { self.tls.clone() } else { None };
             let route = new_route(uri, tls).map_err(|why| Failure::Refused(why.into()))?;
             routes.insert(origin.clone(), route);
         }
@@ -109,8 +117,9 @@ fn new_route(uri: &Uri, tls: Option<ClientTls>) -> Result<Route, &'static str> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_PATIENCE));
-    // A proxy could read plain text, and has another metadata address than this machine.
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    // Plain HTTP never goes through a proxy. The proxy could read it, and would reach its own
+    // machine's metadata service instead of this machine's.
     if uri.scheme_str() == Some("http") {
         return Ok(route_by(tcp));
     }
@@ -119,7 +128,8 @@ fn new_route(uri: &Uri, tls: Option<ClientTls>) -> Result<Route, &'static str> {
     let tls = tls.ok_or("this system trusts no CA: install ca-certificates, or say --bucket-ca")?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let Some(proxy) = Matcher::from_env().intercept(uri).filter(|_| !is_loopback) else {
+    let proxy = if is_loopback { None } else { Matcher::from_env().intercept(uri) };
+    let Some(proxy) = proxy else {
         return Ok(route_by(HttpsConnector::from((tcp, tls.config()))));
     };
     if proxy.uri().scheme_str() != Some("http") {
@@ -143,14 +153,14 @@ type Cause<'a> = &'a (dyn Error + 'static);
 /// An error and its causes, also those that an `io::Error` wraps.
 pub fn causes(error: Cause<'_>) -> impl Iterator<Item = Cause<'_>> {
     std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
-        Some(error) => error.get_ref().map(|it| it as Cause<'_>),
+        Some(error) => error.get_ref().map(|inner| inner as Cause<'_>),
         None => error.source(),
     })
 }
 
 fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> Failure {
-    let cause = causes(error).last().map(|it| it.to_string()).unwrap_or_default();
-    let mut kinds = causes(error).filter_map(|it| it.downcast_ref().map(io::Error::kind));
+    let cause = causes(error).last().map(|cause| cause.to_string()).unwrap_or_default();
+    let mut kinds = causes(error).filter_map(|cause| cause.downcast_ref().map(io::Error::kind));
     if !(error.is_connect() && kinds.any(|kind| kind == io::ErrorKind::InvalidData)) {
         let cure = "check its address and the network";
         return Failure::Away(format!("{server} can't be reached ({cause:.140}): {cure}"));
@@ -163,10 +173,12 @@ fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> Failure
     Failure::Refused(format!("TLS with {server} failed ({cause:.140}): {cure}"))
 }
 
-/// The meaning of a bad answer. Only its code and the bucket's region are quoted.
+/// Turns an error response into a failure with a cure. Only the error code and the bucket's region
+/// are quoted from the response, since the rest may contain secrets.
 async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure {
     let (head, body) = response.into_parts();
-    let (mut body, mut text) = (body.bytes_stream(), String::new());
+    let mut body = body.bytes_stream();
+    let mut text = String::new();
     while text.len() < ERROR_BYTES_MAX {
         match body.next().await {
             Some(Ok(bytes)) => text += &String::from_utf8_lossy(&bytes),
@@ -177,12 +189,13 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
         }
     }
     let field = |header: &str, tag: &str| {
-        let value = head.headers.get(header).and_then(|it| it.to_str().ok());
+        let value = head.headers.get(header).and_then(|value| value.to_str().ok());
         let value = value.or_else(|| text.split(tag).nth(1)?.split('<').next())?;
-        let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+        let is_plain = value.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
         (is_plain && value.len() < 50).then_some(value)
     };
-    let (status, code) = (head.status.as_u16(), field("x-ms-error-code", "<Code>").unwrap_or(""));
+    let status = head.status.as_u16();
+    let code = field("x-ms-error-code", "<Code>").unwrap_or("");
     let says = format!("{server} answers {}", format!("{status} {code}").trim_end());
     let message = text.split("<Message>").nth(1).and_then(|rest| rest.split('<').next());
     let message = message.unwrap_or_default().to_lowercase();
@@ -190,7 +203,8 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
         (408 | 429 | 500.., _)
         | (_, "RequestTimeout" | "SlowDown" | "Throttling" | "OperationAborted")
         | (_, "IncompleteBody" | "XAmzContentSHA256Mismatch" | "IDPCommunicationError") => {
-            // The store behind a gateway may still work on the request.
+            // After a gateway's error, the store behind the gateway may still work on the request,
+            // so a PUT must not be retried.
             let kind = if matches!(status, 502 | 504) { Failure::Away } else { Failure::Busy };
             return kind(format!("{says}: it is busy or failing, so try again later"));
         }
@@ -201,7 +215,10 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
         | (_, "VirtualHostDomainRequired" | "InvalidPathAccess") => NEEDS_VIRTUAL_HOST,
         _ if message.contains("virtual") && message.contains("host") => NEEDS_VIRTUAL_HOST,
         (_, "ObjectLocked" | "RetentionPolicyNotMet" | "MissingContentMD5") => IS_LOCKED,
-        _ if ["object lock", "worm ", "immutable"].iter().any(|it| message.contains(it)) => {
+        _ if ["object lock", "worm ", "immutable"]
+            .iter()
+            .any(|phrase| message.contains(phrase)) =>
+        {
             IS_LOCKED
         }
         (404, _) => "create the bucket, or check its name and --bucket-endpoint",
@@ -227,7 +244,7 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure 
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let may_repeat = request.method() != Method::PUT;
-        // The library repeats a request after the first kind, and never after the second.
+        // The library retries after an error of the kind `Request`, and never after `Unknown`.
         self.send(request).await.map_err(|failure| match failure {
             Failure::Away(_) | Failure::Busy(_) if may_repeat => {
                 HttpError::new(HttpErrorKind::Request, failure)

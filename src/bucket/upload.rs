@@ -1,4 +1,5 @@
-//! The body of a request, which is only given up when its bytes stop moving.
+//! The body of an upload. It reports its progress, so that a slow upload only times out when its
+//! bytes stop moving.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -12,11 +13,12 @@ use tokio::sync::Notify;
 
 use super::failure::{Failure, within};
 
-/// So many bytes may leave a socket's buffer before it takes more.
+/// So many bytes of an upload may sit in the socket's buffer. While they are being sent, the upload
+/// shows no progress.
 pub const UNSEEN_BYTES: usize = 2 << 20;
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Hands its bytes out in pieces, and tells of each.
+/// A request's body that hands out its bytes in pieces, and notifies `has_moved` of each piece.
 pub struct Upload {
     body: HttpRequestBody,
     rest: Bytes,
@@ -53,9 +55,9 @@ impl Body for Upload {
     }
 }
 
-/// Gives a request up once its upload has stood still for this time.
+/// Runs a request, and fails once its upload has made no progress for the time `timeout`.
 pub async fn while_moving<T>(
-    patience: std::time::Duration,
+    timeout: std::time::Duration,
     has_moved: &Notify,
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
@@ -66,7 +68,7 @@ pub async fn while_moving<T>(
             has_moved.notified().await;
             Ok(None)
         };
-        if let Some(answer) = within(patience, or(answer, motion)).await? {
+        if let Some(answer) = within(timeout, or(answer, motion)).await? {
             return Ok(answer);
         }
     }
