@@ -1,5 +1,6 @@
 //! `hutong bucket`, and the options with which other commands open a bucket.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,17 +15,17 @@ use hutong_core::packs::Name;
 use hutong_core::packs::adoption::{self, Objection};
 use hutong_core::packs::backups::{self, Choice};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::Claims;
+use hutong_core::packs::claims::{Claims, Objects};
 use hutong_core::packs::collector::Inventory;
 use hutong_node::backup::descent::BackupsIn;
 use hutong_node::backup::stored::Stored;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 use hutong_protocol::model::text::printable;
 
-/// How many topics a message names.
+/// How many topics the message about a refused adoption names at most.
 const TOPICS_NAMED_MAX: usize = 5;
 
-// How a bucket is reached.
+// The options that say how a bucket is reached. As a doc comment, this would show in `--help`.
 #[derive(Debug, Args)]
 pub(super) struct StoreArgs {
     /// The server of the bucket [default: that of its cloud]
@@ -50,16 +51,21 @@ impl StoreArgs {
             credentials: self.bucket_credentials.clone(),
         };
         let address = Address::parse(address, &options).map_err(UsageError)?;
-        Ok(Bucket::open(&address).map_err(Error::msg)?.patient())
+        Ok(Bucket::open(&address).map_err(Error::msg)?.with_retries())
     }
 
-    /// Opens a place, unless it is a plain directory.
+    /// Opens the destination of a backup as a bucket if it is a URL. Returns `None` for a plain
+    /// path.
     pub fn open_place(&self, place: &Path) -> anyhow::Result<Option<Bucket>> {
-        place.to_str().filter(|it| it.contains("://")).map(|it| self.open(it)).transpose()
+        match place.to_str() {
+            Some(url) if url.contains("://") => self.open(url).map(Some),
+            _ => Ok(None),
+        }
     }
 }
 
-/// Opens the newest backup whose name begins like this, and warns of those that can't be read.
+/// Opens the newest backup whose name starts with `beginning`, and warns about older backups that
+/// can't be read.
 pub(super) fn newest_backup(bucket: Bucket, beginning: &str) -> anyhow::Result<Stored> {
     let Choice { name, passed_over } = backups::choose(&mut ClaimsIn(&bucket), beginning)?;
     for unreadable in passed_over {
@@ -134,10 +140,10 @@ struct AdoptArgs {
 }
 
 fn owner(text: &str) -> Result<u64, &'static str> {
-    u64::from_str_radix(text, 16)
-        .ok()
-        .filter(|_| text.len() == 16)
-        .ok_or("an owner has 16 hex digits")
+    match u64::from_str_radix(text, 16) {
+        Ok(owner) if text.len() == 16 => Ok(owner),
+        _ => Err("an owner has 16 hex digits"),
+    }
 }
 
 /// Runs one of the bucket commands.
@@ -152,55 +158,107 @@ fn age(name: &ClaimName) -> String {
     format!("{} ago", human_age(Duration::from_millis((now_ms() - name.time_ms()).max(0) as u64)))
 }
 
-fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
-    let inventory = Inventory::read(&mut ClaimsIn(bucket))?;
-    let Inventory { names, needs, .. } = &inventory;
-    let (mut wanted, mut owners, mut rows) = (Vec::new(), Vec::new(), Vec::new());
-    let last_claim = |owner: u64| {
-        let own = names.iter().filter(|name| name.owner == owner);
-        own.filter(|name| name.kind == ClaimKind::Cluster).max_by_key(|name| name.stored_at_ms)
-    };
-    for &owner in needs.keys() {
-        let claims = &mut ClaimsIn(bucket);
+/// The space in a bucket that the claims of one owner keep from being freed.
+struct OwnerUsage<'a> {
+    owner: u64,
+    /// The last claim that the owner's running cluster has written.
+    last_claim: Option<&'a ClaimName>,
+    bytes: u64,
+    /// The part of `bytes` that no other owner needs.
+    bytes_alone: u64,
+}
 
-        for name in last_claim(owner).into_iter().chain(inventory.newest_backup(owner)) {
-            let held = claims.read(name)?.unwrap_or_default();
-            wanted.extend(held.packs().map(|pack| pack.to_string()));
-            wanted.extend(held.parts.into_keys());
+impl<'a> OwnerUsage<'a> {
+    fn of(owner: u64, inventory: &'a Inventory, objects: &Objects) -> OwnerUsage<'a> {
+        let last_claim = last_claim(inventory, owner);
+        let mut usage = OwnerUsage { owner, last_claim, bytes: 0, bytes_alone: 0 };
+        for (name, bytes) in objects.iter().filter(|(name, _)| inventory.needs[&owner].has(name)) {
+            usage.bytes += bytes;
+            if inventory.needs.values().filter(|needs| needs.has(name)).count() == 1 {
+                usage.bytes_alone += bytes;
+            }
+        }
+        usage
+    }
+
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "owner": format!("{:016x}", self.owner),
+            "claimed_at_ms": self.last_claim.map(|claim| claim.made_at_ms),
+            "bytes": self.bytes,
+            "bytes_alone": self.bytes_alone,
+        })
+    }
+
+    fn row(&self) -> [String; 4] {
+        [
+            format!("{:016x}", self.owner),
+            self.last_claim.map_or("-".into(), age),
+            human_bytes(self.bytes),
+            human_bytes(self.bytes_alone),
+        ]
+    }
+}
+
+/// The last claim that an owner's running cluster has written, by the bucket's clock.
+fn last_claim(inventory: &Inventory, owner: u64) -> Option<&ClaimName> {
+    let own = inventory.names.iter().filter(|name| name.owner == owner);
+    own.filter(|name| name.kind == ClaimKind::Cluster).max_by_key(|name| name.stored_at_ms)
+}
+
+/// The objects that a bucket must have: those of each owner's last claim and newest backup.
+fn expected_objects(bucket: &Bucket, inventory: &Inventory) -> anyhow::Result<BTreeSet<String>> {
+    let mut expected = BTreeSet::new();
+    for &owner in inventory.needs.keys() {
+        let newest = [last_claim(inventory, owner), inventory.newest_backup(owner)];
+        for name in newest.into_iter().flatten() {
+            let Some(held) = ClaimsIn(bucket).read(name)? else { continue };
+            expected.extend(held.packs().map(|pack| pack.to_string()));
+            expected.extend(held.parts.into_keys());
         }
     }
+    Ok(expected)
+}
+
+/// Prints the backups and the owners in a bucket. Fails if an object is missing that an owner's
+/// last claim or newest backup needs.
+fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
+    let inventory = Inventory::read(&mut ClaimsIn(bucket))?;
+    // The claims are read before the objects are listed. Otherwise, a new claim could name objects
+    // that were uploaded after the listing.
+    let mut missing = expected_objects(bucket, &inventory)?;
     let objects = claims::objects(bucket)?;
-    let missing = std::collections::BTreeSet::from_iter(
-        wanted.into_iter().filter(|it| !objects.contains_key(it)),
+    missing.retain(|object| !objects.contains_key(object));
+    let owners = Vec::from_iter(
+        inventory.needs.keys().map(|&owner| OwnerUsage::of(owner, &inventory, &objects)),
     );
-    for (&owner, own) in needs {
-        let held = objects.iter().filter(|(name, _)| own.has(name));
-        let alone =
-            held.clone().filter(|(name, _)| needs.values().filter(|it| it.has(name)).count() == 1);
-        let (bytes, alone): (u64, u64) = (held.map(|it| it.1).sum(), alone.map(|it| it.1).sum());
-        let (last, owner) = (last_claim(owner), format!("{owner:016x}"));
-        owners.push(json!({
-            "owner": owner, "claimed_at_ms": last.map(|it| it.made_at_ms),
-            "bytes": bytes, "bytes_alone": alone,
-        }));
-        rows.push([owner, last.map_or("-".into(), age), human_bytes(bytes), human_bytes(alone)]);
-    }
-    let (backups, bytes) =
-        (names.iter().filter(|it| it.is_backup()), objects.values().sum::<u64>());
+    let backups = Vec::from_iter(inventory.names.iter().filter(|name| name.is_backup()));
+    let bytes: u64 = objects.values().sum();
     let packs = objects.iter().filter(|(object, _)| Name::parse(object).is_some());
     let pack_bytes: u64 = packs.map(|(_, bytes)| bytes).sum();
     let json = || {
         let backups =
-            backups.clone().map(|it| json!({ "name": it.text, "made_at_ms": it.made_at_ms }));
+            backups.iter().map(|name| json!({ "name": name.text, "made_at_ms": name.made_at_ms }));
         json!({
-            "objects": objects.len(), "bytes": bytes, "pack_bytes": pack_bytes, "owners": owners,
-            "backups": Vec::from_iter(backups), "missing": missing,
+            "objects": objects.len(),
+            "bytes": bytes,
+            "pack_bytes": pack_bytes,
+            "owners": Vec::from_iter(owners.iter().map(OwnerUsage::json)),
+            "backups": Vec::from_iter(backups),
+            "missing": missing,
         })
     };
     print_as(is_json, json, || {
-        let backups =
-            table(0, &["BACKUP", "MADE"], backups.clone().map(|it| [it.text.clone(), age(it)]));
-        let owners = table(0, &["OWNER", "LAST CLAIM", "HOLDS", "ALONE"], rows);
+        let backups = table(
+            0,
+            &["BACKUP", "MADE"],
+            backups.iter().map(|name| [name.text.clone(), age(name)]),
+        );
+        let owners = table(
+            0,
+            &["OWNER", "LAST CLAIM", "HOLDS", "ALONE"],
+            owners.iter().map(OwnerUsage::row),
+        );
         format!(
             "{backups}\n{owners}\n{bucket} has {} in {}\n",
             human_bytes(bytes),
@@ -211,7 +269,8 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     bail!("it lacks {}, first {first}: look for a lifecycle rule", plural(missing.len(), "object"))
 }
 
-/// Says what an adoption deletes, and refuses one that may delete the last copy of records.
+/// Prints what is deleted if one cluster takes over the objects of another. Fails if that may
+/// delete the last copy of records, unless `--give-up-records` is given.
 fn check_successor(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let AdoptArgs { gone, by, .. } = *args;
     let found =
@@ -244,6 +303,7 @@ fn check_successor(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     )
 }
 
+/// Explains to the operator why an adoption may delete the last copy of records.
 fn in_words(objection: &Objection, gone: u64, by: u64) -> String {
     match objection {
         Objection::Lacks { offsets, heir_has_backup } => {
@@ -253,8 +313,9 @@ fn in_words(objection: &Objection, gone: u64, by: u64) -> String {
                     .take(TOPICS_NAMED_MAX)
                     .map(|(topic, count)| format!("up to {count} in topic {}", printable(topic))),
             );
-            let is_cut = offsets.len() > TOPICS_NAMED_MAX;
-            topics.extend(is_cut.then(|| format!("{} topics in all", offsets.len())));
+            if offsets.len() > TOPICS_NAMED_MAX {
+                topics.push(format!("{} topics in all", offsets.len()));
+            }
             let evidence = match heir_has_backup {
                 true => "as far as its own backups show",
                 false => "for all that is known without a backup of its own",
@@ -278,7 +339,9 @@ fn in_words(objection: &Objection, gone: u64, by: u64) -> String {
     }
 }
 
-/// Refuses to delete the packs of a cluster with the same owner, which may be the original.
+/// Checks an owner's adoption of itself. Fails if a second cluster with the same owner has packs
+/// that would then be deleted, unless `--give-up-records` is given. That second cluster may be the
+/// original of which this one is a copy.
 fn check_copy(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let count = adoption::packs_of_copy(&mut ClaimsIn(bucket), &claims::objects(bucket)?, args.by)?;
     let why = format!(
@@ -299,7 +362,8 @@ fn check_copy(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
 
 fn adopt(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let AdoptArgs { gone, by, .. } = *args;
-    // A cluster adopts itself in a new bucket, or after a copy of it has shared its owner.
+    // An owner adopts itself to begin using a new bucket, or to resume deleting after a copy of its
+    // cluster has used the same owner.
     if gone == by {
         check_copy(bucket, args)?;
     } else {
