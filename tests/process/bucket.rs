@@ -265,7 +265,7 @@ fn a_second_place_reuses_only_a_backup_with_all_commits_and_is_collected_after_a
     let last = claims::list(&bucket).unwrap().pop().unwrap();
     // So it is when a consumer commits between the two places of a cut.
     let mut claim = Claim::read(&bucket, &last).unwrap();
-    assert!(!claim.holdings().last_entries.is_empty());
+    assert!(!claim.last_entries().is_empty());
     claim.has_all_progress = false;
     claim.write(&bucket, &last).unwrap();
     assert!(!is_reused() && is_reused());

@@ -215,7 +215,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention };
     let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
-    let (own, all) = restored.groups;
+    let Restored { own_groups: own, all_groups: all, .. } = restored;
     print(&format!(
         "{}\n{} has {own} of its {} for node {node}, in a cluster of {}\n{}",
         described(&stored),

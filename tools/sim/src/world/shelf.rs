@@ -68,7 +68,7 @@ impl Claims for Shelf {
         Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
     }
 
-    fn look_at(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
+    fn try_read(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
         Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
             None => Reading::Gone,
             Some(_) if self.damaged.as_ref() == Some(&wanted.text) => {
@@ -93,6 +93,10 @@ impl Claims for Shelf {
 }
 
 impl Backups for Shelf {
+    fn claims(&mut self) -> &mut dyn Claims {
+        self
+    }
+
     fn continues(
         &mut self,
         backup: &ClaimName,

@@ -71,7 +71,7 @@ impl Checks {
                 self.wanted.insert(number);
             }
             all_have_passed &= has_passed && !packed.lost.contains_key(&number);
-            store.counts(number)
+            store.is_live(number)
         });
         self.list_lacks_block |= !unlisted.is_empty();
         all_have_passed && unlisted.is_empty()

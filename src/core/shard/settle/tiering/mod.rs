@@ -134,7 +134,7 @@ impl Tiering {
         let leads = self.check_term(context);
         let (log, now) = (&mut context.group.log, context.now.time);
         let is_still_lost =
-            |number: &u32, lost: &mut Lost| now < lost.until && log.stores.packs.counts(*number);
+            |number: &u32, lost: &mut Lost| now < lost.until && log.stores.packs.is_live(*number);
         log.settled.packed.lost.retain(is_still_lost);
         self.checks.plan(context);
         self.load_list(context, leads);

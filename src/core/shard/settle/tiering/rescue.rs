@@ -97,7 +97,7 @@ fn readable_list<'a>(context: &'a Context<'_>) -> Option<&'a PackList> {
 fn lost_records(context: &Context<'_>) -> Option<Vec<Wanted>> {
     let (log, list) = (&context.group.log, readable_list(context)?);
     let store = &log.stores.packs;
-    let is_readable = |pack| store.counts(pack) && !log.settled.packed.lost.contains_key(&pack);
+    let is_readable = |pack| store.is_live(pack) && !log.settled.packed.lost.contains_key(&pack);
     let mut lost = Vec::new();
     for (&key, end) in store.ends.iter().filter(|(key, _)| !context.catalog.was_deleted(**key)) {
         let packed = log.partitions.by_key(key)?.log_start()..end.next;
@@ -147,7 +147,7 @@ fn drop_lost_index(context: &mut Context<'_>) {
     let Some((number, index)) = lost.and_then(|number| store.indexes.get_key_value(number)) else {
         return;
     };
-    let is_pack = |object: &u32| store.counts(*object) && !store.indexes.contains_key(object);
+    let is_pack = |object: &u32| store.is_live(*object) && !store.indexes.contains_key(object);
     let objects = index.packs.clone().filter(is_pack).chain([*number]).collect();
     append(context, &Record::Dropped(objects));
 }
