@@ -1,20 +1,22 @@
 //! Tells which backup in a bucket is the newest, without asking a clock.
 //!
 //! The journals of a cluster only grow, so the newest backup is the one whose entries reach
-//! furthest. An owner's own backups come after those of the owners that it has taken over.
+//! furthest. If a cluster has taken over another one's objects, its own backups rank as newer than
+//! the other's.
 //!
-//! A claim that can't be read tells nothing of its journals. Only its date is left, so its backup
-//! is never passed over without a warning.
+//! If the claim that describes a backup can't be read, nothing is known of the backup's journals.
+//! Only its date is left, so such a backup is never skipped without a warning.
 
 use std::collections::BTreeMap;
 
-use crate::packs::claim_names::{ClaimKind, ClaimName, family, since_adoption};
+use crate::packs::claim_names::{ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, Holdings, LastEntries, Reading};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
 
-/// How far a backup's journals reach. Group 0 decides first, since it adds and gives up the others.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// How far a backup's journals reach. Of two backups, the newer one has the larger value. Raft
+/// group 0 is compared first, since it decides which other groups exist.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
     catalog_term: Term,
     catalog_index: LogIndex,
@@ -34,11 +36,14 @@ impl Progress {
     }
 }
 
-/// The part of a backup's rank that the names of claims decide.
+/// The part of a backup's rank that follows from adoptions. A backup of a later generation is
+/// newer, however far the journals reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Generation {
+    /// The number of owners that the backup's owner has adopted, plus one for itself.
     family_size: usize,
-    /// Backups from before an owner has adopted itself may be those of a copy of the cluster.
+    /// Whether the backup was made after its owner last adopted itself. An earlier backup may come
+    /// from a copy of the cluster.
     is_alone: bool,
 }
 
@@ -49,22 +54,23 @@ pub struct Unreadable {
     pub why: String,
 }
 
-/// Some backups of a bucket.
+/// Backups of a bucket, sorted from the newest to the oldest.
 pub struct Ranking<'a> {
-    /// Those whose claims were read, the newest first.
+    /// The backups whose claims could be read, the newest first.
     pub readable: Vec<&'a ClaimName>,
     pub unreadable: Vec<Unreadable>,
     generations: BTreeMap<&'a str, Generation>,
 }
 
 impl Ranking<'_> {
-    /// Whether one of these backups is older than another, as far as their names and dates tell.
+    /// Whether the backup `name` is older than the backup `than`, judged only by adoptions and
+    /// dates. Both must be in this ranking.
     pub(super) fn seems_older(&self, name: &ClaimName, than: &ClaimName) -> bool {
         let date = |name: &ClaimName| (self.generations[name.text.as_str()], name.time_ms());
         date(name) < date(than)
     }
 
-    /// An unreadable backup that may be newer than all others.
+    /// Returns a backup whose claim is unreadable, if it may be newer than all readable backups.
     pub fn doubt(&self) -> Option<&Unreadable> {
         self.unreadable.iter().rfind(|unreadable| {
             self.readable.first().is_none_or(|newest| !self.seems_older(&unreadable.name, newest))
@@ -72,51 +78,122 @@ impl Ranking<'_> {
     }
 }
 
-/// Ranks the backups among `all` that are wanted. `on_read` gets the contents of each claim.
+/// Collects backups whose claims the caller has read, in order to rank them.
+pub(super) struct Ranker<'a> {
+    /// The claims of all owners.
+    all: &'a [ClaimName],
+    lineages: BTreeMap<u64, Lineage>,
+    readable: Vec<Candidate<'a>>,
+    unreadable: Vec<Unreadable>,
+    generations: BTreeMap<&'a str, Generation>,
+}
+
+/// The facts about an owner's adoptions that decide the generation of each of its backups.
+#[derive(Clone, Copy)]
+struct Lineage {
+    family_size: usize,
+    /// When the owner's first claim after its last adoption of itself was stored.
+    alone_since_ms: i64,
+}
+
+/// A backup whose claim could be read, with the two values that rank it.
+struct Candidate<'a> {
+    name: &'a ClaimName,
+    generation: Generation,
+    progress: Progress,
+}
+
+impl<'a> Ranker<'a> {
+    pub fn new(all: &'a [ClaimName]) -> Ranker<'a> {
+        Ranker {
+            all,
+            lineages: BTreeMap::new(),
+            readable: Vec::new(),
+            unreadable: Vec::new(),
+            generations: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a backup with the result of reading its claim. A deleted backup is left out.
+    pub fn add(&mut self, name: &'a ClaimName, reading: &Reading) {
+        match reading {
+            Reading::Held(held) => self.add_readable(name, Progress::of(&held.last_entries)),
+            Reading::Unreadable(why) => {
+                self.note_generation(name);
+                self.unreadable.push(Unreadable { name: name.clone(), why: why.clone() });
+            }
+            Reading::Gone => {}
+        }
+    }
+
+    pub fn add_readable(&mut self, name: &'a ClaimName, progress: Progress) {
+        let generation = self.note_generation(name);
+        self.readable.push(Candidate { name, generation, progress });
+    }
+
+    fn note_generation(&mut self, name: &'a ClaimName) -> Generation {
+        let lineage = *self.lineages.entry(name.owner).or_insert_with(|| {
+            let times = since_adoption(self.all, name.owner).map(|claim| claim.stored_at_ms);
+            Lineage {
+                family_size: family(self.all, name.owner).len(),
+                alone_since_ms: times.min().unwrap_or(i64::MAX),
+            }
+        });
+        let generation = Generation {
+            family_size: lineage.family_size,
+            is_alone: name.stored_at_ms >= lineage.alone_since_ms,
+        };
+        self.generations.insert(name.text.as_str(), generation);
+        generation
+    }
+
+    /// Sorts the backups. Of two that rank the same, the one that was added later is the newer.
+    pub fn finish(mut self) -> Ranking<'a> {
+        self.readable.sort_by_key(|backup| (backup.generation, backup.progress));
+        Ranking {
+            readable: self.readable.iter().rev().map(|backup| backup.name).collect(),
+            unreadable: self.unreadable,
+            generations: self.generations,
+        }
+    }
+}
+
+/// Reads the claims of the backups in `all` that `is_wanted` accepts, and sorts these backups from
+/// the newest to the oldest. `on_read` gets the contents of each claim that could be read.
 ///
 /// # Errors
-/// If the bucket is away.
+/// If the bucket is unreachable or busy.
 pub fn rank<'a>(
     bucket: &mut dyn Claims,
     all: &'a [ClaimName],
     is_wanted: impl Fn(&ClaimName) -> bool,
     mut on_read: impl FnMut(&ClaimName, Holdings),
 ) -> Result<Ranking<'a>, Halt> {
-    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
-    let (mut owners, mut generations) = (BTreeMap::new(), BTreeMap::new());
+    let mut ranker = Ranker::new(all);
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {
-        let (family_size, alone_since) = *owners.entry(name.owner).or_insert_with(|| {
-            let since = since_adoption(all, name.owner).map(|claim| claim.stored_at_ms).min();
-            (family(all, name.owner).len(), since.unwrap_or(i64::MAX))
-        });
-        let generation = Generation { family_size, is_alone: name.stored_at_ms >= alone_since };
-        generations.insert(name.text.as_str(), generation);
-        match bucket.look_at(name)? {
-            Reading::Held(held) => {
-                found.push(((generation, Progress::of(&held.last_entries)), name));
-                on_read(name, held);
-            }
-            Reading::Unreadable(why) => unreadable.push(Unreadable { name: name.clone(), why }),
-            Reading::Gone => {}
+        let reading = bucket.try_read(name)?;
+        ranker.add(name, &reading);
+        if let Reading::Held(held) = reading {
+            on_read(name, held);
         }
     }
-    found.sort_by(|(one, _), (other, _)| one.cmp(other));
-    let readable = found.into_iter().rev().map(|(_, name)| name).collect();
-    Ok(Ranking { readable, unreadable, generations })
+    Ok(ranker.finish())
 }
 
 /// The backup that a restore takes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Choice {
     pub name: ClaimName,
-    /// The backups that only their dates show to be older.
+    /// The backups with unreadable claims that were skipped, because their dates are earlier than
+    /// that of the chosen backup.
     pub passed_over: Vec<Unreadable>,
 }
 
-/// The newest backup whose name begins like this.
+/// Chooses the backup for a restore: the newest one whose name starts with `beginning`.
 ///
 /// # Errors
-/// If there is none, the newest can't be read, or they belong to different clusters.
+/// If no backup matches, the newest one can't be read, or the matching backups belong to different
+/// clusters.
 pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
     let all = bucket.list()?;
     let found = rank(bucket, &all, |name| name.text.starts_with(beginning), |_, _| ())?;
@@ -136,8 +213,7 @@ pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> 
              status' shows them"
         )));
     }
-    let is_split = since_adoption(&all, newest.owner).any(|name| name.kind == ClaimKind::Split);
-    if !others.is_empty() && is_split {
+    if !others.is_empty() && is_split(&all, newest.owner) {
         return Err(Halt(format!(
             "two clusters have made backups as the owner {:016x}, since one is a copy of the \
              other's data directories: give the whole name of one with --backup",
