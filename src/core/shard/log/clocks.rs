@@ -2,10 +2,15 @@
 //!
 //! With a clock that is days ahead, this node would delete everybody's records as too old. With one
 //! that is days behind, it would date records and offsets so that the next leader deletes them. So
-//! nodes tell each other their time. A node that wasn't heard lately agrees with nobody.
+//! nodes tell each other their time. The clock of a node that wasn't heard lately never counts as
+//! agreeing.
 //!
 //! A member of a cluster may hear no clock for a while: it is cut off, or the other nodes run an
-//! older release. It then dates nothing far before a time that it has seen pass.
+//! older release. It then gives no record a date far before the latest time that it has seen on any
+//! clock.
+//!
+//! A *reading* is the time that another node has told. A clock's *origin* is the time that it
+//! showed when this node's steady clock was at zero.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,23 +19,26 @@ use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// How long a reading counts. Nodes of version 10 of the peer protocol send one every ten seconds.
+/// How long the time that another node has told stays valid. Nodes of version 10 of the peer
+/// protocol tell theirs every ten seconds.
 const READING_LIFE: Duration = Duration::from_secs(25);
 
 /// The clocks of other nodes, as this shard has heard them.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// What each node's clock said last, and when that was by this node's steady clock.
+    /// The time that each node has told last, and when that was by this node's steady clock.
     readings: BTreeMap<NodeId, Now>,
-    /// The [`origin`] of each reading, in ascending order. Without readings, it holds `remembered`.
+    /// The origin of each other node's clock, in ascending order: the time that it showed when this
+    /// node's steady clock was at zero. If no node has told its time, the list holds `remembered`.
     origins: Vec<i64>,
-    /// The latest origin that [`Clocks::remember`] has got since the last reading.
+    /// The origin of the latest time that [`Clocks::remember`] was given since another node last
+    /// told its time.
     remembered: Option<i64>,
     /// How many other nodes make a majority with this one.
     others_needed: usize,
-    /// The date of records and offsets in this turn.
+    /// The date that new records and committed offsets get in this turn.
     date: Wallclock,
-    /// What this node's clock said at the beginning of this turn, without any correction.
+    /// This node's own time at the beginning of this turn, without any correction.
     pub own: Now,
 }
 
@@ -39,14 +47,16 @@ impl Clocks {
     /// clock is far behind theirs.
     #[inline(always)]
     pub fn begin_turn(&mut self, now: Now) -> Now {
-        (self.own, self.date) = (now, now.wallclock);
+        self.own = now;
+        self.date = now.wallclock;
         match self.origins.last() {
             Some(&latest) if is_far_ahead(latest, origin(now)) => self.settle_dispute(now, latest),
             _ => now,
         }
     }
 
-    /// Another clock, with the origin `latest`, is far ahead of this one.
+    /// Chooses the time and the date for this turn while another node's clock, with the origin
+    /// `latest`, is far ahead of this node's.
     #[cold]
     fn settle_dispute(&mut self, now: Now, latest: i64) -> Now {
         let own = origin(now);
@@ -64,22 +74,24 @@ impl Clocks {
         now
     }
 
-    /// The time by which records and offsets are dated. If no majority says which clock is right,
-    /// it is that of the latest one: a late date only keeps them longer.
+    /// The time by which records and offsets are dated. If no majority of the nodes agrees on a
+    /// clock, this is the time of the clock that is furthest ahead, since a late date only keeps
+    /// them longer.
     #[inline(always)]
     pub fn for_dates(&self, now: Now) -> Now {
         Now { wallclock: self.date, ..now }
     }
 
-    /// Notes what the clock of another node says. `members` are all nodes of the cluster.
+    /// Notes the time that another node has told. `members` are all nodes of the cluster.
     pub fn heard(&mut self, node: NodeId, says: Wallclock, members: &[NodeId]) {
         self.readings.insert(node, Now { wallclock: says, ..self.own });
         self.remembered = None;
         self.forget_old(members);
     }
 
-    /// Notes that a clock has shown this time already: this node's own, or that of a leader whose
-    /// entry lies here. It stands in for one other clock as long as none is heard.
+    /// Notes a time that has already passed, according to this node's clock or to the date of an
+    /// entry in its journal. That time stands in for one other node's clock as long as no node
+    /// tells its time.
     pub fn remember(&mut self, shown: Wallclock, members: &[NodeId]) {
         if self.readings.is_empty() && members.len() > 1 {
             let shown = origin(Now { wallclock: shown, ..self.own });
@@ -88,7 +100,8 @@ impl Clocks {
         }
     }
 
-    /// Forgets old readings, and those of nodes that aren't `members`.
+    /// Forgets the times that other nodes have told too long ago, and those of nodes that aren't
+    /// `members`.
     pub fn forget_old(&mut self, members: &[NodeId]) {
         let now = self.own.time;
         self.readings
@@ -111,14 +124,15 @@ impl Clocks {
         })
     }
 
-    /// How many milliseconds this node's clock is ahead of the others at least, if it is far from
-    /// most of those that were heard. This is for the log: `None` proves nothing.
+    /// How many milliseconds this node's clock is at least ahead of the others, if it is far from
+    /// most of the clocks that were heard. A clock that is behind gives a negative number. This is
+    /// only for log lines: `None` doesn't prove that the clock is right.
     pub fn astray(&self) -> Option<i64> {
         let own = origin(self.own);
         let ahead = self.readings.values().map(|read| own.saturating_sub(origin(*read)));
         let far = ahead.filter(|ahead| ahead.unsigned_abs() > CLOCKS_APART_MS_MAX);
         let is_astray = 2 * far.clone().count() > self.readings.len();
-        far.min_by_key(|ahead| ahead.unsigned_abs()).filter(|_| is_astray)
+        if is_astray { far.min_by_key(|ahead| ahead.unsigned_abs()) } else { None }
     }
 }
 
@@ -127,8 +141,8 @@ fn is_far_ahead(origin: i64, of: i64) -> bool {
     origin.saturating_sub(of) > CLOCKS_APART_MS_MAX as i64
 }
 
-/// What a clock said when this node's steady clock was at zero, in milliseconds since 1970. By
-/// that, readings from different moments can be compared.
+/// The time that a wall clock showed when this node's steady clock was at zero, in milliseconds
+/// since 1970. It makes clock readings from different moments comparable.
 #[inline(always)]
 fn origin(Now { time: Time(nanos), wallclock }: Now) -> i64 {
     wallclock.0.saturating_sub((nanos / 1_000_000) as i64)

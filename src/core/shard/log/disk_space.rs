@@ -1,4 +1,4 @@
-//! What a group does on a full disk: what it may still write, and what must wait for room.
+//! Decides which entries a group may still write on a full disk, and which must wait for room.
 //!
 //! A journal gets its space before it writes there. So a disk is full when it has no room for the
 //! next segment, or for the next part of a young journal. From then on, the end of the journal's
@@ -35,7 +35,8 @@ use hutong_protocol::model::time::Time;
 
 /// How long to wait before disk space is requested again.
 const SPACE_RETRY: Duration = Duration::from_secs(1);
-/// The size of the reserve. It is a quarter of a segment if that is less.
+/// The most bytes at the end of a journal's space that are reserved for entries which free space.
+/// The reserve is a quarter of a segment if that is less.
 const RESERVE_BYTES_MAX: u64 = SEGMENT_BYTES_MIN / 4;
 /// A member that can't get another segment reports a full disk when this much space is left in its
 /// segments, or half a segment if that is more. The entries that its leader sends before it gets
@@ -44,12 +45,13 @@ const NOTICE_BYTES_MIN: u64 = SEGMENT_BYTES_MIN;
 /// The shortest time between two checkpoints that are taken to free space.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(10);
 
-/// What is known about the disk space for a group's journal.
+/// The state of the disk space for a group's journal.
 #[derive(Debug, Default)]
 pub struct DiskSpace {
     /// When to request another segment again. It is set while there is no space for one.
     retry: Option<Time>,
-    /// Whether a part of a segment is requested if there is still no space for a whole one.
+    /// Whether only a part of a segment is requested if the disk still has no space for a whole
+    /// one.
     wants_part: bool,
     /// Whether this node is the leader and so many members have full disks that no majority has
     /// room for records.
@@ -58,19 +60,23 @@ pub struct DiskSpace {
     next_checkpoint: Time,
     /// Whether partitions were deleted, whose segments a checkpoint may free.
     pub has_lost_partitions: bool,
-    /// A member that has applied less than this may keep records that were deleted here.
+    /// The index of the last entry that has deleted records here. A member that has applied less
+    /// may still keep those records.
     pub freed: LogIndex,
     /// When the disk last had no space for a file of the snapshot that is arriving.
     pub refused: Option<Time>,
 }
 
 impl DiskSpace {
-    /// The group continues from a checkpoint of this entry. Any entry before may have freed space.
+    /// Notes that the group continues from a checkpoint of this entry. Any entry up to that one may
+    /// have freed disk space.
     pub(super) fn go_on_from(&mut self, applied: LogIndex) {
-        (self.freed, self.refused) = (applied, None);
+        self.freed = applied;
+        self.refused = None;
     }
 
-    /// Notes an entry with this command, if that deletes records or lets topics keep less.
+    /// Notes that the entry with this index may free disk space, if its command deletes a topic or
+    /// changes settings.
     pub(super) fn note_command(&mut self, command: &Command, entry: LogIndex) {
         use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic};
         if matches!(
@@ -87,7 +93,8 @@ impl Log {
     pub(crate) fn delete_partition(&mut self, key: PartitionKey) {
         if self.partitions.slot(key).is_some() {
             self.partitions.remove(key);
-            // No entry of this group tells of it, so it counts as the next one.
+            // The deletion of a topic is no entry of this group, so it is attributed to the group's
+            // next entry.
             self.space.freed = LogIndex(self.applied().index.0 + 1);
             self.space.has_lost_partitions = true;
             self.settled.plan_now();
@@ -113,10 +120,10 @@ impl Log {
     /// Whether the waiting requests can be appended now as an entry of `bytes` bytes.
     ///
     /// # Errors
-    /// What they must wait for.
+    /// The reason why the journal has no room for the entry.
     pub(crate) fn room_for_requests(&mut self, bytes: usize) -> Result<(), Blocked> {
-        // The reserve is respected even before it is known whether there is space for the next
-        // segment.
+        // The reserve at the end of the journal's space is left free even before it is known
+        // whether the disk has space for the next segment.
         let needed = match self.queue.is_empty() {
             true => bytes + self.reserve() / 8,
             false => self.with_reserve(bytes),
@@ -136,8 +143,9 @@ impl Log {
         self.lacks_room(self.reserve() / 2)
     }
 
-    /// Whether new packs must wait. They come after the last decisions, or else a disk that has
-    /// filled up while the bucket was away would stay full.
+    /// Whether records about new packs must wait for disk space. They may use more of the reserve
+    /// than decisions about consumer groups. Otherwise a disk that has filled up while the bucket
+    /// was unreachable would stay full.
     pub(crate) fn refuses_packs(&self) -> bool {
         self.lacks_room(self.reserve() / 4)
     }
@@ -188,7 +196,8 @@ impl Log {
             Err(IoFailure::NoSpace) => {
                 self.space.retry = Some(now + SPACE_RETRY);
                 self.journal.on_segment_failed(segment);
-                // This happens only once for each request of a whole segment.
+                // A part of a segment is requested at most once for each request of a whole
+                // segment.
                 let wants_part = std::mem::take(&mut self.space.wants_part);
                 if wants_part && may_be_part && self.has_nothing_left() {
                     self.journal.prepare_part();
@@ -221,7 +230,7 @@ impl Log {
         is_needed && self.journal.space_left() < self.reserve() as u64 / 4
     }
 
-    /// When `retry_space` is to be called.
+    /// When a segment that the disk had no space for must be requested again, by `retry_space`.
     pub fn space_deadline(&self) -> Option<Time> {
         self.space.retry
     }

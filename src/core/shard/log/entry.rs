@@ -1,4 +1,4 @@
-//! What an entry does when it is applied.
+//! The contents of a journal entry, and the events that applying it causes.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl ControlItem {
     }
 }
 
-/// What an entry contains, remembered until it is applied.
+/// The contents of an appended entry, remembered until the entry is applied.
 #[derive(Debug, Default)]
 pub struct AppendedEntry {
     pub index: LogIndex,
@@ -49,11 +49,11 @@ pub struct AppendedEntry {
     pub end: Position,
     pub appended_at: Time,
     pub flushed_at: Option<Time>,
-    /// How many produce requests it holds.
+    /// How many produce requests the entry holds.
     pub requests: u32,
-    /// The partitions that it grew, with their ends after it.
+    /// The partitions that the entry has records for, with their ends after it.
     pub grown: Vec<Grown>,
-    /// Where transactions begin and end in them.
+    /// The batches of the entry that begin or end a transaction.
     pub edges: Vec<Edge>,
     pub control: Vec<ControlItem>,
     /// Why the entry must not be applied, if a part of it can't be decoded.
@@ -88,7 +88,7 @@ pub(crate) fn bytes_grown<'a>(
     bytes
 }
 
-/// What an applied entry asks of the shard.
+/// An event that an applied entry causes, and that the shard must act on.
 #[derive(Debug)]
 pub enum LogEvent {
     /// Consumers of the partition may now read this many more bytes.
@@ -98,6 +98,7 @@ pub enum LogEvent {
     Command { command: Box<Command>, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
-    /// A batch of a leader that is still here was applied.
+    /// A batch of state records was applied, and the leader that decided on it still leads on this
+    /// node.
     State { kind: StateKind, batch: u64 },
 }

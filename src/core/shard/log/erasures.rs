@@ -1,5 +1,9 @@
-//! The compacted partitions of a group. Their runs get disk blocks of their own in an entry, so
-//! that they can be erased in a kept segment.
+//! Tracks which partitions of a group are compacted, so that their old values can be erased from
+//! the disk.
+//!
+//! The runs of those partitions are *set apart*: padding gives them disk blocks of their own in an
+//! entry, which can be erased in a kept segment. A *deadline* is a topic's `max.compaction.lag.ms`.
+//! A *spare* is the file of a removed segment that is kept for reuse, with its old bytes.
 
 use std::collections::BTreeMap;
 
@@ -13,44 +17,51 @@ pub const CLOSING_FROM: FeatureLevel = FeatureLevel(3);
 /// The cluster level from which on entries have padding, and kept segments have remains.
 pub const ERASING_FROM: FeatureLevel = FeatureLevel(4);
 
-/// Whether the catalog is known to have all deadlines.
+/// Whether this shard's catalog is known to have the `max.compaction.lag.ms` of all topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Trust {
     /// The shard starts, so its catalog may be outdated.
     #[default]
     Starting,
-    /// Meanwhile, a segment was removed that may have values with a deadline.
+    /// The shard still starts, and has removed a segment that may have values which must be erased
+    /// by a deadline.
     InDoubt,
     Current,
 }
 
-/// A group's extract of the catalog.
+/// The catalog's settings that say how the old values of a group's partitions must be erased.
 #[derive(Debug, Default)]
 pub(crate) struct Erasures {
     pub partitions: BTreeMap<PartitionKey, Erasure>,
-    /// Whether the journal keeps its segments. Only then does padding save a topic without a
-    /// deadline anything: the rewrite of these segments.
+    /// Whether the journal's segments are kept as dense files. Only then does padding help a
+    /// compacted topic without a deadline: it saves the rewrite of those segments.
     pub is_busy: bool,
-    /// The largest erasure of any partition, if the cluster's level allows padding.
+    /// The most urgent way of erasing that any partition needs. It is `Never` if the cluster's
+    /// level doesn't allow padding.
     largest: Erasure,
-    /// Whether a partition may have a deadline, at a level that knows deadlines.
+    /// Whether segment files must not be reused, because a topic may have a deadline for erasing
+    /// old values.
     pub forbids_spares: bool,
     pub trust: Trust,
-    /// The catalog's version and the trust in it, when it was last read.
-    seen: (u64, Trust),
+    /// The catalog's version when it was last read.
+    seen_version: u64,
+    /// The value of `trust` when the catalog was last read.
+    seen_trust: Trust,
 }
 
 impl Erasures {
-    /// Catches up with the catalog. Returns whether the group must do without spares, if that is
-    /// news.
+    /// Reads the catalog if it has changed. Returns `Some` if the rule for reusing segment files
+    /// changes, with true if reuse is now forbidden.
     #[inline(always)]
     pub fn follow(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
-        if self.seen == (catalog.version, self.trust) { None } else { self.read(catalog, group) }
+        let is_unchanged = self.seen_version == catalog.version && self.seen_trust == self.trust;
+        if is_unchanged { None } else { self.read(catalog, group) }
     }
 
     #[cold]
     fn read(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
-        self.seen = (catalog.version, self.trust);
+        self.seen_version = catalog.version;
+        self.seen_trust = self.trust;
         let mut partitions = Vec::new();
         for topic in catalog.topics() {
             let erasure = match topic.config.compaction {
@@ -58,30 +69,36 @@ impl Erasures {
                 Some(_) => Erasure::InSpareTime,
                 None => continue,
             };
-            let here = topic.partitions.iter().filter(|it| it.group == group);
-            partitions.extend(here.map(|it| (it.key, erasure)));
+            let here = topic.partitions.iter().filter(|placement| placement.group == group);
+            partitions.extend(here.map(|placement| (placement.key, erasure)));
         }
         self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();
-        self.largest = largest.filter(|_| catalog.level() >= ERASING_FROM).unwrap_or_default();
+        let may_pad = catalog.level() >= ERASING_FROM;
+        self.largest = if may_pad { largest.unwrap_or_default() } else { Erasure::Never };
         let is_on = self.trust == Trust::InDoubt
             || (largest == Some(Erasure::ByDeadline) && catalog.level() >= CLOSING_FROM);
         (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
     }
 
-    /// Whether runs with a deadline are set apart.
+    /// Whether the group has a partition with a deadline for erasing, whose runs get disk blocks of
+    /// their own.
     pub fn has_deadline(&self) -> bool {
         self.largest == Erasure::ByDeadline
     }
 
-    /// Whether any runs are set apart.
+    /// Whether new entries get padding that separates the runs of compacted partitions from the
+    /// others.
     pub fn pads(&self) -> bool {
         self.largest > Erasure::Never && (self.is_busy || self.has_deadline())
     }
 
-    /// The part of an entry in which a partition's run lies.
+    /// The part of a new entry in which a partition's run must lie. Runs are sorted by how their
+    /// old values must be erased.
     pub fn part_of(&self, key: PartitionKey) -> Erasure {
         let erasure = self.partitions.get(&key).copied();
-        erasure.filter(|it| self.is_busy || *it == Erasure::ByDeadline).unwrap_or_default()
+        erasure
+            .filter(|erasure| self.is_busy || *erasure == Erasure::ByDeadline)
+            .unwrap_or_default()
     }
 }

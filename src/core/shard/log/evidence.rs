@@ -3,10 +3,11 @@
 //! A write waits for a majority, but one node decides on a deletion. That node may have old
 //! settings or a wrong clock. So code that deletes takes [`Evidence`], which only this file makes.
 //!
-//! A shard first notes where its partitions end. Then it asks for a *confirmation*: that its
-//! catalog has every change which was committed until then (`cluster/confirmations`). Deletions are
-//! judged as of that moment. So a record that was acknowledged after a change of settings is never
-//! deleted by the old ones, and old evidence only makes a deletion late. No lease is needed.
+//! *Evidence* proves that the shard's catalog was current at some moment. To get it, a shard first
+//! notes where its partitions end. Then it asks for a *confirmation*: that its catalog has every
+//! change which was committed until then (`cluster/confirmations`). Deletions are judged as of that
+//! moment. So a record that was acknowledged after a change of settings is never deleted by the old
+//! ones, and old evidence only makes a deletion late. No lease is needed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,10 +20,11 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// After a shard has lacked evidence for this long, it tells the operator.
+/// A shard warns the operator after it has waited this long for a majority to confirm its catalog
+/// and its clock.
 pub(crate) const EVIDENCE_OVERDUE: Duration = Duration::from_secs(60);
 
-/// Where a partition ended when the shard asked.
+/// The end of a partition at the moment when the shard asked for a confirmation of its catalog.
 #[derive(Clone, Copy, Debug)]
 struct End {
     key: PartitionKey,
@@ -33,23 +35,25 @@ struct End {
 /// The ends of all partitions, by group and slot.
 type Ends = BTreeMap<RaftGroupId, Vec<Option<End>>>;
 
-/// The notes that a shard took before it asked for a confirmation.
+/// The ends of a shard's partitions at the moment when it asked for a confirmation of its catalog.
 #[derive(Debug)]
 struct Noted {
     at: Time,
     ends: Ends,
 }
 
-/// The confirmations of one shard.
+/// Keeps the confirmations of one shard's catalog, and makes the evidence that deletions need from
+/// them.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    /// A node without others confirms itself at every moment.
+    /// Whether this node is the only one in the cluster. Its catalog is then always current, and
+    /// needs no confirmation.
     is_alone: bool,
     asked: Option<Noted>,
     confirmed: Option<Noted>,
     /// The time of day of the last confirmation, if a majority's clocks agreed with it.
     agreed: Option<Wallclock>,
-    /// When the shard first asked for evidence that hasn't come in full.
+    /// Since when the shard has waited for a confirmation of both its catalog and its clock.
     lacks_since: Option<Time>,
 }
 
@@ -58,7 +62,8 @@ pub(crate) struct Gate {
 pub struct Evidence<'a> {
     at: Time,
     agreed: Option<Wallclock>,
-    /// `None` if the moment is now.
+    /// The ends of the partitions at the confirmed moment. `None` on a node without others, where
+    /// that moment is now.
     ends: Option<&'a Ends>,
 }
 
@@ -71,7 +76,8 @@ impl Gate {
         }
     }
 
-    /// Whether the shard needs no confirmations.
+    /// Whether this node is the only one in the cluster, so that its catalog needs no
+    /// confirmations.
     pub fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -91,13 +97,18 @@ impl Gate {
         true
     }
 
-    /// The confirmation has come, after all changes of the catalog that it covers.
+    /// Notes that the catalog is confirmed. The shard must have applied all changes of the catalog
+    /// that the confirmation covers. `agreed` is the confirmed time of day, if a majority's clocks
+    /// agreed.
     pub fn confirm(&mut self, agreed: Option<Wallclock>) {
-        (self.confirmed, self.agreed) = (self.asked.take(), agreed);
-        self.lacks_since.take_if(|_| agreed.is_some());
+        self.confirmed = self.asked.take();
+        self.agreed = agreed;
+        if agreed.is_some() {
+            self.lacks_since = None;
+        }
     }
 
-    /// The newest evidence, if there has been any.
+    /// The newest proof that the shard's catalog was current, if there has been any.
     pub fn evidence(&self, now: Now) -> Option<Evidence<'_>> {
         if self.is_alone {
             return Some(Evidence { at: now.time, agreed: Some(now.wallclock), ends: None });
@@ -123,23 +134,26 @@ impl End {
 }
 
 impl Evidence<'_> {
-    /// Its moment by the steady clock.
+    /// The moment at which the catalog was current, by the steady clock.
     pub fn at(&self) -> Time {
         self.at
     }
 
-    /// Its time of day. Without one, the clocks didn't agree, and nothing goes because of its age.
+    /// The time of day at which the catalog was current. `None` if no majority's clocks agreed, and
+    /// then nothing may be deleted because of its age.
     pub fn wallclock(&self) -> Option<Wallclock> {
         self.agreed
     }
 
-    /// The offset from which on a partition's records are newer than this evidence, and must stay.
+    /// The offset from which on a partition's records were committed after its catalog was
+    /// confirmed. Those records must not be deleted yet.
     pub fn end(&self, log: &Log, partition: &Partition) -> Offset {
         self.noted(log, partition).map_or(Offset(0), |end| end.high_watermark)
     }
 
-    /// What a partition must keep under limits of its age and its size. Bytes that are newer than
-    /// this evidence push no older ones out.
+    /// Turns a partition's limits of age (`ms`) and size (`bytes`) into the rule for what it must
+    /// keep. Bytes that were appended after this evidence don't count towards the size, so they
+    /// push no older ones out.
     pub(crate) fn retention(
         &self,
         log: &Log,
@@ -154,7 +168,8 @@ impl Evidence<'_> {
         Retention { timestamp: self.ago(ms), bytes: bytes.and_then(with_newer) }
     }
 
-    /// The timestamp before which records were older than this.
+    /// The timestamp that lay `ms` milliseconds before the moment of this evidence. `None` without
+    /// `ms`, or if the clocks didn't agree.
     pub fn ago(&self, ms: Option<i64>) -> Option<i64> {
         Some(self.agreed?.0.saturating_sub(ms?))
     }

@@ -6,9 +6,11 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The first bytes of a checkpoint file whose group is being filled.
+/// The first bytes of the file that replaces a group's checkpoint while the group receives a
+/// snapshot.
 const MARKER: [u8; 4] = *b"HTFM";
-/// The level of a data directory from which on a marker has the term of its entry.
+/// From this level of a data directory on, a snapshot's marker also has the term of the last
+/// discarded entry.
 pub(crate) const TERM_FROM: FeatureLevel = FeatureLevel(4);
 
 /// The marker that replaces the checkpoint file while a group is being filled. `given_up` is the
@@ -29,7 +31,8 @@ pub fn add_term(marker: &mut Vec<u8>, term: Term) {
     marker.extend(crc.to_le_bytes());
 }
 
-/// The term of the entry that a marker names. The rest of a checkpoint may stand in its place.
+/// The term of the entry that a marker names. `None` if the bytes there fail their checksum, as
+/// when they are left from the checkpoint that the marker has overwritten.
 pub(crate) fn term_of(marker: &[u8]) -> Option<Term> {
     let is_whole = marker.get(28..32)? == checksum(&marker[8..28]).to_le_bytes();
     is_whole.then(|| Term(u64::from_le_bytes(marker[20..28].try_into().expect("eight bytes"))))

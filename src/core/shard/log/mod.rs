@@ -5,8 +5,8 @@
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
 //!
 //! - `request_queue`: checked batches that wait to be appended
-//! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions`
-//!   the markers, `own` the broker's own batches, and `padding` sets compacted runs apart
+//! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
+//!   markers, `own` the broker's own batches, and `padding` sets compacted runs apart
 //! - `erasures`: the partitions whose runs are set apart
 //! - `states`: the stores and leaders of consumer groups, transactions and queues
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
@@ -16,6 +16,7 @@
 //! - `partitions`: the partitions of a group, by slot and by key
 //! - `pending_responses`: produce requests that wait until their level is reached
 //! - `checkpoint/`: the checkpoint file, and when the next one is due
+//! - `votes`, `vote_queue`: when the vote file is written, and the writes that wait
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
 //! - `evidence`: the gate through which every deletion by a setting goes
 //! - `retention`: deletes old records, and forgets silent producers
@@ -30,12 +31,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::journal::cache::CachedEntry;
 use crate::journal::format::Entry;
-use crate::journal::page::Page;
-use crate::journal::recovery::Truncation;
 use crate::journal::{EntryStamp, Journal, JournalOutput};
 use crate::metadata::Command;
 use crate::replica::vote::VoteFile;
-use crate::replica::{Descriptor, Replica, Vote};
+use crate::replica::{Descriptor, Replica};
 use crate::shard::boundary::output::Output;
 use crate::shard::counters::GroupMetrics;
 use crate::shard::log::checkpoint::CheckpointState;
@@ -48,6 +47,7 @@ use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
 use crate::shard::log::states::{Leaders, Stores};
 use crate::shard::log::transactions::TransactionCounts;
+use crate::shard::log::vote_queue::Votes;
 use hutong_protocol::limits::{
     JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
     MemorySizes,
@@ -75,6 +75,8 @@ pub mod retention;
 pub mod settled;
 pub mod states;
 pub mod transactions;
+mod vote_queue;
+mod votes;
 pub mod write_throttle;
 
 #[doc(hidden)]
@@ -98,9 +100,9 @@ pub struct Log {
     /// Items to append besides the queue, such as changes of the catalog and of log starts.
     pub control: Vec<ControlItem>,
     vote_file: VoteFile,
-    /// Items that were cut off while somebody waited for them.
+    /// Control items that were cut off the journal, and that a request may wait for.
     pub lost: Vec<ControlItem>,
-    /// The term in which this node led at the last check.
+    /// The term in which this node led the group when `has_lost_leadership` was last called.
     led: Option<Term>,
     serves: bool,
     /// Entries that were appended but not applied yet, oldest first.
@@ -109,7 +111,7 @@ pub struct Log {
     /// Whether the entry behind `applied` is committed and can't be decoded.
     is_stuck: bool,
     progress: Progress,
-    /// Whether the disk has room for more.
+    /// The state of the disk space for the group's journal.
     pub space: DiskSpace,
     /// Whether requests found no room in the journal in the last turn.
     pub waits_for_room: bool,
@@ -119,22 +121,7 @@ pub struct Log {
     pub(crate) replayed_date: Wallclock,
 }
 
-/// The writes of the vote file. Only one is under way at a time, since a crash during two could
-/// tear both of its slots. Later votes wait, and only the last of them is written.
-#[derive(Clone, Copy, Debug, Default)]
-struct Votes {
-    /// How many of Raft's votes the current write covers.
-    out: Option<u64>,
-    /// The next vote to write, and how many of Raft's votes it covers.
-    waiting: Option<(Vote, u64)>,
-    /// Set if entries were cut off the journal and the vote file doesn't say so yet. `Some(true)`
-    /// means that the current write says so.
-    cut: Option<bool>,
-    /// How many writes are done.
-    done: u64,
-}
-
-/// What a log begins with.
+/// The parts from which a log is made when its group is opened.
 pub struct LogParts {
     pub memory: MemorySizes,
     pub id: RaftGroupId,
@@ -151,7 +138,8 @@ pub struct LogParts {
 impl Log {
     /// A log that continues from what is on disk.
     pub fn new(parts: LogParts) -> Log {
-        let (append, mut space) = (parts.journal.append_position(), DiskSpace::default());
+        let append = parts.journal.append_position();
+        let mut space = DiskSpace::default();
         space.go_on_from(parts.applied.index);
         Log {
             id: parts.id,
@@ -188,78 +176,6 @@ impl Log {
         }
     }
 
-    /// Raft wants this vote on disk.
-    pub(crate) fn wants_vote(&mut self, vote: Vote) {
-        let count = self.votes.waiting.map_or(0, |(_, count)| count);
-        self.votes.waiting = Some((vote, count + 1));
-    }
-
-    /// A member without Raft wants this vote on disk. No other vote may be under way.
-    pub(crate) fn vote_without_raft(&mut self, vote: Vote) {
-        self.replica.step_down(vote.term);
-        self.votes.waiting = Some((vote, 0));
-    }
-
-    /// Whether no write of the vote file waits, or is under way.
-    pub(crate) fn is_vote_on_disk(&self) -> bool {
-        self.votes.out.is_none() && self.votes.waiting.is_none()
-    }
-
-    /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
-    /// says so.
-    pub(crate) fn note_truncation(&mut self, cut: Position) {
-        self.vote_file.truncation = Some(Truncation { position: cut, term: self.replica.term() });
-        self.votes.cut = Some(false);
-        let vote = self.vote_file.vote;
-        self.votes.waiting.get_or_insert((vote, 0));
-    }
-
-    /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
-    /// crash, a start can then tell entries that have rotted from entries that were never written.
-    pub(crate) fn note_flushed(&mut self) {
-        let is_news = self.journal.flush_position() != self.vote_file.flushed;
-        let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
-        // Raft writes no term that it began with. A repair at the start goes by that term.
-        let lacks_term = vote.term < last.term;
-        if lacks_term {
-            vote = Vote { term: last.term, voted_for: None };
-        }
-        if (is_news || lacks_term) && last.index.0 > 0 {
-            self.votes.waiting.get_or_insert((vote, 0));
-        }
-    }
-
-    /// Writes the vote file as it is. A disk that hangs shows by that, also while no entry comes.
-    pub(crate) fn probe_disk(&mut self) {
-        if self.last_entry().index.0 > 0 && self.votes.out.is_none() {
-            self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
-        }
-    }
-
-    /// How many writes of the vote file are done.
-    pub(crate) fn votes_written(&self) -> u64 {
-        self.votes.done
-    }
-
-    /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
-    /// written.
-    pub(crate) fn note_flushed_first(&mut self) -> bool {
-        if self.journal.flush_position() != self.vote_file.flushed {
-            self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
-        }
-        self.is_vote_on_disk()
-    }
-
-    /// The next write of the vote file, if there is one and no other is under way: where, and what.
-    pub(crate) fn poll_vote(&mut self) -> Option<(u64, Page)> {
-        let (vote, count) = self.votes.waiting.take_if(|_| self.votes.out.is_none())?;
-        self.votes.out = Some(count);
-        self.votes.cut = self.votes.cut.map(|_| true);
-        self.vote_file.flushed = self.journal.flush_position();
-        let (at, slot) = self.vote_file.next(vote);
-        Some((at, Page::build(slot.len(), |into| into.copy_from_slice(&slot))))
-    }
-
     /// Appends an entry of Raft's own. Returns false if there is no room.
     pub(crate) fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
         if self.journal.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
@@ -282,7 +198,7 @@ impl Log {
         true
     }
 
-    /// An entry is in the journal and in Raft's log.
+    /// Notes a new entry that is in the journal and in Raft's log, and waits to be applied.
     pub fn took(&mut self, entry: AppendedEntry, end: Position) {
         self.progress.append = end;
         self.entries.push_back(entry);
@@ -325,7 +241,8 @@ impl Log {
         grown.filter(|grown| grown.key == key).map(|grown| grown.end).next()
     }
 
-    /// Entries were cut off the journal at `cut`.
+    /// Moves the positions of the acknowledgement levels back, because entries were cut off the
+    /// journal at `cut`.
     pub(crate) fn cut_progress(&mut self, cut: Position) {
         self.progress.append = cut;
         self.progress.flush = self.progress.flush.min(cut);
@@ -349,7 +266,8 @@ impl Log {
             1
         };
         let at = self.entries.len().checked_sub(enough);
-        // What a majority has is applied later in this turn.
+        // An entry that is committed isn't under way any more, though it is only applied later in
+        // this turn.
         at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
             entry.end > self.progress.flush && entry.index > self.replica.committed_index()
         })
@@ -396,35 +314,20 @@ impl Log {
         self.replica.on_flushed(flushed);
     }
 
-    /// The write of the vote file is done.
-    pub(crate) fn on_vote_written(&mut self) {
-        self.votes.done += 1;
-        for _ in 0..self.votes.out.take().unwrap_or(0) {
-            self.replica.on_vote_written();
-        }
-        if self.votes.cut == Some(true) {
-            self.votes.cut = None;
-            self.journal.release_writes();
-        }
-    }
-
     /// Whether no write of this group is under way, not even a repair.
     pub(crate) fn is_quiet(&self) -> bool {
         let files = self.checkpoint.is_writing() || self.settled.is_keeping;
         self.journal.is_at_rest() && self.is_vote_on_disk() && !files
     }
 
-    /// Whether this node led at the last check. Then somebody may still wait for an answer.
+    /// Whether this node led the group at the last check. Then clients may still wait for answers
+    /// from it.
     pub fn led(&self) -> bool {
         self.led.is_some()
     }
 
-    /// Term, vote and the last truncation, as they were last written.
-    pub fn vote_file(&self) -> VoteFile {
-        self.vote_file
-    }
-
-    /// The journal was given up. It begins anew at its current end.
+    /// Resets the group's state after its journal was given up for a snapshot. The log begins anew
+    /// at the journal's current end.
     pub(crate) fn forget_all(&mut self) {
         let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
         self.go_on_from(nothing, Partitions::default(), Stores::default());
@@ -442,7 +345,9 @@ impl Log {
         self.entries.clear();
         self.lost.clear();
         self.space.go_on_from(applied.index);
-        (self.applied, self.led, self.serves) = (applied, None, false);
+        self.applied = applied;
+        self.led = None;
+        self.serves = false;
     }
 
     /// Advances the commit position and applies the entries before it. A node that is alone is its
@@ -462,7 +367,8 @@ impl Log {
             let entry = self.entries.pop_front().expect("it was just seen");
             let index = entry.index;
             if let Err(why) = self.apply_entry(entry, now, &mut event) {
-                (self.is_stuck, self.serves) = (true, false);
+                self.is_stuck = true;
+                self.serves = false;
                 return Err(Undecodable { index, why });
             }
         }

@@ -1,4 +1,4 @@
-//! What becomes of a batch that a producer has sent.
+//! The outcomes of a batch that a producer has sent.
 
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::error_code::ErrorCode;

@@ -1,5 +1,9 @@
 //! The records of a group that are in the bucket, as this member knows them. `shard/settle` moves
 //! them there.
+//!
+//! A *pack* is an object in the bucket with blocks of records. A partition's *packed end* is the
+//! offset before which its records are in packs. The *pack list* says which pack has which block,
+//! and is read from index objects in the bucket.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,26 +19,29 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// The packed ends in a checkpoint, and the number of the next object then.
+/// The state of tiered storage in a checkpoint: the number of the next object in the bucket, and
+/// the offset up to which each partition is in the bucket.
 #[derive(Debug, Default)]
 pub struct Saved {
     pub next: u32,
     pub ends: BTreeMap<PartitionKey, End>,
 }
 
-/// A member's own state, besides its store.
+/// One member's knowledge of its group's records in the bucket, besides the replicated store.
 #[derive(Debug, Default)]
 pub struct Packed {
-    /// The ends that are known to be committed. Those that a snapshot or another member has told
-    /// are ahead of the store.
+    /// The committed offset up to which each partition is in the bucket. An offset that came from a
+    /// snapshot or from another member may be ahead of the replicated store.
     ends: BTreeMap<PartitionKey, End>,
-    /// Only these records may leave the disk, so that its files are whole at any time.
+    /// The offsets up to which the checkpoint on disk knows partitions to be in the bucket. Only
+    /// those records may leave the disk, so that a restart finds none missing.
     pub saved: Saved,
     saving: Option<Saved>,
     pub list: Option<PackList>,
-    /// A follower keeps the list until this time.
+    /// A follower keeps the list of the blocks in the bucket in memory until this time.
     pub list_until: Time,
-    /// The part of that list with the records that this disk has, too. Every member keeps it.
+    /// The list of those blocks in the bucket whose records are also on this disk. Every member
+    /// keeps it.
     pub local: Option<PackList>,
     /// The objects that were found lost, by their numbers.
     pub lost: BTreeMap<u32, Lost>,
@@ -68,13 +75,13 @@ impl Loss {
 }
 
 impl Packed {
-    /// Goes on from a checkpoint.
+    /// The state of a member that continues from a checkpoint with this store.
     pub fn new(store: &Store) -> Packed {
         let saved = Saved { next: store.next, ends: store.ends.clone() };
         Packed { ends: store.ends.clone(), saved, ..Packed::default() }
     }
 
-    /// Applies the records of a run. An error says why one can't be decoded.
+    /// Applies a journal run of records about packs. An error says why a record can't be decoded.
     #[cold]
     pub(super) fn apply(&mut self, records: &[u8], store: &mut Store) -> Result<(), String> {
         for record in Record::decode_all(records) {
@@ -82,16 +89,22 @@ impl Packed {
             if !store.apply(&record) {
                 continue;
             }
-            self.list
-                .iter_mut()
-                .chain(&mut self.local)
-                .for_each(|list| list.follow(&record, store));
+            for list in self.list.iter_mut().chain(&mut self.local) {
+                list.follow(&record, store);
+            }
             match record {
                 Record::Added { pack, .. } => {
-                    let ends = pack.blocks.iter().filter_map(|it| store.ends.get_key_value(&it.0));
-                    ends.for_each(|(key, end)| self.raise(*key, *end));
+                    for (key, _) in &pack.blocks {
+                        if let Some(end) = store.ends.get(key) {
+                            self.raise(*key, *end);
+                        }
+                    }
                 }
-                Record::Forgotten(keys) => keys.iter().for_each(|key| _ = self.ends.remove(key)),
+                Record::Forgotten(keys) => {
+                    for key in &keys {
+                        self.ends.remove(key);
+                    }
+                }
                 _ => {}
             }
         }
@@ -104,7 +117,8 @@ impl Packed {
         }
     }
 
-    /// Another member has applied this end. This one does so before it can lead.
+    /// Notes that another member knows a partition to be in the bucket up to the offset `next`.
+    /// This member applies the entry that says so before it can lead.
     pub(crate) fn hear_of(&mut self, key: PartitionKey, next: Offset) {
         if next > self.end(key) {
             self.ends.insert(key, End { next, max_timestamp: i64::MAX, ..End::default() });
@@ -122,23 +136,28 @@ impl Packed {
         self.saving = is_news.then(|| Saved { next: store.next, ends: store.ends.clone() });
     }
 
-    /// Returns whether more may leave the disk now.
+    /// Notes that the checkpoint is on disk. Returns whether it lets more records leave the disk,
+    /// because they are in the bucket.
     pub(super) fn on_checkpoint_written(&mut self) -> bool {
-        self.saving.take().map(|saving| self.saved = saving).is_some()
+        let Some(saving) = self.saving.take() else { return false };
+        self.saved = saving;
+        true
     }
 
-    /// A part of an object was read, so it isn't missing. Another part may still be damaged.
+    /// Notes that a part of an object in the bucket was read, so the object isn't missing. Another
+    /// part may still be damaged.
     pub(crate) fn on_found(&mut self, number: u32) {
         self.lost.retain(|object, lost| *object != number || lost.loss != Loss::Missing);
     }
 
-    /// The list, once all indexes were read.
+    /// The list of the group's blocks in the bucket, if all of its index objects were read.
     pub fn whole_list(&self) -> Option<&PackList> {
         self.list.as_ref().filter(|list| list.is_whole())
     }
 
-    /// Where a search for a timestamp from an offset on goes on. Without the whole list, it can
-    /// only skip all packed records or none.
+    /// The offset at which a search for `timestamp` that begins at `offset` must start to read.
+    /// Without the whole list of the blocks in the bucket, it can only skip all tiered records or
+    /// none.
     pub(crate) fn search_from(&self, key: PartitionKey, offset: Offset, timestamp: i64) -> Offset {
         let Some(end) = self.ends.get(&key) else { return offset };
         offset.max(match self.whole_list() {
@@ -148,8 +167,8 @@ impl Packed {
         })
     }
 
-    /// Where a partition would begin under `retention`, up to its packed end. It has `behind` bytes
-    /// after that.
+    /// The offset at which a partition would begin under `retention`, judging only its records in
+    /// the bucket. `behind` is the size in bytes of its newer records, which aren't there.
     pub(super) fn retained_from(
         &self,
         partition: &Partition,
@@ -174,7 +193,9 @@ impl Packed {
 impl Log {
     /// The size of a partition, if some of its records are in the bucket.
     pub(crate) fn tiered_size(&self, partition: &Partition) -> Option<TieredSize> {
-        let (key, packed, manifest) = (partition.key, &self.settled.packed, &self.settled.manifest);
+        let key = partition.key;
+        let packed = &self.settled.packed;
+        let manifest = &self.settled.manifest;
         let end = Some(packed.end(key)).filter(|end| partition.log_start() < *end)?;
         Some(TieredSize {
             packed_bytes: packed.whole_list().map(|list| list.bytes(key)),

@@ -26,9 +26,11 @@ pub struct Partitions {
     /// is the slot of that partition.
     evicted_runs: usize,
     next_evicted: usize,
-    /// Whether their producers were checked for expiry since they were read from disk.
+    /// Whether the producers of these partitions were checked for expiry since they were read from
+    /// disk.
     pub(crate) has_checked_producers: bool,
-    /// If they are too many for one turn: none needed the journal before here at the last review.
+    /// The oldest journal position that any partition needed at the last review. It is only set if
+    /// the partitions are too many to check in one turn.
     pub(crate) reviewed_oldest: Option<Position>,
     /// The checkpoint that is being encoded. It gets each partition before that changes.
     pub(super) draft: Option<Box<PartitionsDraft>>,
@@ -38,13 +40,13 @@ pub struct Partitions {
 #[derive(Debug)]
 pub(super) struct PartitionsDraft {
     pub out: Vec<u8>,
-    /// For each slot, whether it is still to be added.
+    /// For each slot, whether its partition must still be added to the checkpoint.
     pub is_missing: Vec<bool>,
     pub unapplied: BTreeMap<PartitionKey, u64>,
 }
 
 impl PartitionsDraft {
-    /// Adds the partition in a slot, unless the slot was shown before.
+    /// Adds the partition in a slot to the checkpoint, unless that slot was handled before.
     #[cold]
     fn add(&mut self, slots: &[Option<Partition>], PartitionSlot(slot): PartitionSlot) {
         if self.is_missing.get_mut(slot as usize).is_some_and(std::mem::take)
@@ -57,7 +59,7 @@ impl PartitionsDraft {
 }
 
 impl Partitions {
-    /// The first place of the journal that is sure to have records which consumers may ask for.
+    /// The first position in the journal that is sure to have records which consumers may ask for.
     pub fn first_wanted(&self) -> Option<Position> {
         let kept = self.iter().filter_map(|partition| {
             partition.index.landmark_within(partition.log_start()..partition.high_watermark())
@@ -99,14 +101,16 @@ impl Partitions {
         self.slots.get(slot.0 as usize)?.as_ref()
     }
 
-    /// The same as `get`, but mutable.
+    /// The partition in a slot, for a change. A checkpoint that is being encoded gets the partition
+    /// first.
     #[inline(always)]
     pub fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut Partition> {
         self.add_to_draft(slot);
         self.slots.get_mut(slot.0 as usize)?.as_mut()
     }
 
-    /// Shows a slot to the checkpoint that is being encoded, if there is one.
+    /// Adds a slot's partition to the checkpoint that is being encoded, if there is one that still
+    /// lacks it.
     #[inline(always)]
     pub(super) fn add_to_draft(&mut self, slot: PartitionSlot) {
         if let Some(draft) = &mut self.draft {
@@ -150,7 +154,7 @@ impl Partitions {
         self.get(self.slot(key)?)
     }
 
-    /// The same as `by_key`, but mutable.
+    /// The partition with a key, for a change.
     pub fn by_key_mut(&mut self, key: PartitionKey) -> Option<&mut Partition> {
         self.get_mut(self.slot(key)?)
     }

@@ -43,7 +43,8 @@ impl Progress {
 /// The waiting requests of all levels. `T` is the data that the response needs.
 #[derive(Debug)]
 pub struct PendingResponses<T> {
-    /// A ring is made when it is first needed. So each turn can take this out of its log cheaply.
+    /// The ring of an acknowledgement level is made when it is first needed. So each turn can
+    /// cheaply replace this struct by an empty one while it answers requests.
     rings: Vec<Ring<T>>,
 }
 
@@ -249,7 +250,9 @@ mod tests {
         ) {
             let mut pending = PendingResponses::default();
             let mut model = Model::default();
-            let (mut end, mut now, mut number) = (Position(0), Time(0), 0);
+            let mut end = Position(0);
+            let mut now = Time(0);
+            let mut number = 0;
             let mut progress = Progress::default();
             for step in steps {
                 let mut got = Vec::new();

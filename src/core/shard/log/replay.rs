@@ -11,7 +11,7 @@ use crate::replicated::Batch;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::{Decided, StateKind};
-use crate::shard::log::transactions::Edge;
+use crate::shard::log::transactions::{Edge, TransactionEnd};
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
@@ -42,7 +42,8 @@ pub(crate) fn replay(
     appended
 }
 
-/// Ends at the first run that can't be decoded, and says why.
+/// Replays the runs of an entry. It stops at the first run that can't be decoded, and returns the
+/// reason.
 fn runs(
     entry: &Entry<'_>,
     partitions: &mut Partitions,
@@ -54,9 +55,10 @@ fn runs(
         count += 1;
         match run.kind {
             RunKind::Records if is_deleted(run.partition) => partitions.remove(run.partition),
-            // The run doesn't begin at offset 0, but the partition is missing, or is empty because
-            // an outdated catalog made it anew. So the partition was deleted. The node that skipped
-            // its earlier runs knew that before the leader did, and took a checkpoint without it.
+            // A run that doesn't begin at offset 0 is skipped if its partition is missing, or is
+            // empty because an outdated catalog has made it anew. Such a partition was deleted: the
+            // node knew that before the leader did, skipped its earlier runs, and took a checkpoint
+            // without it.
             RunKind::Records
                 if run.base_offset > Offset(0)
                     && partitions
@@ -103,12 +105,14 @@ fn records(
     edges: &mut Vec<Edge>,
 ) -> Result<Grown, String> {
     if partitions.slot(run.partition).is_none() {
-        // The catalog may lag behind this journal, since it is in another group's.
+        // A missing partition is created, since the catalog is in another group's journal and may
+        // lag behind this one.
         partitions.insert(Partition::new(run.partition));
     }
     let slot = partitions.slot(run.partition).expect("it was just ensured");
     let partition = partitions.get_mut(slot).expect("it was just ensured");
-    // The runs behind an undecodable one are missing here.
+    // A gap is an error and no broken invariant: the runs behind an undecodable one were never
+    // added to the partition.
     if run.base_offset != partition.log_end() {
         return Err(format!("the offsets of partition key {} have a gap", run.partition));
     }
@@ -116,7 +120,10 @@ fn records(
     for (at, batch) in record_batch::batches(bytes) {
         read = at.end;
         if batch.is_transactional() {
-            let end = Marker::read(&bytes[at]).map(|it| (it.commit, it.coordinator_epoch));
+            let end = Marker::read(&bytes[at]).map(|marker| TransactionEnd {
+                commit: marker.commit,
+                coordinator_epoch: marker.coordinator_epoch,
+            });
             if batch.is_control() && end.is_none() {
                 return Err(format!("partition key {} has an unknown marker", run.partition));
             }

@@ -18,8 +18,8 @@ use hutong_protocol::model::time::Time;
 
 /// A record batch that waits to be appended.
 ///
-/// It is small, because there are as many as there are requests. The fields of the batch's own
-/// header aren't copied here. Bytes that were read from a socket together are kept once for all
+/// The struct is small, because there are as many as there are requests. The fields of the batch's
+/// own header aren't copied here. Bytes that were read from a socket together are kept once for all
 /// their batches.
 #[derive(Clone, Debug)]
 pub struct QueuedBatch {
@@ -27,7 +27,7 @@ pub struct QueuedBatch {
     /// The partition's key. By the time the batch is appended, the slot may belong to another
     /// partition.
     pub key: PartitionKey,
-    /// How far the partition's leader epochs are above the terms.
+    /// How far the partition's leader epochs are above the Raft terms of its group.
     pub epoch_base: i32,
     pub place: BatchPlace,
     /// Whether the topic uses the append time as the records' timestamp.
@@ -35,9 +35,10 @@ pub struct QueuedBatch {
     /// Whether the topic has replaced a deleted one, so that its producers may continue with their
     /// old sequence numbers.
     pub goes_on: bool,
-    /// The transaction that it belongs to.
+    /// The transaction that the batch belongs to.
     pub pass: Option<Pass>,
-    /// Whether its bytes are a mirror's excerpt of batches.
+    /// Whether the bytes are a mirror's batches with their offsets, instead of one batch of a
+    /// producer.
     pub is_mirrored: bool,
     pub ack_level: AckLevel,
     pub queued_at: Time,
@@ -48,16 +49,16 @@ pub struct QueuedBatch {
 /// Where a batch's bytes are. It is only valid for the queue that returned it.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchPlace {
-    /// The number of the read that brought the batch.
+    /// The number of the socket read that has brought the batch.
     read: u64,
     at: u32,
     pub bytes: u32,
 }
 
-/// Who gets the outcome of a batch.
+/// The receiver of a batch's outcome.
 #[derive(Clone, Debug)]
 pub enum ProduceAnswer {
-    /// Nobody, because of `acks=0`.
+    /// No response is sent, because of `acks=0`.
     None,
     /// A request that has only this batch.
     Single(SingleProduce),
@@ -88,7 +89,7 @@ pub struct RequestQueue {
     /// No batch has an earlier deadline than this. It may be too early, because it isn't updated
     /// when a batch leaves.
     earliest_deadline: Time,
-    /// Whether a batch has come since the queue was last empty that is answered before it is on any
+    /// Whether the queue has got a batch since it was last empty whose response doesn't wait for a
     /// disk.
     hurries: bool,
 }
@@ -142,7 +143,7 @@ impl RequestQueue {
         &read[at as usize..(at + bytes) as usize]
     }
 
-    /// The same bytes, for a caller that keeps them.
+    /// The bytes of a batch in this queue, for a caller that keeps them after the batch has left.
     pub(crate) fn shared_bytes_of(&self, batch: &QueuedBatch) -> Bytes {
         let read = &self.reads[(batch.place.read - self.first_read) as usize];
         read.slice_ref(self.bytes_of(batch))
@@ -162,13 +163,14 @@ impl RequestQueue {
         Some(batch)
     }
 
-    /// Drops the reads before that of the first batch.
+    /// Drops the bytes from sockets that no queued batch needs any more.
     #[inline(always)]
     fn let_go(&mut self) {
         let needed = match self.batches.front() {
             Some(first) => first.place.read,
             None => {
-                (self.earliest_deadline, self.hurries) = (Time::NEVER, false);
+                self.earliest_deadline = Time::NEVER;
+                self.hurries = false;
                 self.first_read + self.reads.len() as u64
             }
         };
@@ -185,7 +187,7 @@ impl RequestQueue {
             return Vec::new();
         }
         let (expired, kept): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.batches).into_iter().partition(|it| it.deadline <= now);
+            std::mem::take(&mut self.batches).into_iter().partition(|batch| batch.deadline <= now);
         self.batches = kept.into();
         self.bytes = self.sizes().sum();
         self.let_go();
@@ -221,8 +223,8 @@ impl RequestQueue {
     }
 }
 
-/// How much waits in all groups of a shard. It is summed up once a turn, and counted on while
-/// requests are taken.
+/// The requests that wait in all groups of a shard. They are summed up once a turn, and each
+/// request that is taken in that turn is added.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
     /// The size of the batches that wait to be appended.

@@ -5,13 +5,13 @@
 //! the journal says so. Whole segments are deleted once no partition needs them and the last
 //! checkpoint covers them.
 //!
-//! All is judged as of the shard's `evidence`. Nothing is deleted while the operator holds
-//! retention.
+//! Every deletion is judged as of the last moment at which the shard's catalog was confirmed to be
+//! current (`evidence`). Nothing is deleted while the operator holds retention.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::Catalog;
+use crate::metadata::{AlteredStart, Catalog};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::queues::{self, QueueId};
@@ -25,35 +25,37 @@ use crate::shard::log::settled::Settled;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// What the operator is told while retention is held.
+/// The warning that is logged while `hutong.retention.hold` is set.
 pub const HELD: &str = "retention is held, so old records and offsets stay: 'hutong cluster config \
                         unset hutong.retention.hold' lets them go";
 
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
-/// A checkpoint is taken if one check has forgotten this many producers, about 50 kB of it.
+/// A checkpoint is taken if one check of retention has forgotten this many producers. They take
+/// about 50 kB in a checkpoint.
 const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 
-/// When the next check is due, and what has to be logged.
+/// The timer of a shard's retention checks, and the state of their log lines.
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
     interval: Duration,
     next: Time,
-    /// Whether a check is due, and waits for its evidence.
+    /// Whether a check of retention is due, and waits until a majority has confirmed the shard's
+    /// catalog.
     pub needs_evidence: bool,
-    /// Whether the log has said that evidence is overdue.
+    /// Whether a warning was logged that no majority confirms the shard's catalog and clock.
     is_overdue: bool,
-    /// Whether this node's clock was far from the others' at the last check.
+    /// Whether this node's clock was far from the other nodes' at the last check of retention.
     astray: bool,
     /// Whether the group that is being checked still has log starts of the last check to append.
     is_behind: bool,
-    /// How many of its producers this check has forgotten.
+    /// How many producers of the current group this check of retention has forgotten.
     forgotten: usize,
     removed: Removed,
     next_report: Time,
     next_reminder: Time,
-    /// Whether the log has said that tiered topics have no bucket.
+    /// Whether a warning was logged that tiered topics have no bucket.
     lacks_bucket: bool,
 }
 
@@ -62,12 +64,21 @@ pub(crate) struct Upkeep {
 pub struct Removed {
     records: i64,
     partitions: usize,
-    /// One of the partitions: its topic, its number, and its new log start.
-    example: Option<(String, i32, Offset)>,
+    /// One of the partitions that have lost records, which the log line names.
+    example: Option<MovedStart>,
+}
+
+/// A partition whose log start retention has moved.
+#[derive(Debug)]
+struct MovedStart {
+    topic: String,
+    number: i32,
+    log_start: Offset,
 }
 
 impl Upkeep {
-    /// The first check comes one interval after the start.
+    /// The timer of a shard that has just started. The first check of retention comes one interval
+    /// later.
     pub fn new(now: Time, interval: Duration) -> Upkeep {
         Upkeep { interval, next: now + interval, next_report: now, ..Upkeep::default() }
     }
@@ -81,7 +92,7 @@ impl Upkeep {
         due
     }
 
-    /// Makes the next check due now.
+    /// Makes the next check of retention due now.
     pub fn hurry(&mut self, now: Time) {
         self.next = now;
     }
@@ -99,7 +110,8 @@ impl Upkeep {
         catalog: &Catalog,
         evidence: Evidence<'_>,
     ) {
-        let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
+        let is_move =
+            |item: &ControlItem| matches!(item, ControlItem::LogStart { request: None, .. });
         if slots.start == 0 {
             self.is_behind = log.control.iter().any(is_move);
         }
@@ -125,7 +137,10 @@ impl Upkeep {
         log.partitions.has_checked_producers |= is_first && is_last_step;
         for slot in slots {
             let partition = log.partitions.get_mut(PartitionSlot(slot as u32));
-            let Some(partition) = partition.filter(|it| !it.producers.is_empty()) else { continue };
+            let Some(partition) = partition.filter(|partition| !partition.producers.is_empty())
+            else {
+                continue;
+            };
             if is_first {
                 let end = retained_from(partition, &log.settled, &old);
                 partition.note_old_producers(end, now);
@@ -139,7 +154,7 @@ impl Upkeep {
     }
 
     /// Checks whether this node's clock can be right. Returns a log line if that has changed.
-    pub(crate) fn look_at_clock(&mut self, clocks: &Clocks) -> Option<Output> {
+    pub(crate) fn check_clock(&mut self, clocks: &Clocks) -> Option<Output> {
         let ahead = clocks.astray();
         if ahead.is_some() == self.astray {
             return None;
@@ -150,8 +165,8 @@ impl Upkeep {
                         are deleted by their age";
             return Some(Output::Log { level: LogLevel::Info, line: line.into() });
         };
-        let (seconds, way) =
-            (ahead_ms.unsigned_abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
+        let seconds = ahead_ms.unsigned_abs() / 1000;
+        let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
         let line = format!(
             "this node's clock is {seconds} s {way} the other nodes': it deletes no records and \
              offsets by their age until the clocks agree; set the wrong one right"
@@ -159,8 +174,9 @@ impl Upkeep {
         Some(Output::Log { level: LogLevel::Warn, line })
     }
 
-    /// Returns a log line when the shard has `waited` too long for evidence, and when that ends.
-    pub(crate) fn look_at_evidence(&mut self, waited: Duration) -> Option<Output> {
+    /// Returns a log line when the shard has `waited` too long for a majority to confirm its
+    /// catalog and clock, and another when that ends.
+    pub(crate) fn check_evidence(&mut self, waited: Duration) -> Option<Output> {
         let is_overdue = waited >= EVIDENCE_OVERDUE;
         let (level, line) = match (std::mem::replace(&mut self.is_overdue, is_overdue), is_overdue)
         {
@@ -188,10 +204,13 @@ impl Upkeep {
     pub(crate) fn warn_of_tiering(&mut self, catalog: &Catalog) -> Option<Output> {
         let tiered = catalog.topics().find(|topic| topic.config.tiering.packs());
         let was_told = std::mem::replace(&mut self.lacks_bucket, tiered.is_some());
+        if was_told {
+            return None;
+        }
         let line = format!(
             "topic {} has remote.storage.enable, but this node has no bucket, so all its records \
              stay on the disks: start the nodes with --bucket",
-            tiered.filter(|_| !was_told)?.name
+            tiered?.name
         );
         Some(Output::Log { level: LogLevel::Warn, line })
     }
@@ -202,7 +221,7 @@ impl Upkeep {
         if now < self.next_report {
             return None;
         }
-        let (topic, number, offset) = self.removed.example.take()?;
+        let MovedStart { topic, number, log_start: offset } = self.removed.example.take()?;
         self.next_report = now + REPORT_INTERVAL;
         let Removed { records, partitions, .. } = std::mem::take(&mut self.removed);
         let line = format!(
@@ -214,7 +233,8 @@ impl Upkeep {
     }
 }
 
-/// The log starts that must move.
+/// The control items that move the log starts of the partitions in these slots, as far as retention
+/// asks for it.
 fn moves(
     log: &Log,
     slots: Range<usize>,
@@ -243,30 +263,38 @@ fn moves(
         } else if offset > partition.log_start() {
             removed.records += offset.0 - partition.log_start().0;
             removed.partitions += 1;
-            removed.example.get_or_insert_with(|| (topic.name.to_string(), number, offset));
+            removed.example.get_or_insert_with(|| MovedStart {
+                topic: topic.name.to_string(),
+                number,
+                log_start: offset,
+            });
             moves.push(ControlItem::LogStart { partition: partition.key, offset, request: None });
         }
     }
     moves
 }
 
-/// The offset up to which a partition's queues let retention delete.
+/// The offset before which all share groups have finished a partition's records. Retention deletes
+/// nothing beyond it. There is no such limit unless the topic keeps unfinished records.
 pub(crate) fn finished_until(
     partition: &Partition,
     queues: &queues::Store,
     catalog: &Catalog,
 ) -> Offset {
-    let found = catalog.partition(partition.key).filter(|(it, _)| it.config.keeps_unfinished);
+    let found = catalog.partition(partition.key).filter(|(topic, _)| topic.config.keeps_unfinished);
     let Some((topic, number)) = found else { return Offset(i64::MAX) };
     let id = |subscription| QueueId { partition: partition.key, subscription };
-    let known = catalog.share_groups().readers(topic.id).map(|(_, it)| {
-        let (wanted, start) = it.starts.get(&number).copied().unwrap_or((it.key, 0));
-        let begun = queues.get(id(it.key)).filter(|queue| queue.number >= wanted);
-        begun.map_or(start, |queue| queue.start())
+    let known = catalog.share_groups().readers(topic.id).map(|(_, subscribed)| {
+        let unaltered = AlteredStart { number: subscribed.key, offset: 0 };
+        let wanted = subscribed.starts.get(&number).copied().unwrap_or(unaltered);
+        let begun = queues.get(id(subscribed.key)).filter(|queue| queue.number >= wanted.number);
+        begun.map_or(wanted.offset, |queue| queue.start())
     });
-    // This node's catalog may be behind the journal.
-    let newer =
-        queues.ids_from(id(catalog.version + 1)).take_while(|it| it.partition == partition.key);
+    // This node's catalog may not know yet of the newest queues in the journal. Those count as
+    // having finished nothing.
+    let newer = queues
+        .ids_from(id(catalog.version + 1))
+        .take_while(|queue| queue.partition == partition.key);
     let start = known.chain(newer.map(|_| 0)).min().unwrap_or(0);
     Offset(start).min(partition.stable_offset()).max(partition.log_start())
 }

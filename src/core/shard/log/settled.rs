@@ -1,4 +1,7 @@
 //! The records of a group that have left its journal for dense files. `shard/settle` moves them.
+//!
+//! Such records are *settled*. The *manifest* lists the dense files and their blocks. A *kept*
+//! segment is a segment of the journal that has become a dense file as it is.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -22,7 +25,8 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// A group's dense files, and what its journal must keep for their sake.
+/// A group's dense files, and the parts of its journal that must stay until their records are
+/// safely in those files.
 #[derive(Debug, Default)]
 pub struct Settled {
     pub manifest: Manifest,
@@ -31,34 +35,46 @@ pub struct Settled {
     pub pinned_until: Option<Time>,
     /// When the work on the files is planned next, besides with each check of retention.
     pub due: Option<Time>,
-    /// Whether records may be missing or flawed. It saves a search through all blocks.
+    /// Whether settled records may be missing or damaged. While this is false, no search through
+    /// all blocks is needed.
     pub may_lack: bool,
     /// Whether the leader has said that an entry of its journal deletes all missing records.
     lacks_only_deleted: bool,
-    /// A job reads the journal from here on.
+    /// The journal position from which a running job on dense files reads.
     pub reading: Option<Position>,
-    /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
+    /// Whether a running job turns a segment into a dense file. No snapshot may put another file in
+    /// the segment's place meanwhile.
     pub is_keeping: bool,
     pub outlines: Outlines,
     pub(crate) erasures: Erasures,
     pub write_throttle: WriteThrottle,
-    /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
-    /// the partitions of which the checkpoint that is being written knows better.
-    unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
-    saving: BTreeMap<PartitionKey, (Position, Offset)>,
-    /// Other members need these partitions settled up to these offsets.
+    /// For each partition with newly settled records: where the checkpoint on disk still expects
+    /// them in the journal. A partition moves to `saving` when a checkpoint is taken that knows
+    /// them to be settled.
+    unsaved: BTreeMap<PartitionKey, JournalStart>,
+    saving: BTreeMap<PartitionKey, JournalStart>,
+    /// The partitions whose records other members need in dense files, each with the offset up to
+    /// which they do.
     pub(crate) urged: BTreeMap<PartitionKey, Offset>,
     /// Why compacted partitions aren't compacted further.
     pub waits: BTreeMap<PartitionKey, Waits>,
     pub metrics: SettledMetrics,
 }
 
-/// What a group's jobs have done since the start.
+/// The first records that a partition has in the journal.
+#[derive(Debug)]
+struct JournalStart {
+    position: Position,
+    offset: Offset,
+}
+
+/// The counters of a group's jobs on dense files, since the node was started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SettledMetrics {
     /// The length of the files that were made from the journal.
     pub settled_bytes: u64,
-    /// The part of that which are kept segments.
+    /// The part of `settled_bytes` that is in segments which became dense files without being
+    /// copied.
     pub kept_bytes: u64,
     /// The length of the files that merges have made.
     pub merged_bytes: u64,
@@ -70,38 +86,39 @@ pub struct SettledMetrics {
     pub damaged: u64,
     /// How many ranges of offsets are missing now.
     pub missing: u64,
-    /// On the leader, the settled bytes that aren't in the bucket yet, and how long ago the first
-    /// of them should have gone there.
+    /// On the leader: the bytes in dense files that aren't in the bucket yet. `pack_delay_ms` says
+    /// how long ago the first of them should have been uploaded.
     pub unpacked_bytes: u64,
     pub pack_delay_ms: u64,
 }
 
-/// What the compaction of a partition waits for.
+/// The reason why a compacted partition isn't compacted further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Waits {
-    /// Its new records are still in the journal.
+    /// The partition's new records are still in the journal.
     Settling,
-    /// They are younger than `min.compaction.lag.ms`.
+    /// The partition's new records are younger than `min.compaction.lag.ms`.
     Lag,
-    /// They are fewer than `min.cleanable.dirty.ratio` asks for.
+    /// The partition's new records are fewer than `min.cleanable.dirty.ratio` asks for.
     Ratio,
-    /// An open transaction has begun before them, or in their block.
+    /// An open transaction has begun before the partition's new records, or in their block.
     Transaction,
-    /// Its tombstones and markers stay until all members have compacted that far. Or no majority
-    /// has confirmed the settings and the clock.
+    /// The partition's tombstones and markers stay until all members have compacted that far. Or no
+    /// majority has confirmed the settings and the clock.
     Members,
-    /// It is due, or under way.
+    /// The partition's compaction is due, or under way.
     Turn,
-    /// The disk has no room for the next piece.
+    /// The disk has no room for the next file that compaction writes.
     Space,
-    /// Some of its records are missing or damaged.
+    /// Some of the partition's records are missing or damaged.
     Repair,
-    /// Its oldest records are in the bucket, from a time when it wasn't compacted.
+    /// The partition's oldest records are in the bucket, from a time when its topic wasn't
+    /// compacted.
     Bucket,
 }
 
 impl Waits {
-    /// The word in metrics.
+    /// The reason's name in the label of a metric.
     pub fn name(self) -> &'static str {
         match self {
             Waits::Settling => "settling",
@@ -120,12 +137,12 @@ impl Waits {
 /// The size of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Its batches in the journal and in dense files.
+    /// The size of the partition's batches in the journal and in dense files.
     pub bytes: u64,
     pub settled_bytes: u64,
     /// The settled bytes that no compaction has reached.
     pub dirty_bytes: u64,
-    /// On the leader, its batches in the bucket.
+    /// On the leader: the size of the partition's batches in the bucket.
     pub packed_bytes: u64,
     pub waits: Option<Waits>,
 }
@@ -138,20 +155,26 @@ impl Settled {
         Settled { manifest, metrics, ..Settled::default() }
     }
 
-    /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
+    /// Adapts the state of the dense files to the partitions of a checkpoint from which the group
+    /// continues, its own or a snapshot's.
     pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::Store) {
         self.packed = Packed::new(packs);
         self.lacks_only_deleted = false;
         self.trim(partitions);
-        (self.unsaved, self.saving, self.outlines) = Default::default();
-        partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
+        self.unsaved.clear();
+        self.saving.clear();
+        self.outlines = Outlines::default();
+        for partition in partitions.iter() {
+            self.distrust(partition.key, partition.log_start()..partition.forgotten());
+        }
         self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
         if self.may_lack || !self.manifest.unreadable.is_empty() {
             self.plan_now();
         }
     }
 
-    /// A search has found this many ranges of missing records.
+    /// Notes how many ranges of missing records a search through the dense files has found, and
+    /// whether the leader is deleting all of them.
     pub(crate) fn on_search(&mut self, missing_ranges: usize, are_being_deleted: bool) {
         self.may_lack = missing_ranges > 0;
         self.metrics.missing = missing_ranges as u64;
@@ -169,9 +192,10 @@ impl Settled {
         self.manifest.drop_empty_rows();
     }
 
-    /// Does that for a part of the manifest.
+    /// Forgets the blocks that none of these partitions needs, in a range of the manifest's rows.
     pub(crate) fn trim_rows(&mut self, places: Range<usize>, partitions: &Partitions) {
-        // An outdated catalog may have made a deleted partition anew.
+        // A partition that never had a record needs no blocks, since an outdated catalog may have
+        // made a deleted partition anew.
         let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
         self.manifest.trim_rows(places, |key| live(key).map(Partition::log_start));
     }
@@ -181,20 +205,25 @@ impl Settled {
     /// Each member does so for itself. An entry that told all of them would also reach a new member
     /// that has just got the aborted records with the journal.
     pub(crate) fn forget_aborted(&mut self, partitions: &mut Partitions, slots: Range<usize>) {
-        let with_aborted = partitions.within(slots).filter(|it| it.aborted_count() > 0);
-        let due =
-            with_aborted.filter_map(|it| Some((it.key, self.manifest.cleaned(it.key)?.dropped)));
+        let with_aborted =
+            partitions.within(slots).filter(|partition| partition.aborted_count() > 0);
+        let due = with_aborted.filter_map(|partition| {
+            Some((partition.key, self.manifest.cleaned(partition.key)?.dropped))
+        });
         for (key, dropped) in due.collect::<Vec<_>>() {
             let Some(partition) = partitions.by_key_mut(key) else { continue };
             let known_from = partition.forgotten().max(partition.log_start());
-            // Blocks of other nodes may cover records that a start would still find in the journal.
+            // Aborted transactions are only forgotten as far as the checkpoint on disk knows their
+            // records to be settled. Blocks from other nodes may cover records that a start would
+            // still find in the journal.
             partition.forget_aborted(dropped.min(self.saved_until(partition)));
             self.distrust(key, known_from..partition.forgotten());
         }
     }
 
-    /// Marks blocks as stale if they may hold aborted records that are no longer listed. They are
-    /// left from before a snapshot, or count again because a newer file is lost.
+    /// Marks blocks as stale if they may hold records of aborted transactions that the partition no
+    /// longer lists. Such blocks are left from before a snapshot, or have become live again because
+    /// a newer file is lost.
     pub(crate) fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
         let stale: Vec<Block> = self.manifest.never_compacted(key, forgotten).collect();
         for block in &stale {
@@ -239,45 +268,49 @@ impl Settled {
     pub(crate) fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
         self.may_lack && {
             let blocks = self.manifest.blocks_from(partition.key, offset);
-            let firsts = blocks.iter().skip(1).map(|it| it.first).chain([partition.journal_from()]);
+            let firsts =
+                blocks.iter().skip(1).map(|block| block.first).chain([partition.journal_from()]);
             blocks.iter().zip(firsts).any(|(block, following)| block.next < following)
         }
     }
 
-    /// Has the work planned in the next turn.
+    /// Asks for the work on the group's dense files to be planned in the next turn.
     pub(crate) fn plan_now(&mut self) {
         self.plan_by(Time(0));
     }
 
-    /// Has the work planned at this time, or earlier.
+    /// Asks for the work on the group's dense files to be planned at this time, or earlier.
     pub(crate) fn plan_by(&mut self, time: Time) {
         self.due = Some(self.due.map_or(time, |due| due.min(time)));
     }
 
-    /// A partition no longer needs the journal at this position, where it had this offset.
+    /// Notes that a partition's records from this journal position and offset on were moved to a
+    /// dense file. The checkpoint on disk still expects them in the journal.
     pub fn released(&mut self, key: PartitionKey, position: Position, offset: Offset) {
-        self.unsaved.entry(key).or_insert((position, offset));
+        self.unsaved.entry(key).or_insert(JournalStart { position, offset });
     }
 
-    /// The oldest position that only the checkpoint on disk needs.
+    /// The oldest journal position that only the checkpoint on disk still needs.
     pub(crate) fn unsaved(&self) -> Option<Position> {
-        self.unsaved.values().chain(self.saving.values()).map(|(position, _)| *position).min()
+        self.unsaved.values().chain(self.saving.values()).map(|start| start.position).min()
     }
 
     /// The offset from which a start would look for a partition's records in the journal.
     pub(crate) fn saved_until(&self, partition: &Partition) -> Offset {
         let old = self.saving.get(&partition.key).or(self.unsaved.get(&partition.key));
-        old.map_or(partition.journal_from(), |(_, offset)| *offset)
+        old.map_or(partition.journal_from(), |start| start.offset)
     }
 
-    /// A checkpoint was taken.
+    /// Notes that a checkpoint was taken, which knows of all records that are settled so far.
     pub(crate) fn on_checkpoint_taken(&mut self) {
-        // If the last one has failed, its older places still count.
+        // If the last checkpoint couldn't be written, the older positions in `saving` still hold
+        // for the one on disk.
         self.unsaved.append(&mut self.saving);
         self.saving = std::mem::take(&mut self.unsaved);
     }
 
-    /// It is on disk.
+    /// Notes that the checkpoint that was taken last is on disk, so that more of the journal may be
+    /// trimmed.
     pub(crate) fn on_checkpoint_written(&mut self) {
         if self.packed.on_checkpoint_written()
             || !self.saving.is_empty()
@@ -288,12 +321,14 @@ impl Settled {
         self.saving.clear();
     }
 
-    /// The journal must not be trimmed from this position on.
+    /// The position from which on the journal must not be trimmed, because a job or the checkpoint
+    /// on disk needs it.
     pub fn pin(&self) -> Option<Position> {
         self.unsaved().into_iter().chain(self.reading).min()
     }
 
-    /// The end of the blocks that `retention` lets go.
+    /// The offset at which a partition would begin under `retention`, judging its records in dense
+    /// files and in the bucket. `None` if it has no such records.
     pub(crate) fn retained_from(
         &self,
         partition: &Partition,
@@ -312,9 +347,10 @@ impl Settled {
             true => self.manifest.bytes(key),
             false => bytes_of(blocks.iter().filter(is_whole)),
         };
-        // The journal may also have records from before the end, which must not count twice.
+        // The journal may also have records that are already in dense files, and those must not
+        // count twice.
         let mut behind = settled + partition.index.bytes_at_least(end);
-        // A block across the packed end must not count twice.
+        // A block whose first records are also in the bucket must not count twice.
         let across =
             bytes_of(blocks.first().filter(is_whole).filter(|block| block.first < packed_end));
         let mut next = self.packed.retained_from(partition, retention, behind - across);
@@ -336,7 +372,8 @@ impl Settled {
         Some(next)
     }
 
-    /// Whether these new log starts end at least half of what a file still has.
+    /// Whether these new log starts would delete at least half of the live bytes of some dense
+    /// file.
     pub(crate) fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
         let mut ended = BTreeMap::new();
         for (key, start) in log_starts {
@@ -350,7 +387,8 @@ impl Settled {
 }
 
 impl Log {
-    /// Has a partition settled up to this offset soon. Returns false if it is already.
+    /// Asks for a partition's records before `until` to be moved to dense files soon. Returns false
+    /// if they are there already.
     pub(crate) fn urge_settling(&mut self, key: PartitionKey, until: Offset) -> bool {
         let is_needed = has_in_journal(&self.partitions, key, until);
         if is_needed && self.settled.urged.insert(key, until).is_none() {
@@ -359,12 +397,13 @@ impl Log {
         is_needed
     }
 
-    /// Forgets the urged partitions that are settled far enough.
+    /// Forgets the requests of `urge_settling` whose records have left the journal.
     pub(crate) fn forget_met_urges(&mut self) {
         self.settled.urged.retain(|key, until| has_in_journal(&self.partitions, *key, *until));
     }
 
-    /// Learns which partitions are compacted, and tells the runtime whether it may keep spares.
+    /// Learns from the catalog which partitions are compacted, and tells the runtime whether it may
+    /// reuse the files of removed segments.
     #[inline(always)]
     pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output>) {
         if let Some(is_on) = self.settled.erasures.follow(catalog, self.id) {
@@ -372,23 +411,27 @@ impl Log {
         }
     }
 
-    /// A segment is about to be removed. While the shard starts, it must not become a spare if it
-    /// may have old values: the catalog may not know of their deadline.
+    /// Called before a segment is removed. While the shard starts, the segment's file must not be
+    /// reused if it may have old values of a compacted topic: the catalog may not know yet of a
+    /// deadline for erasing them.
     #[cold]
     pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output>) {
-        let (erasures, files) = (&mut self.settled.erasures, self.settled.manifest.files());
+        let erasures = &mut self.settled.erasures;
+        let files = self.settled.manifest.files();
         if erasures.trust == Trust::Starting
-            && files.values().any(|it| it.class == Class::Compacted)
+            && files.values().any(|file| file.class == Class::Compacted)
         {
-            (erasures.trust, erasures.forbids_spares) = (Trust::InDoubt, true);
+            erasures.trust = Trust::InDoubt;
+            erasures.forbids_spares = true;
             outputs.push_back(Output::SetErasing { group: self.id, is_on: true });
         }
     }
 
-    /// Notes the runs of the entry that is applied next, and ends here. They get a quarter as much
-    /// memory as the cache.
+    /// Notes where the runs lie in the entry that is applied next and ends at `end`. These outlines
+    /// of segments get a quarter as much memory as the journal cache.
     pub(super) fn outline(&mut self, end: Position) {
-        let cached = self.journal.cached_from(self.applied().end).filter(|it| it.end == end);
+        let cached =
+            self.journal.cached_from(self.applied().end).filter(|cached| cached.end == end);
         let Some(cached) = cached else { return };
         let entry = Entry::of_page(cached.page.bytes(), cached.position);
         let memory_bytes = self.journal.cache_bytes_max() / 4;
@@ -405,7 +448,7 @@ impl Log {
             .map(Cleaned::until)
             .map_or(settled_bytes, |until| bytes_of(manifest.blocks_from(key, until)));
         let bytes = settled_bytes + partition.journal_bytes_from(manifest.end(key));
-        let list = self.settled.packed.list.as_ref().filter(|_| self.is_serving());
+        let list = if self.is_serving() { self.settled.packed.list.as_ref() } else { None };
         let packed_bytes = list.map_or(0, |list| list.bytes(key));
         Kept {
             bytes,

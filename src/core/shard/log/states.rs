@@ -31,7 +31,7 @@ pub struct Stores {
     pub transactions: transactions::Store,
     pub queues: queues::Store,
     pub packs: packs::Store,
-    /// The consumer groups of the checkpoint that is being encoded.
+    /// The consumer groups' part of the checkpoint that is being encoded in steps.
     pub(super) draft: Option<coordinator::store::Draft>,
 }
 
@@ -39,9 +39,9 @@ pub struct Stores {
 #[derive(Debug, Default)]
 pub struct Leaders {
     pub consumer_groups: Seat<Coordinator>,
-    /// It is only there once the shard has had to do with transactions.
+    /// The leader of transactions is only created once the shard has dealt with a transaction.
     pub transactions: Seat<Leader>,
-    /// It is only there once the shard has had to do with share groups.
+    /// The leader of queues is only created once the shard has dealt with a share group.
     pub queues: Seat<queues::Leader>,
 }
 
@@ -116,7 +116,7 @@ impl StateKind {
     pub(crate) const ALL: [StateKind; 4] =
         [StateKind::ConsumerGroups, StateKind::Transactions, StateKind::Queues, StateKind::Packs];
 
-    /// The kind of the runs that hold its records.
+    /// The kind of the journal runs that hold the records of this state.
     pub(crate) fn run(self) -> RunKind {
         match self {
             StateKind::ConsumerGroups => RunKind::Coordinator,
@@ -126,7 +126,7 @@ impl StateKind {
         }
     }
 
-    /// Its name in messages.
+    /// The name of this kind of state in error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             StateKind::ConsumerGroups => "consumer groups",
@@ -167,7 +167,7 @@ impl Stores {
             StateKind::Transactions => self.apply_transactions(&batch.records),
             StateKind::Queues => self.queues.apply_all(&batch.records),
             StateKind::Packs => packs::Record::decode_all(&batch.records)
-                .try_for_each(|record| record.map(|it| _ = self.packs.apply(&it))),
+                .try_for_each(|record| record.map(|record| _ = self.packs.apply(&record))),
         };
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
@@ -178,7 +178,7 @@ impl Stores {
         for record in coordinator::Record::decode_all(records) {
             let record = record?;
             if let coordinator::Record::OffsetsStaged { producer_id, number, .. } = record
-                && self.transactions.opened(producer_id).is_none_or(|it| it.number != number)
+                && self.transactions.opened(producer_id).is_none_or(|open| open.number != number)
             {
                 continue;
             }
@@ -220,13 +220,13 @@ impl Leaders {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
             StateKind::Queues => self.queues.is_held_in(term),
-            // No client waits for these, and `settle` finds them in the store.
+            // No client waits for records about packs, and `shard/settle` finds them in the store.
             StateKind::Packs => false,
         }
     }
 }
 
-/// The place of one kind's leader in a log.
+/// Holds the leader of one kind of replicated state, while this node leads the group.
 #[derive(Debug)]
 pub struct Seat<L> {
     pub leader: Option<Box<L>>,
@@ -257,8 +257,9 @@ impl Log {
         if seat.term == led && seat.leader.is_some() == led.is_some() {
             return false;
         }
-        // Only the new leader decides now.
-        self.control.retain(|item| !matches!(item, ControlItem::State(it) if it.kind == L::KIND));
+        // Decisions of an earlier leader that aren't appended yet are dropped.
+        self.control
+            .retain(|item| !matches!(item, ControlItem::State(decided) if decided.kind == L::KIND));
         let leader = led.map(|term| Box::new(recover(self, term)));
         std::mem::replace(L::seat(&mut self.leaders), Seat { leader, term: led }).term.is_some()
     }

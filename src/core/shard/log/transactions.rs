@@ -9,19 +9,22 @@ use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// How often aborted transactions are counted at most. That looks at every partition.
+/// The shortest time between two counts of aborted transactions. A count visits every partition.
 const COUNT_MS: u32 = 10_000;
 
-/// The pause between two warnings that there are many.
+/// The pause between two warnings that a group keeps many aborted transactions.
 const WARNING_MS: u32 = 3_600_000;
 
 /// The counts of a group's transactions.
 #[derive(Debug, Default)]
 pub struct TransactionCounts {
-    /// The counters of all leaders on this node.
+    /// The counters of ended transactions, summed over all terms in which this node has led the
+    /// group.
     ended: Numbers,
-    /// How many aborted transactions the partitions keep, and when they are counted again.
-    aborted: (usize, Time),
+    /// How many aborted transactions the partitions kept at the last count.
+    aborted: usize,
+    /// When the aborted transactions may be counted again.
+    next_count: Time,
     has_too_many: bool,
     next_warning: Time,
 }
@@ -32,8 +35,16 @@ pub struct Edge {
     pub partition: PartitionKey,
     pub producer_id: i64,
     pub offset: Offset,
-    /// For a marker: whether it commits, and the coordinator's epoch.
-    pub end: Option<(bool, i32)>,
+    /// Set if the batch is a marker, which ends the transaction.
+    pub end: Option<TransactionEnd>,
+}
+
+/// How a marker ends its transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionEnd {
+    /// False for an abort.
+    pub commit: bool,
+    pub coordinator_epoch: i32,
 }
 
 impl Log {
@@ -67,22 +78,25 @@ impl Log {
 
     /// Whether so many aborted transactions are kept that no new ones may begin.
     pub(crate) fn has_too_many_aborted(&mut self, most: usize, now: Time) -> bool {
-        if now >= self.transaction_counts.aborted.1 {
-            self.transaction_counts.aborted = (self.aborted_kept(), now.after_ms(COUNT_MS));
+        if now >= self.transaction_counts.next_count {
+            self.transaction_counts.aborted = self.aborted_kept();
+            self.transaction_counts.next_count = now.after_ms(COUNT_MS);
         }
-        self.transaction_counts.has_too_many = self.transaction_counts.aborted.0 >= most;
+        self.transaction_counts.has_too_many = self.transaction_counts.aborted >= most;
         self.had_too_many_aborted()
     }
 
-    /// The last result of that.
+    /// Whether the last count found too many aborted transactions for new ones to begin.
     pub(crate) fn had_too_many_aborted(&self) -> bool {
         self.transaction_counts.has_too_many
     }
 
-    /// Returns a warning now and then if half as many are kept. With a bucket, a topic may keep
-    /// years of them. It goes by the last count, so it ends when no transactions begin.
+    /// Returns a warning now and then if the group keeps at least half of the `most` aborted
+    /// transactions that it may. With tiered storage, a topic may keep years of them. The warning
+    /// goes by the last count, so it stops when no transactions begin.
     pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output> {
-        let (kept, counts_at) = self.transaction_counts.aborted;
+        let kept = self.transaction_counts.aborted;
+        let counts_at = self.transaction_counts.next_count;
         if kept < most / 2 || counts_at < self.transaction_counts.next_warning {
             return None;
         }
@@ -112,7 +126,7 @@ pub(crate) fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
         let Some(partition) = partitions.by_key_mut(edge.partition) else { continue };
         match edge.end {
             None => partition.begin_transaction(edge.producer_id, edge.offset),
-            Some((commit, coordinator_epoch)) => {
+            Some(TransactionEnd { commit, coordinator_epoch }) => {
                 partition.end_transaction(edge.producer_id, edge.offset, commit);
                 partition.producers.marked(edge.producer_id, coordinator_epoch);
             }

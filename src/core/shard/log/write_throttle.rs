@@ -6,14 +6,14 @@ use hutong_protocol::model::time::Time;
 
 /// Producers get this many bytes a second, however slow settling is.
 const RATE_MIN: u64 = 1 << 20;
-/// Producers may be this far ahead of the rate. So a load below it never waits.
+/// Producers may be this far ahead of the throttle's rate. So a load below that rate never waits.
 const BURST: Duration = Duration::from_millis(100);
 
 /// A limit on the bytes that a leader appends in a second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WriteThrottle {
     rate: Option<u64>,
-    /// When the rate has made up for all that was appended.
+    /// The time at which all bytes that were appended so far would have been allowed by the rate.
     paid_at: Time,
     /// Until when the waiting requests are held back.
     held_until: Option<Time>,

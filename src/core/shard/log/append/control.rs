@@ -36,7 +36,7 @@ fn encode_control(item: &ControlItem) -> Vec<u8> {
 /// The most bytes that an item takes in an entry, besides its own run.
 pub(super) fn control_bytes(item: &ControlItem) -> usize {
     match item {
-        // These can be large, and they are already encoded.
+        // Records of replicated state can be large, and they are already encoded.
         ControlItem::State(decided) => decided.batch.bytes(),
         item => encode_control(item).len(),
     }

@@ -1,7 +1,9 @@
-//! A mirror's batches in a new entry.
+//! Places a mirror's batches in a new entry. An *excerpt* is what a mirror sends for one partition:
+//! batches with their offsets, and the log end at which they fit.
 //!
-//! Their run covers all offsets from the log end to the last batch, as a dense block covers those
-//! that compaction has removed. So the runs of a partition follow each other without a gap.
+//! The run of an excerpt covers all offsets from the log end to its last batch, including those
+//! that compaction has removed at the source. So the runs of a partition follow each other without
+//! a gap.
 
 use super::own::{self, OwnBatch};
 use super::{Fate, NONE, Workspace};
@@ -9,7 +11,7 @@ use crate::journal::format::Run;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::log::transactions::Edge;
+use crate::shard::log::transactions::{Edge, TransactionEnd};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{FROM_BYTES, split};
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches, set_base_offset_and_epoch};
@@ -21,13 +23,17 @@ const MISFIT: Fate = Fate::Refused(ProduceOutcome::Refused(
     "the copy ends elsewhere, so another mirror or an earlier request has written to it",
 ));
 
-/// Decides about the excerpt at this place of the queue. Its partition must exist.
+/// Appends or refuses the mirror's batches that stand at index `number` of the request queue. Their
+/// partition must exist.
 #[cold]
 pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now: Now) -> Fate {
     let queued = log.queue.get(number);
-    let (key, slot, excerpt) = (queued.key, queued.partition, log.queue.shared_bytes_of(queued));
+    let key = queued.key;
+    let slot = queued.partition;
+    let excerpt = log.queue.shared_bytes_of(queued);
     let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");
-    let (from, partition) = (Offset(from), log.partitions.get(slot).expect("it was just seen"));
+    let from = Offset(from);
+    let partition = log.partitions.get(slot).expect("it was just seen");
     if all.is_empty() {
         if from > partition.high_watermark() {
             return MISFIT;
@@ -39,10 +45,12 @@ pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now
     }
     let fits = match workspace.runs.get(workspace.run_of_slot[slot.0 as usize] as usize) {
         None => partition.log_end() == from,
-        // The excerpt would be copied in front of a producer's batches.
+        // A mirror's batches stand first in their run, so they can't join a run that already has a
+        // producer's batches.
         Some(run) => run.first == NONE && run.line.last_offset.0 + 1 == from.0,
     };
-    // After a promotion, a new leader's catalog may still be behind.
+    // A partition that has had producers takes no mirrored batches. The mirror may have been
+    // promoted, while the catalog of a new leader doesn't say so yet.
     if !fits || !partition.producers.is_empty() {
         return MISFIT;
     }
@@ -59,13 +67,15 @@ pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now
         let timestamp = if batch.max_timestamp < 0 { now.wallclock.0 } else { batch.max_timestamp };
         line.max_timestamp = line.max_timestamp.max(timestamp);
         if batch.is_control() {
-            let (producer_id, end) = (batch.producer_id, Some((true, 0)));
+            let producer_id = batch.producer_id;
+            let end = Some(TransactionEnd { commit: true, coordinator_epoch: 0 });
             workspace.edges.push(Edge { partition: key, producer_id, offset, end });
         }
     }
     run.line.bytes += all.len() as u32;
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
-    let copied = OwnBatch::Mirrored(excerpt.slice(FROM_BYTES..), log.queue.get(number).epoch_base);
+    let epoch_base = log.queue.get(number).epoch_base;
+    let copied = OwnBatch::Mirrored { batches: excerpt.slice(FROM_BYTES..), epoch_base };
     workspace.own.insert(at, (index, copied));
     Fate::Placed { base_offset: from }
 }

@@ -11,7 +11,7 @@ use crate::journal::page::align_up;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;
-use crate::partition::producers::{Sequence, Verdict};
+use crate::partition::producers::{Sequence, SequenceCheck};
 use crate::replica::Descriptor;
 use crate::shard::log::Log;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
@@ -36,15 +36,15 @@ mod transactions;
 /// Buffers that are reused in every turn, so that requests need no allocations.
 #[derive(Debug, Default)]
 pub struct Workspace {
-    /// What happens to each batch at the front of the queue. The batches stay in the queue until
+    /// The decision about each batch at the front of the queue. The batches stay in the queue until
     /// the entry is made, as they are copied from there.
     fates: Vec<Fate>,
     runs: Vec<RunInProgress>,
     lines: Vec<Run>,
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
-    /// The batches in this entry that have their offsets: markers, dead letters and a mirror's.
-    /// Each has the index of its run, by which they are sorted.
+    /// The batches of this entry whose offsets are already set: transaction markers, dead letters
+    /// and a mirror's batches. They are keyed and sorted by the index of their run.
     own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
 }
@@ -56,7 +56,8 @@ enum Fate {
         base_offset: Offset,
         next: u32,
     },
-    /// The batch is already in the journal, or among the entry's own batches.
+    /// The batch needs no copy from the queue: it is already in the journal, or among the entry's
+    /// batches whose offsets are set.
     Placed {
         base_offset: Offset,
     },
@@ -66,13 +67,15 @@ enum Fate {
 #[derive(Debug)]
 struct RunInProgress {
     partition: PartitionSlot,
-    /// Its first and its last batch in the queue. They are `NONE` while it only has the broker's.
+    /// The queue indexes of the run's first and last batch. Both are `NONE` while the run has no
+    /// batch of a producer.
     first: u32,
     last: u32,
     line: Run,
-    /// How many of its offsets have no record.
+    /// How many offsets of the run have no record.
     unused: i64,
-    /// Its part of the entry, and the number of zeros in front of it.
+    /// The part of the entry in which the run lies, which depends on how its records must be
+    /// erased. `padding` is the number of zero bytes in front of the run.
     part: Erasure,
     padding: u16,
 }
@@ -108,7 +111,7 @@ pub fn append(
             return;
         }
         let padding = if log.settled.erasures.pads() { padding::BYTES_MAX } else { 0 };
-        let (count, unpadded) = next_entry_size(log, is_held);
+        let EntrySize { batches: count, bytes_max: unpadded } = next_entry_size(log, is_held);
         let bytes = unpadded + padding;
         match log.room_for_requests(bytes) {
             Ok(()) => {}
@@ -123,7 +126,7 @@ pub fn append(
                 answered(batch, ProduceOutcome::NoSpace);
             }
             if log.control.is_empty()
-                || log.room_for_requests(next_entry_size(log, is_held).1 + padding).is_err()
+                || log.room_for_requests(next_entry_size(log, is_held).bytes_max + padding).is_err()
             {
                 return;
             }
@@ -135,8 +138,16 @@ pub fn append(
     }
 }
 
-/// How many batches the next entry takes, and the most bytes it can have.
-fn next_entry_size(log: &Log, is_held: bool) -> (usize, usize) {
+/// The size of the next entry.
+struct EntrySize {
+    /// How many batches the entry takes from the request queue.
+    batches: usize,
+    /// An upper bound of the entry's length, without the padding between runs.
+    bytes_max: usize,
+}
+
+/// Measures the next entry. If producers are held back (`is_held`), it only has control items.
+fn next_entry_size(log: &Log, is_held: bool) -> EntrySize {
     let mut count = 0;
     let mut bytes = ENTRY_HEADER_BYTES;
     for item in &log.control {
@@ -155,13 +166,13 @@ fn next_entry_size(log: &Log, is_held: bool) -> (usize, usize) {
         count += 1;
         bytes += RUN_BYTES + next;
     }
-    (count, align_up(bytes))
+    EntrySize { batches: count, bytes_max: align_up(bytes) }
 }
 
 struct EntryPlan {
     term: Term,
     index: LogIndex,
-    /// How many batches to take from the queue.
+    /// How many batches the new entry takes from the request queue.
     count: usize,
     now: Now,
 }
@@ -195,8 +206,8 @@ fn append_entry(
     dequeue_decided(log, workspace, plan.now, answered);
 }
 
-/// Decides about the first `count` batches of the queue. Those that are appended get their offsets
-/// and runs.
+/// Decides for each of the first `count` batches of the queue whether it is appended or refused.
+/// Those that are appended get their offsets and runs.
 fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, now: Now) {
     workspace.fates.clear();
     for number in 0..count {
@@ -253,13 +264,13 @@ fn place(
             let is_new = (begins_at_zero || base_offset == Offset(0)) && !batch.goes_on;
             partition.producers.judge(sequence, is_new)
         }
-        None => Verdict::Append,
+        None => SequenceCheck::Append,
     };
     match verdict {
-        Verdict::Append => {}
-        Verdict::Duplicate(base_offset) => return Fate::Placed { base_offset },
-        Verdict::OutOfOrder => return Fate::Refused(ProduceOutcome::OutOfOrder),
-        Verdict::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
+        SequenceCheck::Append => {}
+        SequenceCheck::Duplicate(base_offset) => return Fate::Placed { base_offset },
+        SequenceCheck::OutOfOrder => return Fate::Refused(ProduceOutcome::OutOfOrder),
+        SequenceCheck::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
     }
     // A batch without timestamps counts as old as its entry.
     let undated = batch.append_time || header.max_timestamp < 0;
@@ -347,7 +358,8 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
         while let [(of, batch), rest @ ..] = own
             && *of as usize == index
         {
-            (at, own) = (at + batch.copy_to(&mut into[at..], term), rest);
+            at = at + batch.copy_to(&mut into[at..], term);
+            own = rest;
         }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
@@ -425,7 +437,8 @@ fn dequeue_decided(
         if matches!(batch.answer, ProduceAnswer::None) {
             continue;
         }
-        let log_start = log.partitions.get(batch.partition).map_or(-1, |p| p.log_start().0);
+        let log_start =
+            log.partitions.get(batch.partition).map_or(-1, |partition| partition.log_start().0);
         let outcome = Appended { base_offset: base_offset.0, append_time, log_start };
         let pending = PendingProduce { answer: batch.answer, queued_at: batch.queued_at, outcome };
         log.pending.push(batch.ack_level, end, batch.deadline, pending);

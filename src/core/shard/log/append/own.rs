@@ -22,14 +22,18 @@ use hutong_protocol::model::time::Now;
 pub(super) enum OwnBatch {
     Marker([u8; MARKER_BYTES]),
     Letters(Vec<u8>),
-    /// With the base of their partition's epochs.
-    Mirrored(Bytes, i32),
-    /// The zeros in front of a run that begins with a disk block.
+    /// A mirror's batches. `epoch_base` is how far their partition's leader epochs are above the
+    /// Raft terms.
+    Mirrored {
+        batches: Bytes,
+        epoch_base: i32,
+    },
+    /// The zero bytes in front of a run that must begin with a disk block.
     Padding(u16),
 }
 
 impl OwnBatch {
-    /// Returns its size.
+    /// Copies the batch into an entry of this Raft term, and returns its size in bytes.
     #[inline(always)]
     pub(super) fn copy_to(&self, into: &mut [u8], term: i32) -> usize {
         let mut copy = |bytes: &[u8]| {
@@ -39,8 +43,8 @@ impl OwnBatch {
         match self {
             OwnBatch::Marker(bytes) => copy(bytes),
             OwnBatch::Letters(bytes) => copy(bytes),
-            OwnBatch::Mirrored(batches, base) => {
-                mirror::copy(batches, into, base.wrapping_add(term))
+            OwnBatch::Mirrored { batches, epoch_base } => {
+                mirror::copy(batches, into, epoch_base.wrapping_add(term))
             }
             OwnBatch::Padding(bytes) => copy(&[0; ENTRY_ALIGN_BYTES][..usize::from(*bytes)]),
         }
@@ -55,14 +59,16 @@ pub(super) struct Epochs<'a> {
 }
 
 impl Epochs<'_> {
-    /// A new leader may have to end a transaction in a partition that its catalog still lacks. Too
-    /// low an epoch would look like a truncation to consumers, so the marker gets none.
+    /// The leader epoch of a partition, or none if this node's catalog lacks the partition. A new
+    /// leader may have to end a transaction in such a partition, and too low an epoch in the marker
+    /// would look like a truncation to consumers.
     fn of(self, key: PartitionKey) -> i32 {
         self.catalog.placement(key).map_or(NO_EPOCH, |placement| placement.epoch(self.term))
     }
 }
 
-/// Gives the batches of these items their offsets and runs.
+/// Gives offsets and runs to the transaction markers and dead letters that these control items
+/// carry.
 pub(super) fn place_all(
     control: &[ControlItem],
     partitions: &Partitions,
@@ -78,7 +84,11 @@ pub(super) fn place_all(
         for letters in &decided.letters {
             let header = BatchHeader::read(&letters.batch).expect("the broker has built it");
             let mut bytes = letters.batch.to_vec();
-            let batch = (&mut bytes[..], header.record_count, header.max_timestamp);
+            let batch = UnplacedBatch {
+                bytes: &mut bytes,
+                records: header.record_count,
+                max_timestamp: header.max_timestamp,
+            };
             if let Some((run, _)) = place(letters.partition, batch, partitions, workspace, epochs) {
                 workspace.own.push((run, OwnBatch::Letters(bytes)));
             }
@@ -87,12 +97,19 @@ pub(super) fn place_all(
     workspace.own.sort_by_key(|(run, _)| *run);
 }
 
+/// A batch that the broker has built, and that has no offset yet.
+pub(super) struct UnplacedBatch<'a> {
+    pub bytes: &'a mut [u8],
+    pub records: i32,
+    pub max_timestamp: i64,
+}
+
 /// Adds a batch to a partition's run, and sets its offset. Returns the run's index and that offset,
 /// or `None` if the partition was deleted.
 #[inline(always)]
 pub(super) fn place(
     key: PartitionKey,
-    (batch, records, max_timestamp): (&mut [u8], i32, i64),
+    UnplacedBatch { bytes: batch, records, max_timestamp }: UnplacedBatch<'_>,
     partitions: &Partitions,
     workspace: &mut Workspace,
     epochs: Epochs<'_>,
@@ -108,7 +125,8 @@ pub(super) fn place(
     Some((run, offset))
 }
 
-/// The index of a partition's run. A new one has no batch yet.
+/// The index of a partition's run in the new entry. An empty run is added if the partition has none
+/// yet.
 #[inline(always)]
 pub(super) fn run_of(
     key: PartitionKey,

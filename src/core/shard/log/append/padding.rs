@@ -10,7 +10,8 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// The most that an entry grows by. It has up to three parts, and each border needs a line, too.
+/// The most bytes that padding adds to an entry. An entry has up to three parts, and each border
+/// between two parts also needs a line in the entry's directory of runs.
 pub(super) const BYTES_MAX: usize = 3 * ENTRY_ALIGN_BYTES;
 
 const PADDING: Run = Run {
@@ -23,16 +24,26 @@ const PADDING: Run = Run {
     max_timestamp: -1,
 };
 
-/// Sorts the runs of records into their parts, and adds their lines to those of the control items.
+/// Sorts the runs of records by how they must be erased, and adds them to the entry's directory,
+/// with padding at each border between two parts.
 #[inline(never)]
 pub(super) fn add_lines(workspace: &mut Workspace, erasures: &Erasures) {
     let Workspace { runs, lines, run_of_slot, own, .. } = workspace;
-    runs.iter_mut().for_each(|run| run.part = erasures.part_of(run.line.partition));
-    // A run's slot stands in for its index while the runs move.
-    own.iter_mut().for_each(|(run, _)| *run = runs[*run as usize].partition.0);
+    for run in runs.iter_mut() {
+        run.part = erasures.part_of(run.line.partition);
+    }
+    // Sorting changes the indexes of the runs, so meanwhile `own` names each run by its partition's
+    // slot.
+    for (run, _) in own.iter_mut() {
+        *run = runs[*run as usize].partition.0;
+    }
     runs.sort_by_key(|run| run.part);
-    (0..).zip(&*runs).for_each(|(index, run)| run_of_slot[run.partition.0 as usize] = index);
-    own.iter_mut().for_each(|(slot, _)| *slot = run_of_slot[*slot as usize]);
+    for (index, run) in (0..).zip(&*runs) {
+        run_of_slot[run.partition.0 as usize] = index;
+    }
+    for (slot, _) in own.iter_mut() {
+        *slot = run_of_slot[*slot as usize];
+    }
     let borders = runs.windows(2).filter(|pair| pair[0].part != pair[1].part).count();
     let mut at = ENTRY_HEADER_BYTES + (lines.len() + runs.len() + borders) * RUN_BYTES;
     at += lines.iter().map(|line| line.bytes as usize).sum::<usize>();

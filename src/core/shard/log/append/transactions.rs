@@ -10,7 +10,7 @@ use crate::partition::Partition;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::request_queue::QueuedBatch;
-use crate::shard::log::transactions::Edge;
+use crate::shard::log::transactions::{Edge, TransactionEnd};
 use crate::transactions::{Ending, Fault, Leader, Outcome};
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -37,11 +37,14 @@ pub(super) fn place_markers(
     now: Now,
 ) {
     let Outcome { producer, commit, .. } = ending.outcome;
-    let (producer_id, coordinator_epoch) = (producer.id, ending.coordinator_term.0 as i32);
+    let producer_id = producer.id;
+    let coordinator_epoch = ending.coordinator_term.0 as i32;
     let marker = Marker { producer_id, epoch: producer.epoch, commit, coordinator_epoch };
-    let (mut bytes, end) = (marker.encode(now.wallclock.0), Some((commit, coordinator_epoch)));
+    let mut bytes = marker.encode(now.wallclock.0);
+    let end = Some(TransactionEnd { commit, coordinator_epoch });
     for &partition in &ending.partitions {
-        let batch = (&mut bytes[..], 1, now.wallclock.0);
+        let batch =
+            own::UnplacedBatch { bytes: &mut bytes, records: 1, max_timestamp: now.wallclock.0 };
         // A partition that was deleted needs no marker.
         if let Some((run, offset)) = own::place(partition, batch, partitions, workspace, epochs) {
             workspace.own.push((run, own::OwnBatch::Marker(bytes)));
@@ -50,7 +53,7 @@ pub(super) fn place_markers(
     }
 }
 
-/// Like `place`, for a batch of a transaction.
+/// Checks that a batch of a transaction may be written, and gives it an offset and a run.
 #[inline(never)]
 pub(super) fn place_batch(
     leader: Option<&mut Leader>,

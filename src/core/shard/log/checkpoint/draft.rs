@@ -1,7 +1,9 @@
-//! Encodes a large checkpoint in steps, while entries are appended and applied.
+//! Encodes a large checkpoint in steps, while entries are appended and applied. The unfinished
+//! checkpoint is a *draft*.
 //!
-//! Only partitions and consumer groups take steps. One that is about to change is encoded first, so
-//! the checkpoint has the state of a single moment. The order of partitions doesn't matter.
+//! Only partitions and consumer groups are encoded in steps. A partition or consumer group that is
+//! about to change is encoded first, so the checkpoint has the state of a single moment. The order
+//! of partitions doesn't matter.
 
 use super::schedule::Draft;
 use super::{Content, SECTIONS_FROM, end_sized, seal, sections};
@@ -12,13 +14,15 @@ use crate::shard::log::partitions::{PartitionSlot, PartitionsDraft};
 use crate::shard::log::states::StateKind;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// Room that is set aside, since a large vector takes long to grow. Unused pages cost no memory.
+/// The bytes that are reserved in a checkpoint's buffer for each partition, since a large vector
+/// takes long to grow. Unused pages cost no memory.
 const PARTITION_BYTES: usize = 384;
 const ITEM_BYTES: usize = 192;
 
 impl Log {
-    /// Takes a checkpoint after the last applied entry. One with more items than a step has is left
-    /// to `step_checkpoint`, unless the cluster's level asks for the untagged body.
+    /// Takes a checkpoint after the last applied entry. If the group has more than `step_items`
+    /// partitions and items of consumer groups, `step_checkpoint` encodes them later. The untagged
+    /// format of clusters below level 3 is always encoded at once.
     pub(crate) fn take_checkpoint(
         &mut self,
         catalog: Option<&Catalog>,
@@ -28,26 +32,38 @@ impl Log {
         self.settled.on_checkpoint_taken();
         self.settled.packed.on_checkpoint_taken(&self.stores.packs);
         let (content, applied) = (Content::of(self, catalog), self.applied());
-        let (groups, count) = (&self.stores.consumer_groups, self.partitions.len());
+        let groups = &self.stores.consumer_groups;
+        let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
         if level < SECTIONS_FROM || count + items <= step_items {
             let bytes = content.encode(level);
             return self.checkpoint.take(applied, bytes.into());
         }
-        let (mut out, mut middle, mut tail) = (content.header(), (Vec::new(), 0), Vec::new());
+        let mut out = content.header();
+        let mut middle = Vec::new();
+        let mut consumer_groups_at = 0;
+        let mut tail = Vec::new();
         let [first, later @ ..] = StateKind::ALL;
-        sections::encode_middle(&content, &mut middle.0);
+        sections::encode_middle(&content, &mut middle);
         sections::encode_stores(&content, &later, &mut tail);
         let (unapplied, is_missing) = (content.unapplied, vec![true; self.partitions.slot_count()]);
         self.stores.draft = (!groups.is_empty()).then(|| {
-            middle.1 = sections::begin(&mut middle.0, first as u32);
-            store::Draft::begin(groups, &mut middle.0)
+            consumer_groups_at = sections::begin(&mut middle, first as u32);
+            store::Draft::begin(groups, &mut middle)
         });
-        out.reserve(count * PARTITION_BYTES + items * ITEM_BYTES + middle.0.len() + tail.len());
+        out.reserve(count * PARTITION_BYTES + items * ITEM_BYTES + middle.len() + tail.len());
         let section_at = sections::begin(&mut out, sections::PARTITIONS);
         out.extend((count as u64).to_le_bytes());
         self.partitions.draft = Some(Box::new(PartitionsDraft { out, is_missing, unapplied }));
-        let draft = Draft { applied, out: Vec::new(), section_at, next_slot: 0, middle, tail };
+        let draft = Draft {
+            applied,
+            out: Vec::new(),
+            section_at,
+            next_slot: 0,
+            middle,
+            consumer_groups_at,
+            tail,
+        };
         self.checkpoint.draft = Some(Box::new(draft));
     }
 
@@ -58,12 +74,15 @@ impl Log {
             let slots = draft.next_slot..draft.next_slot + items;
             draft.next_slot = slots.end;
             slots.for_each(|slot| self.partitions.add_to_draft(PartitionSlot(slot as u32)));
-            let whole = self.partitions.draft.take_if(|it| draft.next_slot >= it.is_missing.len());
+            let whole = self
+                .partitions
+                .draft
+                .take_if(|partitions| draft.next_slot >= partitions.is_missing.len());
             if let Some(whole) = whole {
                 draft.out = whole.out;
                 end_sized(&mut draft.out, draft.section_at);
-                draft.section_at = draft.out.len() + draft.middle.1;
-                draft.out.append(&mut draft.middle.0);
+                draft.section_at = draft.out.len() + draft.consumer_groups_at;
+                draft.out.append(&mut draft.middle);
             }
         } else if let Some(groups) = &mut self.stores.draft {
             if groups.step(&self.stores.consumer_groups, items, &mut draft.out) {
@@ -78,7 +97,9 @@ impl Log {
 
     /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
     pub(crate) fn drop_checkpoint(&mut self) {
-        (self.partitions.draft, self.stores.draft) = (None, None);
-        (self.checkpoint.draft, self.checkpoint.taken) = (None, None);
+        self.partitions.draft = None;
+        self.stores.draft = None;
+        self.checkpoint.draft = None;
+        self.checkpoint.taken = None;
     }
 }

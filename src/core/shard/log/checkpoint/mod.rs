@@ -55,7 +55,7 @@ pub struct Checkpoint {
 struct Content<'a> {
     applied: Chain,
     partitions: &'a Partitions,
-    /// How many bytes of each partition lie behind `applied`.
+    /// How many bytes of each partition lie in entries after the last applied one.
     unapplied: BTreeMap<PartitionKey, u64>,
     stores: &'a Stores,
     members: &'a Members,
@@ -74,12 +74,14 @@ impl Checkpoint {
         }
     }
 
-    /// Whether some of its records are in a bucket.
+    /// Whether the checkpoint has a partition with live records in the bucket.
     pub fn has_packs(&self) -> bool {
-        self.partitions.iter().any(|it| it.log_start() < self.stores.packs.end(it.key))
+        self.partitions
+            .iter()
+            .any(|partition| partition.log_start() < self.stores.packs.end(partition.key))
     }
 
-    /// The records of its partitions, as far as the catalog has them.
+    /// The offsets that the checkpoint keeps of each partition that the catalog knows.
     pub fn kept_records(&self, catalog: &Catalog) -> Vec<KeptRecords> {
         let known = self.partitions.iter().filter_map(|partition| {
             let (topic, _) = catalog.partition(partition.key)?;
@@ -124,7 +126,7 @@ pub fn encode(log: &Log, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<
     Content::of(log, catalog).encode(level)
 }
 
-/// Fills in the version and the checksum.
+/// Fills in the version and the checksum in the header of an encoded checkpoint.
 fn seal(mut out: Vec<u8>, version: u32) -> Vec<u8> {
     out[8..12].copy_from_slice(&version.to_le_bytes());
     let crc = checksum(&out[8..]);
@@ -151,7 +153,8 @@ impl<'a> Content<'a> {
 
     fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.header();
-        // A queue or a pack proves the level, of which this node's catalog may not know yet.
+        // A group can only have queues or packs at a cluster level with tagged sections, even if
+        // this node's catalog doesn't know of that level yet.
         let is_proven = !self.stores.queues.is_empty() || !self.stores.packs.is_empty();
         let version = match level >= SECTIONS_FROM || is_proven {
             true => sections::encode(self, &mut out),
@@ -168,7 +171,7 @@ impl<'a> Content<'a> {
     }
 
     fn with_transactions(&self) -> impl Iterator<Item = &Partition> {
-        self.partitions.iter().filter(|it| it.has_transactions_to_encode())
+        self.partitions.iter().filter(|partition| partition.has_transactions_to_encode())
     }
 
     fn encode_partition_transactions(&self, out: &mut Vec<u8>) {
@@ -202,7 +205,7 @@ fn read_sized<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], &'static str> {
 /// Decodes a checkpoint.
 ///
 /// # Errors
-/// What is wrong with it, as the end of a sentence.
+/// The defect of the checkpoint, worded as the end of a sentence.
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
     if is_marker(bytes) {
         return Err("the group is being brought up by a snapshot of another node, which begins \

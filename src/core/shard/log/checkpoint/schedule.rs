@@ -5,24 +5,33 @@ use bytes::Bytes;
 use hutong_protocol::limits::CHECKPOINT_JOURNAL_BYTES;
 use hutong_protocol::model::position::{Chain, Position};
 
-/// If a checkpoint couldn't be written, the next one is taken after this part of the usual
-/// distance.
+/// If a checkpoint couldn't be written, the next one is taken after the usual distance divided by
+/// this number.
 const PUT_OFF_PART: u64 = 8;
 
 /// A checkpoint that is being encoded.
 #[derive(Clone, Debug)]
 pub(super) struct Draft {
     pub applied: Chain,
-    /// The bytes so far, once all partitions are among them.
+    /// The bytes of the checkpoint so far. This is empty until all partitions are encoded.
     pub out: Vec<u8>,
-    /// Where the bytes of the unfinished section begin.
+    /// The index in `out` at which the bytes of the checkpoint's unfinished section begin.
     pub section_at: usize,
     pub next_slot: usize,
-    /// What lies between the partitions and the first consumer group, and where in that the bytes
-    /// of their section begin.
-    pub middle: (Vec<u8>, usize),
-    /// The sections behind the consumer groups.
+    /// The encoded bytes that go between the partitions and the first consumer group.
+    pub middle: Vec<u8>,
+    /// The index in `middle` at which the bytes of the consumer groups' section begin.
+    pub(super) consumer_groups_at: usize,
+    /// The encoded sections of the checkpoint that follow the consumer groups.
     pub tail: Vec<u8>,
+}
+
+/// A checkpoint that is encoded, and waits to be written.
+#[derive(Clone, Debug)]
+pub struct TakenCheckpoint {
+    /// The last entry that the checkpoint covers. It must be on disk first.
+    pub until: Chain,
+    pub bytes: Bytes,
 }
 
 /// The state of a group's checkpoints.
@@ -32,13 +41,14 @@ pub struct CheckpointState {
     pub position: Position,
     /// The next checkpoint is due when the journal has been applied up to here.
     due: Position,
-    /// A checkpoint that covers this position is needed soon.
+    /// A checkpoint that covers this journal position is needed soon, however little the journal
+    /// has grown.
     hurried: Position,
     /// How many bytes of the journal lie between two checkpoints.
     distance: u64,
-    /// A checkpoint that isn't written yet, and the entry that must be on disk first.
-    pub(super) taken: Option<(Chain, Bytes)>,
-    /// One that isn't even encoded yet.
+    /// A checkpoint that isn't written yet.
+    pub(super) taken: Option<TakenCheckpoint>,
+    /// A checkpoint that was taken, and is still being encoded in steps.
     pub(super) draft: Option<Box<Draft>>,
     writing: bool,
     failed: bool,
@@ -62,13 +72,13 @@ impl CheckpointState {
 
     /// Keeps a checkpoint that was taken after this entry.
     pub fn take(&mut self, until: Chain, bytes: Bytes) {
-        self.taken = Some((until, bytes));
+        self.taken = Some(TakenCheckpoint { until, bytes });
     }
 
     /// The checkpoint to write now. `None` if there is none, or if an entry that it covers isn't on
     /// disk yet.
-    pub fn poll(&mut self, flushed: Position) -> Option<(Chain, Bytes)> {
-        let polled = self.taken.take_if(|(until, _)| until.end <= flushed);
+    pub fn poll(&mut self, flushed: Position) -> Option<TakenCheckpoint> {
+        let polled = self.taken.take_if(|taken| taken.until.end <= flushed);
         self.writing |= polled.is_some();
         polled
     }
@@ -107,7 +117,8 @@ impl CheckpointState {
         self.failed = !written;
         if written {
             self.position = position;
-            // If a checkpoint was requested meanwhile, this one may not cover that position.
+            // If another checkpoint was requested during the write, the written one may not cover
+            // the requested position.
             self.due = match self.hurried > position {
                 true => self.hurried,
                 false => Position(position.0 + self.distance),

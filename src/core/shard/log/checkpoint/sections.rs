@@ -1,5 +1,6 @@
-//! The body of a checkpoint from level 3 on. Each section is its tag as u32, its length as u64, and
-//! its bytes. Tags rise. A new kind of state adds a tag, and changes no other section.
+//! The body of a checkpoint from cluster level 3 on. Each section is its tag as u32, its length as
+//! u64, and its bytes. The sections are sorted by their tags. A new kind of state adds a tag, and
+//! changes no other section.
 
 use super::{Checkpoint, Content, put_sized, read_sized};
 use crate::metadata::Catalog;
@@ -9,7 +10,8 @@ use hutong_protocol::model::codec::Reader;
 
 pub(super) const VERSION: u32 = 5;
 
-// Each checkpoint has the first two. The tags of replicated states are those of `StateKind`.
+// Each checkpoint has the sections `PARTITIONS` and `MEMBERS`. The tags of replicated states are
+// the numbers of `StateKind`.
 pub(super) const PARTITIONS: u32 = 1;
 const MEMBERS: u32 = 2;
 const CATALOG: u32 = 3;
@@ -40,7 +42,8 @@ pub(super) fn encode_stores(content: &Content<'_>, kinds: &[StateKind], out: &mu
     }
 }
 
-/// Begins a section that `end_sized` ends. Returns where its bytes begin.
+/// Begins a section of a checkpoint, whose length `end_sized` fills in later. Returns the index at
+/// which its bytes begin.
 pub(super) fn begin(out: &mut Vec<u8>, tag: u32) -> usize {
     put(out, tag, |_| {});
     out.len()
@@ -78,7 +81,8 @@ fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> R
             .decode_partition_transactions(&mut section)
             .map_err(|why| format!("its transactions can't be read: {why}"))?,
         _ => {
-            // A replica that skipped a section would differ from the others.
+            // An unknown section is an error, since a replica that skipped it would differ from the
+            // others.
             let kind = StateKind::ALL.into_iter().find(|kind| *kind as u32 == tag);
             let kind =
                 kind.ok_or_else(|| format!("only a later release knows its section {tag}"))?;
@@ -150,7 +154,8 @@ mod tests {
 
     #[test]
     fn both_bodies_hold_the_same_state_and_the_level_chooses() {
-        let (tagged, untagged) = (whole().encode(LEVEL), whole().encode(FeatureLevel(2)));
+        let tagged = whole().encode(LEVEL);
+        let untagged = whole().encode(FeatureLevel(2));
         assert_eq!((tagged[8], untagged[8]), (5, 4));
         let tags = |file: &[u8]| Vec::from_iter(sections_of(file).into_iter().map(|(tag, _)| tag));
         assert_eq!(tags(&tagged), [1, 2, 3, 4, 16, 17]);

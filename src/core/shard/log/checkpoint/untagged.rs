@@ -8,7 +8,7 @@ use crate::replicated::Store;
 use hutong_protocol::model::codec::{Reader, put_bytes};
 
 pub(super) const VERSION: u32 = 3;
-/// Only a group that has transactions writes this version. Release 0.1.0 can't read it.
+/// The checkpoint version of a group that has transactions. Release 0.1.0 can't read it.
 pub(super) const VERSION_WITH_TRANSACTIONS: u32 = 4;
 
 /// Appends the body, and returns its version.

@@ -1,0 +1,43 @@
+//! The write of a group's vote file that is under way, and the one that waits for it.
+//!
+//! Only one write is under way at a time, since a crash during two could tear both slots of the
+//! file. Later votes wait, and only the last of them is written.
+
+use crate::replica::Vote;
+
+/// The state of the writes of a group's vote file.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Votes {
+    /// How many of Raft's votes the current write covers.
+    pub out: Option<u64>,
+    /// The next vote to write.
+    pub waiting: Option<WaitingVote>,
+    /// Set if entries were cut off the journal, and the vote file on disk doesn't say so yet.
+    pub cut: Option<TruncationNote>,
+    /// How many writes are done.
+    pub done: u64,
+}
+
+/// A vote that waits until the current write of the vote file is done.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WaitingVote {
+    pub vote: Vote,
+    /// How many of the votes that Raft has asked to write are covered by this one.
+    pub raft_votes: u64,
+}
+
+/// How far the vote file is in recording that entries were cut off the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TruncationNote {
+    /// No write with the truncation has begun yet.
+    Unwritten,
+    /// The write that is under way has the truncation.
+    BeingWritten,
+}
+
+impl Votes {
+    /// Queues a write that Raft doesn't wait for, unless another write is queued already.
+    pub fn write_unless_waiting(&mut self, vote: Vote) {
+        self.waiting.get_or_insert(WaitingVote { vote, raft_votes: 0 });
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides when a group's vote file is written. The file holds the group's term and vote, the last
+//! truncation of its journal, and how much of the journal is on disk.
+
+use crate::journal::page::Page;
+use crate::journal::recovery::Truncation;
+use crate::replica::Vote;
+use crate::replica::vote::VoteFile;
+use crate::shard::log::Log;
+use crate::shard::log::vote_queue::{TruncationNote, WaitingVote};
+use hutong_protocol::model::position::Position;
+
+impl Log {
+    /// Queues a write of the vote file for a vote that Raft wants on disk.
+    pub(crate) fn wants_vote(&mut self, vote: Vote) {
+        let earlier = self.votes.waiting.map_or(0, |waiting| waiting.raft_votes);
+        self.votes.waiting = Some(WaitingVote { vote, raft_votes: earlier + 1 });
+    }
+
+    /// Queues a write of the vote file for a member whose Raft doesn't run, as during a snapshot.
+    /// No other vote may be under way.
+    pub(crate) fn vote_without_raft(&mut self, vote: Vote) {
+        self.replica.step_down(vote.term);
+        self.votes.waiting = Some(WaitingVote { vote, raft_votes: 0 });
+    }
+
+    /// Whether no write of the vote file waits, or is under way.
+    pub(crate) fn is_vote_on_disk(&self) -> bool {
+        self.votes.out.is_none() && self.votes.waiting.is_none()
+    }
+
+    /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
+    /// says so.
+    pub(crate) fn note_truncation(&mut self, cut: Position) {
+        self.vote_file.truncation = Some(Truncation { position: cut, term: self.replica.term() });
+        self.votes.cut = Some(TruncationNote::Unwritten);
+        self.votes.write_unless_waiting(self.vote_file.vote);
+    }
+
+    /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
+    /// crash, a start can then tell entries that have rotted from entries that were never written.
+    pub(crate) fn note_flushed(&mut self) {
+        let is_news = self.journal.flush_position() != self.vote_file.flushed;
+        let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
+        // Raft never asks to write the term that it was started with. But a repair at the next
+        // start relies on the vote file's term, so that must not be below the last entry's.
+        let lacks_term = vote.term < last.term;
+        if lacks_term {
+            vote = Vote { term: last.term, voted_for: None };
+        }
+        if (is_news || lacks_term) && last.index.0 > 0 {
+            self.votes.write_unless_waiting(vote);
+        }
+    }
+
+    /// Writes the vote file again without a change, so that a disk that hangs is noticed even while
+    /// no entry is appended.
+    pub(crate) fn probe_disk(&mut self) {
+        if self.last_entry().index.0 > 0 && self.votes.out.is_none() {
+            self.votes.write_unless_waiting(self.vote_file.vote);
+        }
+    }
+
+    /// How many writes of the vote file are done.
+    pub(crate) fn votes_written(&self) -> u64 {
+        self.votes.done
+    }
+
+    /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
+    /// written.
+    pub(crate) fn note_flushed_first(&mut self) -> bool {
+        if self.journal.flush_position() != self.vote_file.flushed {
+            self.votes.write_unless_waiting(self.vote_file.vote);
+        }
+        self.is_vote_on_disk()
+    }
+
+    /// The offset and the bytes of the next write of the vote file, if one waits and no other is
+    /// under way.
+    pub(crate) fn poll_vote(&mut self) -> Option<(u64, Page)> {
+        if self.votes.out.is_some() {
+            return None;
+        }
+        let WaitingVote { vote, raft_votes } = self.votes.waiting.take()?;
+        self.votes.out = Some(raft_votes);
+        if self.votes.cut.is_some() {
+            self.votes.cut = Some(TruncationNote::BeingWritten);
+        }
+        self.vote_file.flushed = self.journal.flush_position();
+        let (at, slot) = self.vote_file.next(vote);
+        Some((at, Page::build(slot.len(), |into| into.copy_from_slice(&slot))))
+    }
+
+    /// The write of the vote file is done.
+    pub(crate) fn on_vote_written(&mut self) {
+        self.votes.done += 1;
+        for _ in 0..self.votes.out.take().unwrap_or(0) {
+            self.replica.on_vote_written();
+        }
+        if self.votes.cut == Some(TruncationNote::BeingWritten) {
+            self.votes.cut = None;
+            self.journal.release_writes();
+        }
+    }
+
+    /// Term, vote and the last truncation, as they were last written.
+    pub fn vote_file(&self) -> VoteFile {
+        self.vote_file
+    }
+}
