@@ -28,7 +28,7 @@ const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct AccessUpkeep {
     /// The version of users, ACLs and quotas when the sessions were last compared with them.
     followed: Option<u64>,
-    /// The warning that was logged last.
+    /// The warning about users and ACLs that was logged last.
     warning: Option<&'static str>,
     /// The first user isn't proposed before this time.
     first_user_from: Time,
@@ -43,7 +43,8 @@ impl Shard {
     pub(crate) fn accept(&mut self, id: ConnectionId, host: String, by: ListenerId, now: Now) {
         self.sessions.open(id, &host, by, now.time);
         self.connections.open(id, host, by);
-        // The limits for addresses aren't for nodes, and only its first bytes show a node.
+        // The limits for addresses don't apply to other nodes, and only a connection's first bytes
+        // show that it comes from a node. So they are applied later on the listener that nodes use.
         if by != ListenerId(0) || !self.cluster.has_others() || !self.limits_addresses() {
             self.is_within_limits(id, now);
         }
@@ -55,7 +56,8 @@ impl Shard {
         if *peer != TlsPeer::Node && !self.is_within_limits(connection, now) {
             return;
         }
-        let client = self.sessions.client(connection).filter(|it| it.principal != ANONYMOUS);
+        let client =
+            self.sessions.client(connection).filter(|client| client.principal != ANONYMOUS);
         if let Some(client) = client.cloned() {
             self.login(now).audit.logged_in(&client, BY_CERTIFICATE);
         }
@@ -73,10 +75,13 @@ impl Shard {
             || !self.control.catalog.access().quotas.is_empty()
     }
 
-    /// Applies the limits for its address to a connection, once. Closes it if it is over one.
+    /// Applies the limits for a client's address to its connection, once. Closes the connection if
+    /// the address is over a limit.
     fn is_within_limits(&mut self, connection: ConnectionId, now: Now) -> bool {
-        let counted = self.sessions.count(connection).filter(|_| self.limits_addresses());
-        let Some(has_room) = counted else { return true };
+        let Some(has_room) = self.sessions.count(connection) else { return true };
+        if !self.limits_addresses() {
+            return true;
+        }
         let Some(client) = self.sessions.client(connection).cloned() else { return true };
         let access = self.control.catalog.access();
         let why = if !has_room {
@@ -94,14 +99,14 @@ impl Shard {
         false
     }
 
-    /// Looks at a frame of a client that hasn't logged in or may have a quota, and at all frames
-    /// while this node is out of date. Returns whether it may be handled.
+    /// Checks a frame of a client that hasn't logged in or may have a quota, and all frames while
+    /// this node is out of date. Returns whether it may be handled.
     #[inline(never)]
     pub(crate) fn inspect(&mut self, now: Now, request_id: RequestId, frame: &[u8]) -> bool {
         let connection = request_id.connection;
         let header = RequestHeader::decode(frame);
         if header.is_err() && wire::is_hello(frame) {
-            // The peer protocol has a gate of its own.
+            // The peer protocol checks the rights of its connections itself.
             return true;
         }
         if !self.may_answer(header.as_ref().ok().map(|header| header.api_key)) {
@@ -133,13 +138,16 @@ impl Shard {
         now: Now,
         work: impl FnOnce(&mut Self),
     ) {
-        let client = self.config.access.audit.then(|| self.sessions.client(connection).cloned());
-        self.with_author(client.flatten().as_deref(), now, work);
+        let client = match self.config.access.audit {
+            true => self.sessions.client(connection).cloned(),
+            false => None,
+        };
+        self.with_author(client.as_deref(), now, work);
     }
 
     fn with_author(&mut self, author: Option<&Client>, now: Now, work: impl FnOnce(&mut Self)) {
         self.control.changes.author =
-            author.map(|it| self.login(now).audit.event("change", it, ""));
+            author.map(|client| self.login(now).audit.event("change", client, ""));
         work(self);
         self.control.changes.author = None;
     }
@@ -225,7 +233,7 @@ impl Shard {
         for connection in self.sessions.distrusted(&self.control, now.time) {
             self.peers.dismiss(connection, now.time);
         }
-        let warning = self.access_warning().filter(|_| self.config.shard == CATALOG_SHARD);
+        let warning = if self.config.shard == CATALOG_SHARD { self.access_warning() } else { None };
         if std::mem::replace(&mut self.access.warning, warning) != warning {
             let log = |line: &str| Output::Log { level: LogLevel::Warn, line: line.into() };
             self.outputs.extend(warning.map(log));
@@ -240,7 +248,7 @@ impl Shard {
             .then(|| catalog.access().authorizer && catalog.layout().nodes.len() > 1)
     }
 
-    /// What an operator should know about the way in which the catalog and the options combine.
+    /// A warning for the operator, if the catalog's users and ACLs don't fit the node's options.
     fn access_warning(&self) -> Option<&'static str> {
         let (catalog, config) = (&self.control.catalog, &self.config.access);
         let access = catalog.access();
@@ -273,13 +281,17 @@ impl Shard {
 
     fn create_first_user(&mut self, now: Now) {
         if !self.control.catalog.access().users.is_empty() {
-            // If it is deleted later, it must not come back at once.
+            // The user of `--bootstrap-user` is forgotten once any user exists, so that it doesn't
+            // come back at once if it is deleted later.
             self.config.access.first_user = None;
         }
         let is_due = self.config.shard == CATALOG_SHARD
             && self.lacks_first_user()
             && self.access.first_user_from <= now.time;
-        let Some(user) = self.config.access.first_user.as_ref().filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        let Some(user) = &self.config.access.first_user else { return };
         let command = Command::Access(AccessChange::User(UserChange {
             name: user.name.clone(),
             set: user.credentials.clone(),

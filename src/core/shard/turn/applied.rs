@@ -1,4 +1,5 @@
-//! What applied entries change in the shard, and who is told about it.
+//! Carries out the effects of applied entries on the shard, and answers the requests that wait for
+//! them.
 
 use std::time::Duration;
 
@@ -40,7 +41,11 @@ impl Shard {
                     self.fetches.on_log_start(partition);
                     self.shares.on_committed(partition);
                     let group = self.groups.at(index);
-                    let log_start = group.log.partitions.by_key(partition).map(|p| p.log_start().0);
+                    let log_start = group
+                        .log
+                        .partitions
+                        .by_key(partition)
+                        .map(|partition| partition.log_start().0);
                     if trimmable.last() != Some(&index) {
                         trimmable.push(index);
                     }
@@ -53,25 +58,26 @@ impl Shard {
             }
         }
         self.events = events;
-        // This happens only once, however many log starts have moved, because it checks every
-        // partition.
+        // Each group's journal is trimmed only once, however many log starts have moved, because
+        // trimming checks every partition.
         for index in trimmable {
             let settled = &mut self.groups.at_mut(index).log.settled;
             if settled.manifest.file_count() > 0 {
-                // Not at once, because Kafka Streams moves log starts all the time.
+                // The work on dense files is planned a second later, because Kafka Streams moves
+                // log starts all the time.
                 settled.plan_by(now.time + Duration::from_secs(1));
             }
             self.groups.at_mut(index).trim();
             self.groups.at_mut(index).log.give_out(&mut self.outputs);
         }
-        // This must come last, because a checkpoint's catalog must include all commands up to its
-        // position.
+        // Checkpoints are taken last, because a checkpoint's catalog must include all commands up
+        // to its position.
         for index in self.groups.indexes() {
             self.take_checkpoint(index);
         }
     }
 
-    /// Reports finished commands to whoever waits for them.
+    /// Reports finished catalog commands to the requests that wait for them.
     pub(crate) fn carry_out_done(&mut self) {
         while let Some(done) = self.control.poll_done() {
             match done.waiter {
@@ -80,7 +86,8 @@ impl Shard {
                     self.admin_requests.command_done(request, part, &done.result, connections);
                 }
                 CommandWaiter::ShareGroup { caller, part, raft_group } => {
-                    let (whose, has_failed) = ((caller, part, raft_group), done.result.is_err());
+                    let whose = (caller, part, raft_group);
+                    let has_failed = done.result.is_err();
                     self.consumer_groups.on_share_group_deleted(
                         whose,
                         has_failed,

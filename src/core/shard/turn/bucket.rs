@@ -11,7 +11,8 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
-/// Stands for the node's own backup. No connection has this id.
+/// The connection id under which the node's automatic backup makes its requests. No real connection
+/// has this id.
 const OWN_BACKUP: ConnectionId = ConnectionId(u64::MAX);
 
 impl Shard {
@@ -70,12 +71,15 @@ impl Shard {
                 }
             }
             BucketEvent::Visit(bytes) => {
-                Visit::decode(&bytes).iter().for_each(|it| self.obey_backup(it, OWN_BACKUP, now))
+                if let Ok(visit) = Visit::decode(&bytes) {
+                    self.obey_backup(&visit, OWN_BACKUP, now);
+                }
             }
         }
     }
 
-    /// Fills or keeps the lists of packed blocks that consumers have just needed.
+    /// Loads the list of the blocks in the bucket for each group whose consumers have just needed
+    /// it, or keeps that list in memory for longer.
     #[inline]
     pub(super) fn load_pack_lists(&mut self, now: Now) {
         while !self.fetches.cold.groups.is_empty()

@@ -10,116 +10,153 @@ use hutong_protocol::model::time::Now;
 impl Shard {
     /// Gives a request to its handler. An API without a handler doesn't compile.
     pub(super) fn dispatch(&mut self, now: Now, attempt: Attempt<'_>, request: Request) {
-        let (time, Attempt { ticket, frame, .. }) = (now.time, attempt);
+        let time = now.time;
+        let Attempt { ticket, frame, .. } = attempt;
         match request {
-            Request::Fetch(it) => {
+            Request::Fetch(request) => {
                 let (fetches, mut context) = self.fetching();
-                fetches.on_fetch(time, ticket, &it, &mut context);
+                fetches.on_fetch(time, ticket, &request, &mut context);
                 self.fetches.hurry_followers(&mut self.groups);
             }
-            Request::ListOffsets(it) => {
+            Request::ListOffsets(request) => {
                 let (fetches, mut context) = self.fetching();
-                list_offsets::on_list_offsets(time, ticket, &it, fetches, &mut context);
+                list_offsets::on_list_offsets(time, ticket, &request, fetches, &mut context);
             }
-            Request::OffsetForLeaderEpoch(it) => {
+            Request::OffsetForLeaderEpoch(request) => {
                 let (_, mut context) = self.fetching();
-                list_offsets::on_leader_epoch(ticket, &it, &mut context);
+                list_offsets::on_leader_epoch(ticket, &request, &mut context);
             }
-            Request::InitProducerId(it) => match &it.transactional_id {
-                Some(id) => self.transacting(now).init(attempt, id, &it),
+            Request::InitProducerId(request) => match &request.transactional_id {
+                Some(id) => self.transacting(now).init(attempt, id, &request),
                 None => {
                     let rights = self.sessions.rights(&self.control.catalog);
                     self.producer_ids.on_request(time, ticket, rights, &mut self.connections);
                 }
             },
-            Request::AddPartitionsToTxn(it) => self.transacting(now).add_partitions(ticket, &it),
-            Request::AddOffsetsToTxn(it) => self.transacting(now).add_offsets(ticket, &it),
-            Request::TxnOffsetCommit(it) => self.on_transactional_offsets(now, attempt, &it),
-            Request::EndTxn(it) => self.transacting(now).end(attempt, &it),
-            Request::WriteTxnMarkers(it) => self.transacting(now).abort(ticket, &it),
-            Request::ListTransactions(it) => self.transacting(now).list(ticket, &it),
-            Request::DescribeTransactions(it) => self.transacting(now).describe(ticket, &it),
-            Request::DescribeProducers(it) => self.transacting(now).describe_producers(ticket, &it),
-            Request::JoinGroup(it) => {
+            Request::AddPartitionsToTxn(request) => {
+                self.transacting(now).add_partitions(ticket, &request)
+            }
+            Request::AddOffsetsToTxn(request) => {
+                self.transacting(now).add_offsets(ticket, &request)
+            }
+            Request::TxnOffsetCommit(request) => {
+                self.on_transactional_offsets(now, attempt, &request)
+            }
+            Request::EndTxn(request) => self.transacting(now).end(attempt, &request),
+            Request::WriteTxnMarkers(request) => self.transacting(now).abort(ticket, &request),
+            Request::ListTransactions(request) => self.transacting(now).list(ticket, &request),
+            Request::DescribeTransactions(request) => {
+                self.transacting(now).describe(ticket, &request)
+            }
+            Request::DescribeProducers(request) => {
+                self.transacting(now).describe_producers(ticket, &request)
+            }
+            Request::JoinGroup(request) => {
                 let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.coordination(now).join_group(ticket, client_id, it);
+                self.coordination(now).join_group(ticket, client_id, request);
             }
-            Request::ConsumerGroupHeartbeat(it) => {
+            Request::ConsumerGroupHeartbeat(request) => {
                 let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.coordination(now).consumer_heartbeat(ticket, client_id, &it);
+                self.coordination(now).consumer_heartbeat(ticket, client_id, &request);
             }
-            Request::SyncGroup(it) => self.coordination(now).sync_group(ticket, it),
-            Request::Heartbeat(it) => self.coordination(now).heartbeat(ticket, &it),
-            Request::LeaveGroup(it) => self.coordination(now).leave_group(ticket, &it),
-            Request::OffsetCommit(it) => self.coordination(now).commit_offsets(ticket, &it),
-            Request::OffsetFetch(it) => self.coordination(now).fetch_offsets(ticket, it),
-            Request::OffsetDelete(it) => self.coordination(now).delete_offsets(ticket, &it),
-            Request::FindCoordinator(it) => self.coordination(now).find_coordinator(ticket, &it),
-            Request::ListGroups(it) => self.coordination(now).list_groups(ticket, &it),
-            Request::DescribeGroups(it) => self.coordination(now).describe_groups(ticket, &it),
-            Request::ConsumerGroupDescribe(it) => {
-                self.coordination(now).describe_consumer_groups(ticket, &it)
+            Request::SyncGroup(request) => self.coordination(now).sync_group(ticket, request),
+            Request::Heartbeat(request) => self.coordination(now).heartbeat(ticket, &request),
+            Request::LeaveGroup(request) => self.coordination(now).leave_group(ticket, &request),
+            Request::OffsetCommit(request) => {
+                self.coordination(now).commit_offsets(ticket, &request)
             }
-            Request::DeleteGroups(it) => self.delete_groups(now, ticket, &it),
-            Request::ShareGroupHeartbeat(it) => {
+            Request::OffsetFetch(request) => self.coordination(now).fetch_offsets(ticket, request),
+            Request::OffsetDelete(request) => {
+                self.coordination(now).delete_offsets(ticket, &request)
+            }
+            Request::FindCoordinator(request) => {
+                self.coordination(now).find_coordinator(ticket, &request)
+            }
+            Request::ListGroups(request) => self.coordination(now).list_groups(ticket, &request),
+            Request::DescribeGroups(request) => {
+                self.coordination(now).describe_groups(ticket, &request)
+            }
+            Request::ConsumerGroupDescribe(request) => {
+                self.coordination(now).describe_consumer_groups(ticket, &request)
+            }
+            Request::DeleteGroups(request) => self.delete_groups(now, ticket, &request),
+            Request::ShareGroupHeartbeat(request) => {
                 let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.shares(now).share_heartbeat(ticket, client_id, &it);
+                self.shares(now).share_heartbeat(ticket, client_id, &request);
             }
-            Request::ShareGroupDescribe(it) => self.shares(now).describe_share_groups(ticket, &it),
-            Request::ShareFetch(it) => {
-                self.shares(now).share_fetch(ticket, Flags::of(&ticket.header, frame), &it);
+            Request::ShareGroupDescribe(request) => {
+                self.shares(now).describe_share_groups(ticket, &request)
             }
-            Request::ShareAcknowledge(it) => {
-                self.shares(now).share_acknowledge(ticket, Flags::of(&ticket.header, frame), &it);
+            Request::ShareFetch(request) => {
+                self.shares(now).share_fetch(ticket, Flags::of(&ticket.header, frame), &request);
             }
-            Request::DescribeShareGroupOffsets(it) => {
-                self.shares(now).describe_share_offsets(ticket, &it)
+            Request::ShareAcknowledge(request) => {
+                self.shares(now).share_acknowledge(
+                    ticket,
+                    Flags::of(&ticket.header, frame),
+                    &request,
+                );
             }
-            Request::AlterShareGroupOffsets(it) => {
+            Request::DescribeShareGroupOffsets(request) => {
+                self.shares(now).describe_share_offsets(ticket, &request)
+            }
+            Request::AlterShareGroupOffsets(request) => {
                 self.shares(now);
-                self.admin(now).alter_share_offsets(ticket, &it);
+                self.admin(now).alter_share_offsets(ticket, &request);
             }
-            Request::DeleteShareGroupOffsets(it) => {
+            Request::DeleteShareGroupOffsets(request) => {
                 self.shares(now);
-                self.admin(now).delete_share_offsets(ticket, &it);
+                self.admin(now).delete_share_offsets(ticket, &request);
             }
-            Request::ApiVersions(it) => self.admin(now).api_versions(ticket, &it),
-            Request::Metadata(it) => self.admin(now).metadata(ticket, it),
-            Request::DescribeCluster(it) => self.admin(now).describe_cluster(ticket, &it),
-            Request::DescribeTopicPartitions(it) => {
-                self.admin(now).describe_topic_partitions(ticket, &it)
+            Request::ApiVersions(request) => self.admin(now).api_versions(ticket, &request),
+            Request::Metadata(request) => self.admin(now).metadata(ticket, request),
+            Request::DescribeCluster(request) => self.admin(now).describe_cluster(ticket, &request),
+            Request::DescribeTopicPartitions(request) => {
+                self.admin(now).describe_topic_partitions(ticket, &request)
             }
-            Request::DescribeQuorum(it) => self.admin(now).describe_quorum(ticket, &it),
-            Request::DescribeLogDirs(it) => self.admin(now).describe_log_dirs(ticket, it),
-            Request::CreateTopics(it) => self.admin(now).create_topics(ticket, it),
-            Request::DeleteTopics(it) => self.admin(now).delete_topics(ticket, it),
-            Request::CreatePartitions(it) => self.admin(now).create_partitions(ticket, it),
-            Request::DeleteRecords(it) => self.admin(now).delete_records(ticket, it),
-            Request::DescribeConfigs(it) => self.admin(now).describe_configs(ticket, &it),
-            Request::ListConfigResources(it) => self.admin(now).list_config_resources(ticket, &it),
-            Request::AlterConfigs(it) => self.admin(now).alter_configs(ticket, &it),
-            Request::IncrementalAlterConfigs(it) => {
-                self.admin(now).incremental_alter_configs(ticket, &it)
+            Request::DescribeQuorum(request) => self.admin(now).describe_quorum(ticket, &request),
+            Request::DescribeLogDirs(request) => self.admin(now).describe_log_dirs(ticket, request),
+            Request::CreateTopics(request) => self.admin(now).create_topics(ticket, request),
+            Request::DeleteTopics(request) => self.admin(now).delete_topics(ticket, request),
+            Request::CreatePartitions(request) => {
+                self.admin(now).create_partitions(ticket, request)
             }
-            Request::UpdateFeatures(it) => {
-                let wanted = self.admin(now).update_features(ticket, &it);
+            Request::DeleteRecords(request) => self.admin(now).delete_records(ticket, request),
+            Request::DescribeConfigs(request) => self.admin(now).describe_configs(ticket, &request),
+            Request::ListConfigResources(request) => {
+                self.admin(now).list_config_resources(ticket, &request)
+            }
+            Request::AlterConfigs(request) => self.admin(now).alter_configs(ticket, &request),
+            Request::IncrementalAlterConfigs(request) => {
+                self.admin(now).incremental_alter_configs(ticket, &request)
+            }
+            Request::UpdateFeatures(request) => {
+                let wanted = self.admin(now).update_features(ticket, &request);
                 if let Some((level, waiter)) = wanted {
                     self.upgrade().raise_level(level, waiter, time);
                 }
             }
-            Request::DescribeAcls(it) => self.admin(now).describe_acls(ticket, &it),
-            Request::CreateAcls(it) => self.admin(now).create_acls(ticket, &it),
-            Request::DeleteAcls(it) => self.admin(now).delete_acls(ticket, &it),
-            Request::SaslHandshake(it) => self.login(now).handshake(ticket, &it),
-            Request::SaslAuthenticate(it) => self.login(now).authenticate(ticket, &it.auth_bytes),
-            Request::DescribeUserScramCredentials(it) => {
-                self.admin(now).describe_users(ticket, &it)
+            Request::DescribeAcls(request) => self.admin(now).describe_acls(ticket, &request),
+            Request::CreateAcls(request) => self.admin(now).create_acls(ticket, &request),
+            Request::DeleteAcls(request) => self.admin(now).delete_acls(ticket, &request),
+            Request::SaslHandshake(request) => self.login(now).handshake(ticket, &request),
+            Request::SaslAuthenticate(request) => {
+                self.login(now).authenticate(ticket, &request.auth_bytes)
             }
-            Request::AlterUserScramCredentials(it) => self.admin(now).alter_users(ticket, &it),
-            Request::DescribeClientQuotas(it) => self.admin(now).describe_quotas(ticket, &it),
-            Request::AlterClientQuotas(it) => self.admin(now).alter_quotas(ticket, &it),
-            Request::ElectLeaders(it) => self.admin(now).elect_leaders(ticket, &it),
-            Request::AlterPartitionReassignments(it) => self.admin(now).reassign(ticket, &it),
+            Request::DescribeUserScramCredentials(request) => {
+                self.admin(now).describe_users(ticket, &request)
+            }
+            Request::AlterUserScramCredentials(request) => {
+                self.admin(now).alter_users(ticket, &request)
+            }
+            Request::DescribeClientQuotas(request) => {
+                self.admin(now).describe_quotas(ticket, &request)
+            }
+            Request::AlterClientQuotas(request) => self.admin(now).alter_quotas(ticket, &request),
+            Request::ElectLeaders(request) => self.admin(now).elect_leaders(ticket, &request),
+            Request::AlterPartitionReassignments(request) => {
+                self.admin(now).reassign(ticket, &request)
+            }
             Request::ListPartitionReassignments(_) => self.admin(now).list_reassignments(ticket),
         }
     }

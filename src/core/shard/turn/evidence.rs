@@ -1,4 +1,5 @@
-//! Gets the evidence that deletions need, and begins the work that waits for it.
+//! Gets the evidence that deletions need, which is a majority's confirmation that this shard's
+//! catalog is current. Then begins the work that waits for it.
 
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
@@ -9,7 +10,8 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId};
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 impl Shard {
-    /// Asks for evidence as of now, unless the shard is waiting for some, or needs none.
+    /// Asks for a confirmation that the shard's catalog is current as of now, unless the shard
+    /// already waits for one or needs none.
     pub(super) fn want_evidence(&mut self, now: Time) {
         if !self.gate.note(self.groups.iter().map(|group| &group.log), now) {
             return;
@@ -23,8 +25,9 @@ impl Shard {
         }
     }
 
-    /// On shard 0: goes on with the round of confirmation. All applied commands must have gone to
-    /// the other shards by now, so that these get them before the result.
+    /// On shard 0: continues the round in which the voters of group 0 confirm that the catalog is
+    /// current. All applied commands must have been sent to the other shards by now, so that those
+    /// get the commands before the confirmation.
     #[cold]
     pub(super) fn confirm_catalog(&mut self, now: Now) {
         let Some(group) = self.groups.get(CATALOG_GROUP) else { return };
@@ -49,14 +52,16 @@ impl Shard {
         }
     }
 
-    /// A voter of group 0 answers. One that has given up its journal can't vouch for anything.
+    /// A voter of group 0 has told where its journal ends. The answer of a voter that has given up
+    /// its journal is ignored.
     pub(super) fn on_catalog_end(&mut self, from: NodeId, round: u64, standing: Standing) {
         if let Standing::Reaches(reach) = standing {
             self.confirmations.on_answer(round, from, reach.last);
         }
     }
 
-    /// The confirmation that this shard has asked for has come.
+    /// A majority has confirmed this shard's catalog, so the deletions that have waited for that
+    /// can begin.
     pub(super) fn on_confirmed(&mut self, agreed: Option<Wallclock>, now: Now) {
         self.gate.confirm(agreed);
         if self.state != State::Serving {

@@ -1,4 +1,5 @@
-//! Gives the cluster those of the node's first settings that it has no value for.
+//! Proposes the node's *first settings*: the cluster settings that it was started with (`--set`).
+//! Only those are proposed that the cluster has no value for.
 
 use std::time::Duration;
 
@@ -8,13 +9,15 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::time::{Now, Time};
 
-/// How long to wait before they are proposed again.
+/// How long to wait before the settings of `--set` are proposed again.
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Shard {
-    /// Proposes them, unless that is under way. The shard must have the catalog.
+    /// Proposes the settings of `--set` that the cluster has no value for, unless that is under
+    /// way. The shard must have the catalog.
     pub(super) fn propose_first_settings(&mut self, now: Now) {
-        let (wanted, catalog) = (&self.config.first_settings, &self.control.catalog);
+        let wanted = &self.config.first_settings;
+        let catalog = &self.control.catalog;
         if wanted.is_empty() || now.time < self.serving.first_settings_from {
             return;
         }
@@ -56,7 +59,8 @@ impl Shard {
         self.again = true;
     }
 
-    /// The node serves without them, if it still has any.
+    /// Drops the settings of `--set` that aren't confirmed yet, with a warning. The node serves
+    /// without them.
     pub(super) fn give_up_first_settings(&mut self, why: &str) {
         if !std::mem::take(&mut self.config.first_settings).is_empty() {
             let line = format!(

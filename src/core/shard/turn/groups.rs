@@ -19,7 +19,7 @@ impl Shard {
             return;
         }
         // Raft's own work comes first: it may cut off entries, or append the empty entry of a new
-        // leader. The queue must be appended behind that.
+        // leader. The queued requests must be appended behind that.
         self.drive_raft(index, now);
         self.fail_if_deposed(index);
         self.append(index, now);
@@ -74,7 +74,8 @@ impl Shard {
     fn fail_waiting(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
-        // Requests that were queued after that must not wait until this node leads again.
+        // The request queue is emptied, too. Its requests must not wait until this node leads
+        // again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));
         while let Some(batch) = group.log.queue.pop() {
@@ -90,7 +91,8 @@ impl Shard {
         }
     }
 
-    /// An item that somebody waits for was cut off, or can't be appended any more.
+    /// Fails the request that waits for a control item which was cut off the journal, or can't be
+    /// appended any more.
     pub(crate) fn lose(&mut self, item: ControlItem) {
         match item {
             ControlItem::Command { request_id, .. } => {
@@ -102,7 +104,8 @@ impl Shard {
                 self.admin_requests.log_start_lost(id, part, connections);
             }
             ControlItem::LogStart { .. } => {}
-            // Whoever waits gets an answer in the next turn, which finds that the leader has gone.
+            // The clients that wait for these decisions get an answer in the next turn, which finds
+            // that the leader has gone.
             ControlItem::State(_) => {}
             // The new leader makes another change if one is still needed.
             ControlItem::Members(_) => {}
@@ -128,20 +131,23 @@ impl Shard {
         let mut pending = std::mem::take(&mut self.groups.at_mut(index).log.pending);
         let progress = *self.groups.at(index).log.progress();
         let mut produce = self.produce();
-        let mut alike = (0, now.time);
+        // Responses that were queued at the same time enter the histogram together.
+        let mut alike_count = 0;
+        let mut alike_queued_at = now.time;
         let mut released = 0;
         pending.release(&progress, |response| {
-            if response.queued_at != alike.1 && alike.0 > 0 {
-                let took = now.time.since(alike.1);
-                produce.groups.at_mut(index).log.metrics.released(took, alike.0);
-                alike.0 = 0;
+            if response.queued_at != alike_queued_at && alike_count > 0 {
+                let took = now.time.since(alike_queued_at);
+                produce.groups.at_mut(index).log.metrics.released(took, alike_count);
+                alike_count = 0;
             }
-            alike = (alike.0 + 1, response.queued_at);
+            alike_count += 1;
+            alike_queued_at = response.queued_at;
             released += 1;
             produce.acknowledge(response.answer, response.outcome);
         });
         let group = self.groups.at_mut(index);
-        group.log.metrics.released(now.time.since(alike.1), alike.0);
+        group.log.metrics.released(now.time.since(alike_queued_at), alike_count);
         group.log.pending = pending;
         self.metrics.released += released;
     }

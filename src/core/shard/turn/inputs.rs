@@ -72,7 +72,7 @@ impl Shard {
                     self.state = State::Stopping;
                 }
             }
-            // `handle` has given these to their connections.
+            // `Shard::handle` has already given these events to their connections.
             Input::ConnectionOpened { .. }
             | Input::Secured { .. }
             | Input::CertificateRefused { .. }
@@ -129,7 +129,7 @@ impl Shard {
         }
     }
 
-    /// Does something with a group, unless it has been let go of.
+    /// Does something with a group, unless this shard no longer holds it.
     fn with(&mut self, group: RaftGroupId, what: impl FnOnce(&mut RaftGroup)) {
         if let Some(group) = self.groups.get_mut(group) {
             what(group);

@@ -52,9 +52,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// How far this shard has followed the layout.
 #[derive(Debug, Default)]
 pub(crate) struct Holdings {
-    /// The epoch of the last layout that was followed, whether the catalog was known then, and its
-    /// level.
-    epoch: Option<(u64, bool, FeatureLevel)>,
+    /// The state of the catalog when the layout was last followed.
+    followed: Option<FollowedLayout>,
     /// Groups whose directories are being made.
     creating: BTreeSet<RaftGroupId>,
     /// Groups that couldn't be made. They are tried again at `retry_at`.
@@ -70,6 +69,14 @@ impl Holdings {
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.retry_at
     }
+}
+
+/// The layout is followed again whenever one of these values changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FollowedLayout {
+    epoch: u64,
+    has_catalog: bool,
+    level: FeatureLevel,
 }
 
 /// The parts of the shard that following the layout changes.
@@ -90,20 +97,26 @@ impl Shard {
     pub(crate) fn follow_layout(&mut self, now: Now) {
         let Some(layout) = self.control.layout() else { return };
         let level = self.control.catalog.level();
-        let followed = Some((layout.epoch, self.control.has_catalog(), level));
-        if self.holdings.epoch == followed {
+        let followed = Some(FollowedLayout {
+            epoch: layout.epoch,
+            has_catalog: self.control.has_catalog(),
+            level,
+        });
+        if self.holdings.followed == followed {
             return self.holding().try_again(now.time);
         }
-        self.holdings.epoch = followed;
+        self.holdings.followed = followed;
         let layout = layout.clone();
         self.gate
             .set_alone(self.control.has_catalog() && layout.nodes.keys().eq([&self.config.node]));
         self.upgrade().follow_level(level);
         self.holding().follow(&layout, now.time);
         if self.gate.is_alone() {
-            // From now on its own clock is evidence, and a removed node's must not correct it.
+            // A node that is alone trusts its own clock, and the clock of a removed node must not
+            // correct it.
             self.clocks.forget_all();
-            // No news will come that could end what the last news has begun.
+            // No other node will send news again, so what the last news said about stale catalogs
+            // and failed links is reset.
             self.follow_overview(Default::default(), now.time);
             self.peers.plan_detours(&self.cluster.overview, now.time);
         }
@@ -113,7 +126,7 @@ impl Shard {
     /// node may no longer belong to. Called with every tick of Raft's clock.
     pub(crate) fn tend_members(&mut self, now: Time) {
         self.holding().change_members();
-        self.holding().look_for_leavers();
+        self.holding().check_for_leavers();
         if self.holdings.next_ask <= now {
             self.holdings.next_ask = now + ASK_INTERVAL;
             self.note_nodes();
@@ -167,14 +180,14 @@ impl Shard {
 impl Holding<'_> {
     fn follow(&mut self, layout: &Layout, now: Time) {
         self.cluster.follow(layout);
-        self.look_for_leavers();
+        self.check_for_leavers();
         let shard = self.cluster.shard();
         let own = groups_of_shard(layout, shard, self.config.shards);
         self.peers.follow(layout, self.cluster.addresses(), own.clone(), now);
         for group in own {
             self.create_if_missing(layout, group);
         }
-        self.leadership.look_now();
+        self.leadership.check_soon();
         if shard == CATALOG_SHARD && layout.epoch > 0 {
             self.remember_layout();
         }
@@ -192,7 +205,8 @@ impl Holding<'_> {
     }
 
     fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
-        // Only the catalog knows what is in a new group.
+        // A group is only created once the shard has the catalog, since only that knows which
+        // partitions the group has.
         let is_wanted =
             self.control.has_catalog() && layout.holders(group).contains(&self.config.node);
         if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
@@ -255,7 +269,7 @@ impl Holding<'_> {
 
     /// Raft's clock stands still on a node that is alone. So the last node goes on as one of a
     /// cluster until its groups have removed the other members, and keep nothing for them.
-    fn look_for_leavers(&mut self) {
+    fn check_for_leavers(&mut self) {
         let is_last = self.cluster.others().next().is_none();
         self.cluster.has_leavers = is_last && self.groups.iter().any(RaftGroup::minds_others);
     }
@@ -272,10 +286,11 @@ impl Holding<'_> {
             }
             let has_all = |node| peers.reaches(node) && group.log.replica.has_all(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
-                // Without the voter that goes, the rest might have no majority to fill the other.
+                // A voter isn't removed while another voter needs a snapshot. The rest might have
+                // no majority to send it.
                 let is_empty =
-                    |it: &NodeId| step != Step::Remove(*it) && group.snapshots.needs(*it);
-                let goes = |it: &NodeId| step == Step::Remove(*it);
+                    |voter: &NodeId| step != Step::Remove(*voter) && group.snapshots.needs(*voter);
+                let goes = |voter: &NodeId| step == Step::Remove(*voter);
                 if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
                     continue;
                 }
@@ -292,7 +307,7 @@ impl Holding<'_> {
                 *self.again = true;
             } else if !wanted.contains(&node) {
                 // Only this node is left to be removed, so it hands over its lead first.
-                self.leadership.look_now();
+                self.leadership.check_soon();
             }
         }
     }
@@ -333,14 +348,14 @@ impl Holding<'_> {
     pub(super) fn tell_layout(&mut self, reply: ReplyTo) {
         let layout = self.control.layout();
         let is_older_tool = self.peers.is_visitor_before(reply.connection, BALANCE_FROM);
-        let plain = layout.filter(|_| is_older_tool).map(Layout::without_shards);
+        let plain = if is_older_tool { layout.map(Layout::without_shards) } else { None };
         self.peers.answer(reply, |out| wire::put_layout(plain.as_ref().or(layout), out));
     }
 
     /// Another node has sent a newer layout.
     pub(super) fn on_layout(&mut self, layout: Layout) {
         self.control.hear_of_layout(layout);
-        // The next turn follows it.
+        // The next turn follows the new layout.
         *self.again = true;
     }
 
@@ -361,7 +376,8 @@ impl Holding<'_> {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
-        let (version, term) = (held.log.replica.group_members().version, held.reach().last.term);
+        let version = held.log.replica.group_members().version;
+        let term = held.reach().last.term;
         if is_out(node, group, told, version, term, layout) && self.holdings.leaving.insert(group) {
             held.following.close();
         }

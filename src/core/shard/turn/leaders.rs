@@ -29,14 +29,16 @@ use hutong_protocol::model::time::Time;
 
 /// How long a node that stops waits until others have taken over its leaderships.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-/// How long a node that stops goes on at least, so that its messages leave before the process ends.
+/// How long a node that stops keeps running at least, so that its last messages leave before the
+/// process ends.
 const LAST_WORDS: Duration = Duration::from_millis(20);
 
 /// When the leaders are next checked, and until when a stopping node waits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leadership {
     next_balance: Time,
-    /// Disks have a timer of their own, since checks in quick succession would find them stuck.
+    /// When the disks are checked next. They have a timer of their own, since checks in quick
+    /// succession would take a busy disk for one that hangs.
     pub(super) next_disk_check: Time,
     reads: ReadWatch,
     hand_over_until: Option<Time>,
@@ -51,7 +53,7 @@ impl Leadership {
     }
 
     /// Checks the leaders soon, because some group may need another one.
-    pub(crate) fn look_now(&mut self) {
+    pub(crate) fn check_soon(&mut self) {
         self.next_balance = Time(0);
     }
 
@@ -79,7 +81,7 @@ impl Balance<'_> {
     /// Transfers groups to the nodes that should lead them. If this node is about to stop, any
     /// other node will do.
     pub(super) fn move_leaders(&mut self, now: Time) {
-        self.look_at_space(now);
+        self.check_space(now);
         if self.state == State::Stopping {
             return self.hand_over(now);
         }
@@ -89,13 +91,14 @@ impl Balance<'_> {
         }
         self.leadership.next_balance = now + BALANCE_INTERVAL;
         if checks_disks {
-            self.look_at_disks(now);
+            self.check_disks(now);
         }
         self.leadership.lacked_controller = !self.groups.hears_controller();
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
             if self.cluster.overview.own != Staleness::Current {
-                // The news of shard 0 may not get through, and the group must not be handed back.
+                // Each shard tells the voters itself that this node is unfit to lead. The news from
+                // shard 0 may not get through, and the group must not be handed back.
                 for node in group.log.replica.voters().iter().filter(|node| **node != self.node) {
                     self.peers.tell_unfit(*node, group.log.id, false);
                 }
@@ -110,7 +113,9 @@ impl Balance<'_> {
 
     /// The node to which this one should hand a group over now, if any.
     fn better_leader(&self, group: &RaftGroup, now: Time) -> Option<NodeId> {
-        let (own, id, replica) = (self.node, group.log.id, &group.log.replica);
+        let own = self.node;
+        let id = group.log.id;
+        let replica = &group.log.replica;
         let overview = &self.cluster.overview;
         let is_able = |node: &NodeId| {
             self.peers.hears(*node, id, now)
@@ -136,7 +141,8 @@ impl Balance<'_> {
         if let Some(node) = best_linked(holders).filter(|node| unreached(node) < unreached(&own)) {
             return Some(node);
         }
-        // If no majority has room, another leader couldn't accept records either.
+        // A full disk is no reason to hand a group over if no majority has room, since another
+        // leader couldn't accept records either.
         let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
         let must_go = is_unfit || !is_holder || !layout.is_member(own);
         // Another drained node isn't better than this one, unless this node's disk is the problem.
@@ -146,29 +152,35 @@ impl Balance<'_> {
         let mut able =
             able.filter(|node| is_unfit || !is_holder || unreached(node) <= unreached(&own));
         match group.fitness.pace.is_slow() {
-            // A member that lacks entries may have a slow disk, too.
+            // A leader with a slow disk hands over to the member with the most entries, since a
+            // member that lacks entries may have a slow disk, too.
             true => able.min_by_key(|node| Reverse(replica.matched(*node))),
             false => able.next(),
         }
     }
 
-    /// Checks the disk of a node without others, which can only tell its operator.
+    /// Checks the disk of a node that is alone. Such a node can't hand its groups over, so it only
+    /// logs what it finds.
     #[cold]
-    pub(super) fn look_at_only_disk(&mut self, now: Time) {
+    pub(super) fn check_only_disk(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         let reads_hang = self.leadership.reads.check(self.reads_done);
-        let lines = self.groups.iter_mut().filter_map(|group| group.look_at_disk(reads_hang));
+        let lines = self.groups.iter_mut().filter_map(|group| group.check_disk(reads_hang));
         self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
     }
 
     /// Tells the members of each group at once when this node's disk is full, because the leader
     /// may have to refuse records.
-    fn look_at_space(&mut self, now: Time) {
+    fn check_space(&mut self, now: Time) {
         let peers = &mut *self.peers;
         for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
             if group.must_tell_of_full_disk(now) {
-                let others =
-                    group.log.replica.voters().iter().filter(|it| **it != group.log.replica.node());
+                let others = group
+                    .log
+                    .replica
+                    .voters()
+                    .iter()
+                    .filter(|voter| **voter != group.log.replica.node());
                 others.for_each(|node| peers.tell_unfit(*node, group.log.id, true));
             }
             group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.reaches(node));
@@ -178,25 +190,26 @@ impl Balance<'_> {
     /// Checks the disk of each group. A node that can't accept records should not lead, and repeats
     /// that as long as the problem lasts. It tells all voters, so that the next leader knows it
     /// from the start and doesn't hand the group straight back.
-    fn look_at_disks(&mut self, now: Time) {
+    fn check_disks(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         let reads_hang = self.leadership.reads.check(self.reads_done);
         for group in self.groups.iter_mut() {
             let is_filling = group.is_filling();
             if !is_filling {
-                let lines = [group.look_at_disk(reads_hang), group.look_at_pace(now)];
+                let lines = [group.check_disk(reads_hang), group.check_pace(now)];
                 let lines = lines.into_iter().flatten();
                 self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
                 group.log.note_flushed();
-                // An idle node must not pass for ready either. Every node holds this group.
+                // A test write finds a hanging disk on an idle node, too, so that the node doesn't
+                // report itself ready. It goes to the catalog's group, which every node holds.
                 if group.log.id == CATALOG_GROUP {
                     group.log.probe_disk();
                 }
             }
             if group.fitness.has_trouble() {
-                // A member that is being filled tells only its leader of a full disk.
+                // A member that receives a snapshot tells only its leader of a full disk.
                 let is_full = !is_filling && group.log.is_disk_full();
-                for node in group.log.replica.voters().iter().filter(|it| **it != self.node) {
+                for node in group.log.replica.voters().iter().filter(|voter| **voter != self.node) {
                     self.peers.tell_unfit(*node, group.log.id, is_full);
                 }
             }
@@ -215,8 +228,10 @@ impl Balance<'_> {
                 let others = group.log.replica.voters().to_vec();
                 let peers = &*self.peers;
                 let is_up = |node: &NodeId| peers.is_up(*node);
-                let able =
-                    others.into_iter().filter(is_up).filter(|it| group.log.replica.has_all(*it));
+                let able = others
+                    .into_iter()
+                    .filter(is_up)
+                    .filter(|voter| group.log.replica.has_all(*voter));
                 let overview = &self.cluster.overview;
                 let best = able.min_by_key(|node| {
                     let is_fit =

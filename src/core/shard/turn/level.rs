@@ -32,7 +32,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long nodes have to mark their data directories.
-const PATIENCE: Duration = Duration::from_secs(4);
+const MARK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// This shard's state of a change of the cluster's level.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) struct LevelChanges {
     rise: Option<Rise>,
     /// Nodes that wait until this node's data directory is marked.
     asked: Vec<ReplyTo>,
-    /// Whether the log already has the line that the level could rise.
+    /// Whether it was already logged that the cluster's level could rise.
     has_reminded: bool,
     /// The level of the catalog, once it is known.
     current: Option<FeatureLevel>,
@@ -101,7 +101,7 @@ impl Upgrade<'_> {
             self.peers.ask_mark(*node, to);
         }
         self.outputs.push_back(Output::MarkDirectory { level: to });
-        let (until, waiters) = (now + PATIENCE, vec![waiter]);
+        let (until, waiters) = (now + MARK_TIMEOUT, vec![waiter]);
         let other = self.level.rise.replace(Rise { to, epoch, unmarked, until, waiters });
         for waiter in other.into_iter().flat_map(|rise| rise.waiters) {
             self.tell_risen(waiter, Err(CatalogError::LayoutChanged));
@@ -136,7 +136,8 @@ impl Upgrade<'_> {
                 Ok(level)
             }
             Err(failure) => {
-                // Each new connection may ask for the mark again.
+                // The failure is logged only once, since each new connection may ask for the data
+                // directory to be marked again.
                 if self.peers.mark_failed() {
                     let line =
                         format!("can't mark the data directory for level {level}: {failure}");
@@ -151,8 +152,8 @@ impl Upgrade<'_> {
         self.on_marked(self.config.node, marked);
     }
 
-    /// Logs a new mark, because this node can't go back to an earlier release any more, even if the
-    /// level doesn't rise after all.
+    /// Logs that the data directory is marked for a higher level. This node can't go back to an
+    /// earlier release any more, even if the cluster's level doesn't rise after all.
     fn tell_of_mark(&mut self, level: FeatureLevel) {
         if level > self.config.marked_level {
             self.config.marked_level = level;
@@ -225,7 +226,8 @@ impl Upgrade<'_> {
             );
             return self.outputs.push_back(Output::Fatal { reason });
         }
-        // The catalog of a checkpoint may be old.
+        // The level is only followed once the catalog is complete, since the catalog of a
+        // checkpoint may be old.
         if !self.control.has_catalog() {
             return;
         }
@@ -244,7 +246,8 @@ impl Upgrade<'_> {
 
     /// Logs once that the level could rise. Only the leader of group 0 does that.
     pub(super) fn remind_of_level(&mut self) {
-        let (level, newest) = (self.control.catalog.level(), self.config.release.level);
+        let level = self.control.catalog.level();
+        let newest = self.config.release.level;
         let is_due = !self.level.has_reminded && level < newest && self.groups.leads_catalog();
         if is_due && self.held_up(newest).is_none() {
             self.level.has_reminded = true;

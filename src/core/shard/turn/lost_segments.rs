@@ -1,7 +1,8 @@
 //! Notices that the first segments of a journal are lost, though their records are still wanted.
 //!
 //! A start can't tell them from trimmed ones: the entry that deleted their records may be behind
-//! the checkpoint, in another group, or on other disks only. So a shard looks once it serves.
+//! the checkpoint, in another group, or on other disks only. So a shard checks for them once it
+//! serves.
 
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -11,10 +12,10 @@ use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Looks at all groups. A node with others only believes the second look in a row, by which
-    /// time it has heard what they know.
-    pub(crate) fn look_for_lost_segments(&mut self, now: Now) {
-        let looks = if self.cluster.has_others() { 2 } else { 1 };
+    /// Checks all groups for missing segments. A node with others only acts if two checks in a row
+    /// find one, by which time it has heard what the other nodes know.
+    pub(crate) fn check_for_lost_segments(&mut self, now: Now) {
+        let checks_needed = if self.cluster.has_others() { 2 } else { 1 };
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             let Some(segment) = lost_segment(group) else {
@@ -22,7 +23,7 @@ impl Shard {
                 continue;
             };
             group.lacked_segments = group.lacked_segments.saturating_add(1);
-            if group.lacked_segments == looks {
+            if group.lacked_segments == checks_needed {
                 self.on_segment_lost(index, segment, now);
             }
         }
@@ -30,7 +31,8 @@ impl Shard {
 
     fn on_segment_lost(&mut self, index: GroupIndex, segment: SegmentId, now: Now) {
         let group = self.groups.at_mut(index);
-        let (id, can_be_filled) = (group.log.id, group.log.replica.voters().len() > 2);
+        let id = group.log.id;
+        let can_be_filled = group.log.replica.voters().len() > 2;
         let cure = match can_be_filled {
             true => "This node takes no part in the group until it has a snapshot",
             false => "Their consumers get KAFKA_STORAGE_ERROR until the file is put back",
@@ -42,7 +44,8 @@ impl Shard {
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         if can_be_filled {
-            // Only the turn of a group with Raft ends its lead, and answers the clients that wait.
+            // The group takes one more turn before it waits for a snapshot, because only a turn
+            // with Raft ends its leadership and answers the clients that wait.
             group.log.replica.give_way();
             self.turn_group(index, now);
             self.groups.at_mut(index).wants_snapshot();

@@ -79,7 +79,8 @@ impl Shard {
         // Each group appends its queue as an entry, applies what is committed, and answers the
         // requests that waited for that.
         self.turn_groups(now);
-        // Applied entries change topics, offsets and log starts. Whoever asked for that is told.
+        // Applied entries change topics, offsets and log starts. The requests that asked for that
+        // are answered.
         self.carry_out_applied(now);
         // Fetches go on if there are new records for them.
         self.wake_fetches(now);

@@ -1,4 +1,5 @@
-//! Tells other nodes about this one's clock, catalog, links and replicas, and takes in their news.
+//! Tells other nodes about this node's clock, catalog, links and replicas, and takes in what they
+//! tell of theirs. Such a message is called *news*.
 
 use std::time::Duration;
 
@@ -14,28 +15,32 @@ use hutong_protocol::model::time::Time;
 const NEWS_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Shard {
-    /// Called with every tick of Raft's clock.
+    /// Checks which followers are in sync, and sends this node's news if that is due. Called with
+    /// every tick of Raft's clock.
     pub(super) fn tend_news(&mut self, now: Time) {
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             let id = group.log.id;
-            if let Some(in_sync) = group.look_at_followers(now, |node| self.peers.is_up(node)) {
+            if let Some(in_sync) = group.check_followers(now, |node| self.peers.is_up(node)) {
                 self.spread_in_sync(in_sync);
             }
             if self.next_news <= now {
                 let running = &self.cluster.overview.running;
                 let is_unreached =
                     |node| running.contains(&node) && !self.peers.hears(node, id, now);
-                self.groups.at_mut(index).look_at_links(now, is_unreached);
+                self.groups.at_mut(index).check_links(now, is_unreached);
             }
         }
         if self.next_news <= now {
             self.next_news = now + NEWS_INTERVAL;
             self.peers.tell_clock(self.clocks.own.wallclock);
             self.clocks.remember(self.clocks.own.wallclock, self.cluster.members());
-            // Every shard tells this, since a firewall may have closed the port of shard 0 alone.
+            // Every shard tells the catalog's version, since a firewall may have closed the port of
+            // shard 0 alone.
             let catalog = self.control.mark();
-            catalog.into_iter().for_each(|mark| self.peers.tell_catalog(mark));
+            if let Some(mark) = catalog {
+                self.peers.tell_catalog(mark);
+            }
             if self.config.shard == CATALOG_SHARD {
                 self.send_news(catalog, now);
             }
@@ -45,13 +50,14 @@ impl Shard {
         }
     }
 
-    /// Sends news with the next tick.
+    /// Sends this node's news to the other nodes with the next tick of Raft's clock.
     pub(super) fn hurry_news(&mut self) {
         self.next_news = Time(0);
     }
 
     fn send_news(&mut self, catalog: Option<CatalogMark>, now: Time) {
-        let (own, staleness) = (self.config.node, self.catalog_lag.judge(catalog, now));
+        let own = self.config.node;
+        let staleness = self.catalog_lag.judge(catalog, now);
         if self.state == State::Serving && self.catalog_lag.has_doubt(now) {
             self.want_evidence(now);
         }
@@ -69,7 +75,8 @@ impl Shard {
             endpoints: self.config.endpoints.clone(),
         };
         self.links.hear(&news, now);
-        // A starting node has no clients to send away, and must serve them as soon as it can.
+        // A starting node doesn't count itself as out of date. It has no clients to send away, and
+        // must serve them as soon as it can.
         let staleness = if catalog.is_some() { staleness } else { Staleness::Current };
         let overview = self.links.overview(own, staleness, now);
         for to in Vec::from_iter(self.peers.nodes_up()) {
@@ -77,7 +84,8 @@ impl Shard {
             self.links.to_pass_on(own, to, now).for_each(|third| self.peers.tell_news(to, third));
         }
         self.spread_overview(overview, now);
-        // Without news from a group's leader, each replica that runs must pass for in sync.
+        // A leader with an older release doesn't tell which replicas are in sync. Then each replica
+        // that runs is reported as in sync.
         for (group, leader) in Vec::from_iter(self.cluster.all_leaders()) {
             if leader.node != own && self.peers.sends_no_news(leader.node) {
                 let nodes = self.cluster.holders(group).to_vec();
@@ -93,7 +101,9 @@ impl Shard {
             return;
         }
         let News { node, catalog, leads, shards, rack, endpoints, .. } = news;
-        catalog.into_iter().for_each(|mark| self.on_catalog_mark(mark, now));
+        if let Some(mark) = catalog {
+            self.on_catalog_mark(mark, now);
+        }
         let described = Node { endpoints, shards, rack, is_up: false };
         if !self.cluster.is_up(node) && self.cluster.heard_of(node) != Some(&described) {
             self.spread_node(node, described);
@@ -104,7 +114,8 @@ impl Shard {
         }
     }
 
-    /// Another node's catalog is this far.
+    /// Handles the version of another node's catalog. If it is newer than this node's, shard 0
+    /// watches how long this node stays behind.
     pub(super) fn on_catalog_mark(&mut self, mark: CatalogMark, now: Time) {
         if self.control.has_catalog() && mark.version <= self.control.catalog.version {
             return;

@@ -19,9 +19,11 @@ impl Shard {
         }
         let with_shards = self.with_seen_shards();
         let layout = self.control.catalog.layout();
-        let (known, epoch) = (with_shards.as_ref().unwrap_or(layout), layout.epoch + 1);
+        let known = with_shards.as_ref().unwrap_or(layout);
+        let epoch = layout.epoch + 1;
         let own = (self.config.node, self.config.directory);
-        // One at a time, since each layout is made from the one before.
+        // Only one node's data directory is recorded at a time, since each layout is made from the
+        // one before.
         let next = self
             .peers
             .seen_directories()

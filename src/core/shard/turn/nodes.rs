@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::metadata::Layout;
-use crate::replica::{Incoming, Outgoing, Trouble};
+use crate::replica::{Incoming, LostEntries, Outgoing};
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::cluster::catalog_control::ProposalAnswer;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::peers::{PeerEvent, wire};
 use crate::shard::repair::FoundBy;
@@ -42,7 +43,7 @@ impl Shard {
         self.repairs.has_others(self.cluster.has_others());
         if !self.cluster.has_others() {
             if self.leadership.next_disk_check <= now.time {
-                self.balance().look_at_only_disk(now.time);
+                self.balance().check_only_disk(now.time);
             }
             // A tool may ask questions even if the node is alone.
             if self.peers.has_links() {
@@ -51,8 +52,8 @@ impl Shard {
             return;
         }
         if self.next_tick <= now.time {
-            // Only one tick, however late it is. A process that was paused must read its leader's
-            // messages before it can become a candidate.
+            // Raft's clock ticks only once, however late the turn is. A process that was paused
+            // must read its leader's messages before it can become a candidate.
             self.next_tick = now.time + RAFT_TICK;
             self.groups.indexes().for_each(|index| self.end_listening(index));
             self.groups.iter_mut().for_each(RaftGroup::tick);
@@ -179,10 +180,14 @@ impl Shard {
                 self.on_standing(from, group, standing, unasked, now.time);
             }
             PeerEvent::Offered { from, group, offer, reply } => {
-                self.fill_by(group, reply, now, |it| it.on_offer(from, offer, reply, now.time));
+                self.fill_by(group, reply, now, |filled| {
+                    filled.on_offer(from, offer, reply, now.time)
+                });
             }
             PeerEvent::Part { group, head, bytes, reply } => {
-                self.fill_by(group, reply, now, |it| it.on_part(head, bytes, reply, now.time));
+                self.fill_by(group, reply, now, |filled| {
+                    filled.on_part(head, bytes, reply, now.time)
+                });
             }
             PeerEvent::AsksMembers { group, reply } => self.holding().tell_members(group, reply),
             PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
@@ -253,7 +258,8 @@ impl Shard {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.fitness.heard_of(node, is_full, now.time);
         if is_full && own.log.is_serving() {
-            // The answer shows whether the member is stuck, and a snapshot could help it.
+            // The leader asks the member where its journal ends. The answer shows whether the
+            // member is stuck on its full disk, so that a snapshot could help it.
             self.peers.ask_where(node, group);
         }
     }
@@ -310,7 +316,8 @@ impl Shard {
     fn on_node_up(&mut self, id: NodeId, node: Node) {
         self.spread_node(id, node);
         self.tell_leads_to(id);
-        // The node must have this before any answer that confirms its catalog.
+        // The other node must know this node's time before it gets any answer that confirms its
+        // catalog.
         self.peers.tell_clock(self.clocks.own.wallclock);
         self.hurry_news();
         self.repair().ask_returned(id);
@@ -385,7 +392,7 @@ impl Shard {
                     self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
                     self.fetches.on_truncated(id, at);
                 }
-                GroupWork::Trouble(trouble) => self.on_trouble(index, trouble),
+                GroupWork::LostEntries(trouble) => self.on_lost_entries(index, trouble),
                 GroupWork::Differs(why) => {
                     group.withdraw();
                     let line = format!(
@@ -401,11 +408,11 @@ impl Shard {
     }
 
     /// This node, or the leader of the group, lacks entries that it should have.
-    fn on_trouble(&mut self, index: GroupIndex, trouble: Trouble) {
+    fn on_lost_entries(&mut self, index: GroupIndex, trouble: LostEntries) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
         let line = match trouble {
-            Trouble::Lost { leader, acknowledged, last } => {
+            LostEntries::Lost { leader, acknowledged, last } => {
                 group.wants_snapshot();
                 format!(
                     "group {id}: this node has less than it acknowledged: node {leader}, which \
@@ -415,7 +422,7 @@ impl Shard {
                      snapshot"
                 )
             }
-            Trouble::Older { leader, term, index, committed } => {
+            LostEntries::Older { leader, term, index, committed } => {
                 group.withdraw();
                 format!(
                     "group {id}: node {leader}, which leads in term {term}, has data that is older \
@@ -456,15 +463,15 @@ impl Shard {
         if !self.cluster.has_others() {
             return;
         }
-        for (to, version) in self.control.take_answers() {
+        for ProposalAnswer { to, version } in self.control.take_answers() {
             self.peers.answer(to, |out| wire::put_proposed(version, out));
         }
         let Some(group) = self.groups.get_mut(CATALOG_GROUP) else { return };
         if group.log.is_serving() {
             let before = group.log.control.len();
             self.control.append_proposals(group);
-            // Items that were there before wait for room in the journal, and that comes with an
-            // input.
+            // Only new items cause another turn. Items that were there before wait for room in the
+            // journal, and that comes with an input.
             self.again |= group.log.control.len() > before;
             return;
         }

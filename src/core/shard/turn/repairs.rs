@@ -6,7 +6,7 @@ use crate::shard::boundary::files::{FileQuestion, GroupFile};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::JournalPlace;
-use crate::shard::repair::FoundBy;
+use crate::shard::repair::{BackupRead, FoundBy};
 use crate::shard::settle::on_unreadable;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -14,7 +14,8 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Looks for damaged entries, goes on with repairs, and wakes the fetches that wait for them.
+    /// Searches for damaged entries, continues the repairs, and wakes the fetches that wait for
+    /// them.
     pub(crate) fn drive_repairs(&mut self, now: Now) {
         let serves = self.state == State::Serving;
         self.repair().scrub(serves, now);
@@ -33,11 +34,11 @@ impl Shard {
         self.repairs.plan();
     }
 
-    /// A read for a backup is done. If it has failed, the damage is looked for and repaired, while
-    /// the backup tries again.
+    /// A read for a backup is done. If it has failed, the damage is located and repaired, while the
+    /// backup tries again.
     pub(super) fn on_backup_read(&mut self, reply: ReplyTo, failure: Option<&String>, now: Now) {
-        let read = self.repairs.backup_reads.extract_if(.., |read| read.0 == reply).next();
-        let Some(((_, group, question), why)) = read.zip(failure) else { return };
+        let read = self.repairs.backup_reads.extract_if(.., |read| read.reply == reply).next();
+        let Some((BackupRead { group, question, .. }, why)) = read.zip(failure) else { return };
         let FileQuestion::Read { file, at, bytes } = question else { return };
         let Some(own) = self.groups.get_mut(group) else { return };
         let is_news = match file {
@@ -61,13 +62,14 @@ impl Shard {
         }
     }
 
-    /// Where entries of a group are damaged that are committed, and that no other node that runs
-    /// has.
+    /// The places of a group's committed entries that are damaged here, and that no other running
+    /// node has.
     pub fn damaged_everywhere(&self, group: RaftGroupId) -> Vec<JournalPlace> {
         self.repairs.damaged_everywhere(&self.groups, group)
     }
 
-    /// A node gives what it has behind such a place. It need not be the right entry.
+    /// Takes the bytes that another node has at the place of a damaged entry. They need not be the
+    /// right entry.
     pub fn take_given(&mut self, from: NodeId, place: JournalPlace, entry: Bytes) {
         self.repair().take_given(from, place, entry);
     }

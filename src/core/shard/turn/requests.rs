@@ -111,8 +111,9 @@ impl Shard {
         // whether ACLs are on.
         let needs_others = self.cluster.has_others()
             || self.groups.iter().any(|group| group.log.replica.members().len() != 1);
-        // The rights of a user are in the catalog, too.
-        let is_user = self.sessions.client(connection).is_some_and(|it| it.principal != ANONYMOUS);
+        // A user who has logged in must wait, too, since the user's rights are in the catalog.
+        let is_user =
+            self.sessions.client(connection).is_some_and(|client| client.principal != ANONYMOUS);
         let is_heard = needs_others && !is_user;
         match Connections::peek_frame(&read) {
             Some(frame) if is_heard && wire::is_hello(&read.bytes[frame.clone()]) => {
@@ -121,7 +122,7 @@ impl Shard {
             _ => {
                 self.connections.put_back(connection, read);
                 self.serving.hold(connection, now.time);
-                // No more is read from the client until then.
+                // No more is read from the client until the shard serves.
                 self.connections.update_pause(connection, &mut self.outputs);
             }
         }
@@ -180,13 +181,13 @@ impl Shard {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
                 self.sessions.asker = Some(ticket.into());
-                self.on_behalf_of(ticket.connection(), now, |it| {
-                    it.dispatch(now, attempt, request)
+                self.on_behalf_of(ticket.connection(), now, |shard| {
+                    shard.dispatch(now, attempt, request)
                 });
                 self.sessions.asker = None;
                 if seeks && self.serving.is_cut_off(now.time) {
-                    // As long as librdkafka can, it asks the node that it talked to last. So the
-                    // connection is closed.
+                    // The connection is closed, so that the client asks another node. As long as
+                    // librdkafka can, it asks the node that it talked to last.
                     self.connections.close(request_id.connection);
                 }
             }
@@ -211,7 +212,7 @@ impl Shard {
     ) {
         self.connections.hand_over(connection, &mut self.outputs);
         let trust = self.sessions.hand_over(connection, &self.control, now.time);
-        // The length prefix is included, as in all later messages.
+        // The first frame is passed on with its length prefix, like all later ones.
         let frame = frame.start - LENGTH_BYTES..frame.end;
         self.peers.adopt(connection, read.slice(frame), trust, now.time);
     }

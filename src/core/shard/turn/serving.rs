@@ -19,26 +19,34 @@ pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
 /// How long a shard has been unable to serve, and the clients that wait for it.
 #[derive(Debug, Default)]
 pub(crate) struct Serving {
-    /// Until when a starting shard waits for things that it can also do without.
+    /// Until when a starting shard waits for leaders and settings that it can also serve without.
     pub(super) ready_by: Option<Time>,
     /// The first settings aren't proposed before this time.
     pub(super) first_settings_from: Time,
     /// Clients that sent requests before this shard could answer, with the times of these requests.
-    early_clients: Vec<(ConnectionId, Time)>,
+    early_clients: Vec<EarlyClient>,
     /// Since when none of this shard's groups has had a known leader.
     unled_since: Option<Time>,
+}
+
+/// A client that waits until the shard serves.
+#[derive(Debug)]
+struct EarlyClient {
+    connection: ConnectionId,
+    /// When the client has sent its request.
+    since: Time,
 }
 
 impl Serving {
     /// Lets a client wait until the shard serves.
     pub(super) fn hold(&mut self, connection: ConnectionId, now: Time) {
-        self.early_clients.push((connection, now));
+        self.early_clients.push(EarlyClient { connection, since: now });
     }
 
     /// When the first waiting client is sent away.
     #[inline]
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.early_clients.first().map(|(_, since)| *since + EARLY_CLIENTS_MAX)
+        self.early_clients.first().map(|client| client.since + EARLY_CLIENTS_MAX)
     }
 
     /// Notes whether any group of this shard has a known leader.
@@ -62,11 +70,11 @@ impl Shard {
             State::Stopping => self.stop(),
             State::Serving | State::Stopped => {}
         }
-        // This comes after the start, so that clients that can be served from now on aren't sent
-        // away.
-        let is_late = |(_, since): &(_, Time)| *since + EARLY_CLIENTS_MAX <= now.time;
+        // Clients that have waited too long are sent away only after the start was tried, so that
+        // those which can be served from now on stay.
+        let is_late = |client: &EarlyClient| client.since + EARLY_CLIENTS_MAX <= now.time;
         let late = self.serving.early_clients.partition_point(is_late);
-        for (connection, _) in self.serving.early_clients.drain(..late) {
+        for EarlyClient { connection, .. } in self.serving.early_clients.drain(..late) {
             self.connections.close(connection);
         }
     }
@@ -76,7 +84,8 @@ impl Shard {
         if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
             self.hurry_news();
-            // The next turn creates that user, and no event may be coming to cause one.
+            // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
+            // cause that turn.
             self.again |= self.lacks_first_user();
         }
         if !self.control.has_catalog() {
@@ -94,7 +103,7 @@ impl Shard {
             self.give_up_first_settings("the cluster hasn't confirmed them in time");
             self.state = State::Serving;
             self.want_evidence(now.time);
-            for (connection, _) in std::mem::take(&mut self.serving.early_clients) {
+            for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
                 self.connections.run(connection);
             }
             self.outputs.push_back(Output::Ready);
@@ -111,7 +120,8 @@ impl Shard {
                     && (group.log.checkpoint.has_failed()
                         || group.log.applied().end <= group.log.checkpoint.position)
             } else {
-                // This node learns what the leader has committed meanwhile when it starts again.
+                // A node of a cluster doesn't wait for commits before it stops. It learns what the
+                // leader has committed meanwhile when it starts again.
                 group.following.is_closed() && group.log.journal.writes_in_flight() == 0
             };
             at_rest && group.log.queue.is_empty() && !group.log.checkpoint.is_writing()

@@ -38,7 +38,8 @@ impl Shard {
         group.log.follow_erasures(&self.control.catalog, &mut self.outputs);
     }
 
-    /// Works on a group's files. Returns `None` if this node doesn't hold the group.
+    /// Runs `work` with the scheduler of a group's jobs on dense files. Returns `None` if this node
+    /// doesn't hold the group.
     pub(crate) fn settle<T>(
         &mut self,
         group: RaftGroupId,

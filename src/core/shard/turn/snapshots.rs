@@ -1,5 +1,6 @@
 //! The part of a shard's turn that deals with snapshots.
 
+use crate::replica::ballot::HeardLeader;
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -8,7 +9,7 @@ use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::replication::snapshot_transfer::fill::FillWork;
+use crate::shard::replication::snapshot_transfer::fill::{FillWork, WholeSnapshot};
 use crate::shard::start::open;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -51,8 +52,8 @@ impl Shard {
         self.peers.answer(to, |out| standing.encode(out));
     }
 
-    /// Takes the turn of a group that is being filled, instead of its usual turn. Returns whether
-    /// the group is being filled.
+    /// Takes the turn of a group that receives a snapshot, instead of its usual turn. Returns
+    /// whether the group receives one.
     pub(in crate::shard) fn fill(&mut self, index: GroupIndex, now: Now) -> bool {
         if !self.groups.at(index).is_filling() {
             return false;
@@ -64,12 +65,19 @@ impl Shard {
         true
     }
 
-    /// Members that are being filled report to their leaders if they hear nothing, or lack space.
+    /// Lets the members that receive a snapshot report to their leaders if they hear nothing, or
+    /// lack space.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
-            let serving = self.cluster.leading(group.log.id).map(|it| (it.term, it.node));
-            let latest = serving.max(group.filling.as_ref().and_then(|it| it.ballot.leader));
-            let Some((_, leader)) = latest.filter(|(_, node)| *node != self.config.node) else {
+            let serving = self
+                .cluster
+                .leading(group.log.id)
+                .map(|leader| HeardLeader { term: leader.term, node: leader.node });
+            let latest =
+                serving.max(group.filling.as_ref().and_then(|filling| filling.ballot.leader));
+            let Some(leader) =
+                latest.map(|leader| leader.node).filter(|node| *node != self.config.node)
+            else {
                 continue;
             };
             if group.must_tell_of_full_disk(now) {
@@ -81,8 +89,8 @@ impl Shard {
         }
     }
 
-    /// The write of a group's checkpoint has succeeded or failed. Returns whether the group is
-    /// being filled, so that the write was part of that.
+    /// The write of a group's checkpoint has succeeded or failed. Returns whether the group
+    /// receives a snapshot, so that the write was part of that.
     pub(in crate::shard) fn on_fill_checkpoint(
         &mut self,
         index: GroupIndex,
@@ -133,12 +141,16 @@ impl Shard {
     /// The whole snapshot is on disk. The group continues like one that was opened from it.
     fn filled(&mut self, index: GroupIndex, now: Now) {
         let group = self.groups.at_mut(index);
-        let Some((checkpoint, replies, line)) = group.take_filled(now.time) else { return };
+        let Some(WholeSnapshot { checkpoint, replies, line }) = group.take_filled(now.time) else {
+            return;
+        };
         let id = group.log.id;
         let catalog = open::go_on_from(&self.config, group, checkpoint);
         group.snapshots.metrics.received += 1;
         let standing = group.standing();
-        if let Some(leader) = self.cluster.leading(id).filter(|_| replies.is_empty()) {
+        if replies.is_empty()
+            && let Some(leader) = self.cluster.leading(id)
+        {
             self.peers.tell_standing(leader.node, id, standing);
         }
         for to in replies {
@@ -146,12 +158,12 @@ impl Shard {
         }
         let line = format!("group {id}: {line}");
         self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
-        match catalog.filter(|_| id == CATALOG_GROUP) {
-            Some(catalog) => {
+        match catalog {
+            Some(catalog) if id == CATALOG_GROUP => {
                 let (cluster, outputs) = (&self.cluster, &mut self.outputs);
                 self.control.replace(catalog, cluster, &mut self.groups, outputs);
             }
-            None => self.control.adopt_partitions(&mut self.groups),
+            _ => self.control.adopt_partitions(&mut self.groups),
         }
         self.again = true;
     }

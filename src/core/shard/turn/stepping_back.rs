@@ -1,7 +1,7 @@
-//! What a shard does when links fail, and while its node's catalog is out of date.
+//! Reacts to failed links between nodes, and to a catalog that is out of date on this node.
 //!
-//! Such a node closes the connections of its clients, as a starting node does, so that they ask
-//! another one. `leaders` hands its groups over.
+//! A node with such a catalog closes the connections of its clients, as a starting node does, so
+//! that they ask another one. `leaders` hands its groups over.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -22,7 +22,8 @@ const ABOUT_NODES: [ApiKey; 6] = [
 ];
 
 impl Shard {
-    /// On shard 0: logs what has changed, and lets all shards follow it.
+    /// On shard 0: logs the changes in which nodes are reachable and up to date, and passes the new
+    /// overview to all shards.
     pub(super) fn spread_overview(&mut self, overview: Overview, now: Time) {
         let (before, own) = (&self.cluster.overview, self.config.node);
         if overview == *before {
@@ -58,14 +59,15 @@ impl Shard {
         let before = std::mem::replace(&mut self.cluster.overview, overview);
         let overview = &self.cluster.overview;
         if before.unreached != overview.unreached || before.out_of_date != overview.out_of_date {
-            self.leadership.look_now();
+            self.leadership.check_soon();
         }
         if before.own == overview.own {
             return;
         }
         self.sessions.follow_staleness(overview.own);
         if overview.own != Staleness::Current {
-            // Requests that wait were checked against the old catalog.
+            // All connections are closed, since the requests that wait on them were checked against
+            // the old catalog.
             self.connections.close_all();
             for connection in self.sessions.distrusted(&self.control, now) {
                 self.peers.dismiss(connection, now);

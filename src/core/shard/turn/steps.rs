@@ -1,5 +1,6 @@
-//! Upkeep that grows with the number of partitions or consumer groups is done in steps. Clients and
-//! Raft have the shard between any two. Work that fits into one step is done at once.
+//! Splits upkeep that grows with the number of partitions or consumer groups into *steps* of a
+//! bounded size. The shard serves clients and Raft between any two steps. Work that fits into one
+//! step is done at once.
 
 use std::time::Duration;
 
@@ -8,16 +9,23 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
 
-/// From the beginning of one step to that of the next.
+/// The time from the beginning of one step of upkeep to the beginning of the next.
 const INTERVAL: Duration = Duration::from_millis(3);
 
-/// The timer of all steps of a shard.
+/// The timer for the steps into which a shard's large upkeep is split.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
     is_wanted: bool,
     not_before: Time,
-    /// The group and the slot with which the check of retention goes on.
-    pub retention: Option<(RaftGroupId, usize)>,
+    /// The group and the partition slot with which the check of retention continues.
+    pub retention: Option<RetentionCursor>,
+}
+
+/// A partition slot in a group, at which a check of retention continues.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RetentionCursor {
+    pub group: RaftGroupId,
+    pub slot: usize,
 }
 
 impl Steps {
@@ -37,7 +45,8 @@ impl Shard {
     /// Takes one step of all unfinished work.
     #[cold]
     pub(super) fn take_steps(&mut self, now: Now) {
-        (self.steps.is_wanted, self.steps.not_before) = (false, now.time + INTERVAL);
+        self.steps.is_wanted = false;
+        self.steps.not_before = now.time + INTERVAL;
         // The next turn appends and writes the results.
         self.again = true;
         for index in self.groups.indexes() {

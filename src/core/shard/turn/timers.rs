@@ -16,7 +16,7 @@ impl Shard {
         groups.chain(self.timers()).flatten().min()
     }
 
-    /// The timers that a shard has once.
+    /// The timers that exist once in a shard, and not once for each group.
     #[inline(always)]
     fn timers(&self) -> [Option<Time>; 16] {
         [
@@ -49,7 +49,7 @@ impl Shard {
             self.holdings.next_deadline(),
             self.level.next_deadline(),
             // The start
-            self.serving.ready_by.filter(|_| self.state == State::Starting),
+            if self.state == State::Starting { self.serving.ready_by } else { None },
             self.serving.next_deadline(),
         ]
     }
@@ -62,7 +62,7 @@ fn timers_of(log: &Log) -> [Option<Time>; 5] {
         log.pending.next_deadline(),
         log.space_deadline(),
         log.queue.next_deadline(),
-        log.settled.write_throttle.deadline().filter(|_| !log.queue.is_empty()),
+        if log.queue.is_empty() { None } else { log.settled.write_throttle.deadline() },
         log.settled.due,
     ]
 }

@@ -15,8 +15,8 @@ use hutong_protocol::model::time::Now;
 impl Shard {
     /// Lets the leaders of transactions go on. Returns whether the journals have got new work.
     ///
-    /// This must come before the decisions of consumer groups are passed to the journals, so that
-    /// a transaction is opened before its offsets are staged.
+    /// This call must come before the decisions of consumer groups are passed to the journals, so
+    /// that a transaction is opened before its offsets are staged.
     #[inline(never)]
     pub(super) fn tend_transactions(&mut self, now: Now) -> bool {
         if !std::mem::replace(&mut self.cluster.has_transactions, true) {

@@ -9,6 +9,7 @@ use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::retention;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
+use crate::shard::turn::steps::RetentionCursor;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -56,16 +57,17 @@ impl Shard {
         }
         self.upgrade().remind_of_level();
         // The queues of deleted share groups must be swept, even if no other group is left.
-        self.shares.is_used |= self.groups.iter().any(|it| !it.log.stores.queues.is_empty());
-        self.look_for_lost_segments(now);
-        // A node without others has no check of leaders, at which this is done otherwise.
+        self.shares.is_used |= self.groups.iter().any(|group| !group.log.stores.queues.is_empty());
+        self.check_for_lost_segments(now);
+        // In a cluster, the check of the disks writes the flushed position to the vote files. A
+        // node that is alone does it here.
         if !self.cluster.has_others() {
             self.groups.iter_mut().for_each(|group| group.log.note_flushed());
         }
         let catalog = &self.control.catalog;
         self.clocks.forget_old(self.cluster.members());
-        self.outputs.extend(self.upkeep.look_at_clock(&self.clocks));
-        self.outputs.extend(self.upkeep.look_at_evidence(self.gate.waited(now.time)));
+        self.outputs.extend(self.upkeep.check_clock(&self.clocks));
+        self.outputs.extend(self.upkeep.check_evidence(self.gate.waited(now.time)));
         if self.groups.get(CATALOG_GROUP).is_some() {
             self.outputs.extend(self.upkeep.remind_of_hold(catalog, now.time));
             if self.config.bucket == BucketState::None {
@@ -73,37 +75,42 @@ impl Shard {
             }
         }
         self.want_evidence(now.time);
-        // If the last check's evidence hasn't come, journals must be trimmed and settled without.
+        // If the catalog wasn't confirmed since the last check, the partitions are checked without
+        // a new confirmation, since journals must still be trimmed and settled.
         if self.gate.is_alone() || std::mem::replace(&mut self.upkeep.needs_evidence, true) {
             self.check_partitions(now);
         }
     }
 
-    /// Begins the check of all partitions.
+    /// Begins the check of retention for all partitions.
     pub(super) fn check_partitions(&mut self, now: Now) {
-        self.steps.retention.get_or_insert((RaftGroupId(0), 0));
+        self.steps.retention.get_or_insert(RetentionCursor { group: RaftGroupId(0), slot: 0 });
         self.step_retention(now);
     }
 
-    /// Goes on with the check of committed offsets.
+    /// Takes the next step of the search for expired offsets of consumer groups.
     pub(super) fn step_offset_retention(&mut self, now: Now) {
         let items = self.config.step_items;
         let has_more = self.coordination(now).apply_offset_retention(items);
         self.steps.want(has_more);
     }
 
-    /// Goes on with the check of partitions.
+    /// Takes the next step of the check of retention for all partitions.
     pub(super) fn step_retention(&mut self, now: Now) {
-        let Some((first, slot)) = self.steps.retention.take() else { return };
+        let Some(RetentionCursor { group: first, slot }) = self.steps.retention.take() else {
+            return;
+        };
         let (catalog, evidence) = (&self.control.catalog, self.gate.evidence(now));
         let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
         let mut items = self.config.step_items;
-        for group in self.groups.iter_mut().filter(|it| it.log.id >= first) {
+        for group in self.groups.iter_mut().filter(|group| group.log.id >= first) {
             let end = group.log.partitions.slot_count();
             let from = if group.log.id == first { slot.min(end) } else { 0 };
             let slots = from..end.min(from + items);
             items -= slots.len();
-            if let Some(evidence) = evidence.filter(|_| group.is_current()) {
+            if let Some(evidence) = evidence
+                && group.is_current()
+            {
                 let log = &mut group.log;
                 if log.is_serving() {
                     self.upkeep.apply_retention(log, slots.clone(), catalog, evidence);
@@ -112,7 +119,8 @@ impl Shard {
                 self.upkeep.expire_producers(log, slots.clone(), catalog, evidence, now.time);
             }
             if slots.end < end {
-                self.steps.retention = Some((group.log.id, slots.end));
+                self.steps.retention =
+                    Some(RetentionCursor { group: group.log.id, slot: slots.end });
                 return self.steps.want(true);
             }
             // Segments can also become useless after a shutdown or when a topic is deleted. Then no
@@ -150,7 +158,8 @@ impl Shard {
             self.steps.want(group.log.checkpoint.has_steps());
         }
         let flushed = group.log.progress().flush;
-        if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {
+        if let Some(taken) = group.log.checkpoint.poll(flushed) {
+            let (until, bytes) = (taken.until, taken.bytes);
             group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
             let (group, position) = (group.log.id, until.end);
             self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });

@@ -13,6 +13,7 @@ use crate::shard::log::packed::Loss;
 use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
+use crate::shard::repair::BackupRead;
 use hutong_protocol::limits::{CUT_HOLD_MS_MAX, FILE_PARTS_IN_FLIGHT_MAX};
 use hutong_protocol::limits::{PIN_MS_MAX, PINS_MAX};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
@@ -20,14 +21,14 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
 
-/// What backups of the cluster have asked of this shard.
+/// The requests of backups that this shard is serving.
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
-    /// How many questions about files the runtime is answering.
+    /// How many requests of backups for files the runtime is answering.
     file_reads: usize,
-    /// Until when each backup holds the ends of transactions.
+    /// For each backup's connection: the time until which no transaction may end.
     holds: BTreeMap<ConnectionId, Time>,
-    /// Until when each keeps the journals and files.
+    /// For each backup's id: the time until which the journals and dense files must stay.
     pins: BTreeMap<u64, Time>,
 }
 
@@ -44,7 +45,8 @@ impl Shard {
                 None
             }
             Visit::Ends { group, from } => {
-                let part = self.ends(group, from).map(|it| it.encode(self.control.catalog.level()));
+                let part =
+                    self.ends(group, from).map(|part| part.encode(self.control.catalog.level()));
                 Some(part.map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
@@ -57,7 +59,7 @@ impl Shard {
             }
             Visit::Files { group, question } => {
                 self.backups.file_reads += 1;
-                self.repairs.backup_reads.push((reply, group, question));
+                self.repairs.backup_reads.push(BackupRead { reply, group, question });
                 self.outputs.push_back(Output::ReadFiles { reply, group, question });
                 None
             }
@@ -67,8 +69,8 @@ impl Shard {
                 self.config.node
             ))),
             Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
-            // Without a majority, the change would be made whenever one is back, and nobody would
-            // be told.
+            // A change is refused while there is no majority. It would otherwise be made whenever
+            // one is back, and nobody would be told.
             Visit::Change(_) if !self.leadership.can_decide(&self.groups) => {
                 Some(Err(NO_MAJORITY.into()))
             }
@@ -106,7 +108,7 @@ impl Shard {
         }
     }
 
-    /// Does what a backup or a collector asks for.
+    /// Carries out a request of a backup or of the bucket's garbage collector.
     pub(super) fn obey_backup(&mut self, visit: &Visit, of: ConnectionId, now: Now) {
         let Backups { holds, pins, .. } = &mut self.backups;
         match *visit {
@@ -117,16 +119,19 @@ impl Shard {
                 holds.retain(|_, until| now.time < *until);
                 self.transactions.held_until = holds.values().copied().max().unwrap_or_default();
             }
-            Visit::Pin { backup, ms }
-                if pins.len() < PINS_MAX
-                    || pins.contains_key(&backup)
-                    || pins.values().any(|it| *it <= now.time) =>
-            {
-                let is_new =
-                    pins.insert(backup, now.time.after_ms(ms.min(PIN_MS_MAX))).is_none() && ms > 0;
+            Visit::Pin { backup, ms } => {
+                let has_expired_pin = pins.values().any(|until| *until <= now.time);
+                let has_room =
+                    pins.len() < PINS_MAX || pins.contains_key(&backup) || has_expired_pin;
+                if !has_room {
+                    return;
+                }
+                let earlier = pins.insert(backup, now.time.after_ms(ms.min(PIN_MS_MAX)));
+                let is_new = earlier.is_none() && ms > 0;
                 pins.retain(|_, until| now.time < *until);
                 for group in self.groups.iter_mut() {
-                    // Backups leave out the records that a checkpoint knows to be deleted.
+                    // A new backup gets a fresh checkpoint, since backups leave out the records
+                    // that a checkpoint knows to be deleted.
                     let applied = group.log.applied().end;
                     if is_new && applied > group.log.checkpoint.position {
                         group.log.checkpoint.hurry(applied);
@@ -144,7 +149,7 @@ impl Shard {
         }
     }
 
-    /// The answer to it.
+    /// The answer to a request of a backup or of the bucket's garbage collector.
     pub fn tell_backup(&self, visit: &Visit) -> Vec<u8> {
         let mut out = Vec::new();
         match visit {
@@ -155,7 +160,7 @@ impl Shard {
         out
     }
 
-    /// The objects of the groups that this shard leads.
+    /// The objects in the bucket of each group that this shard leads.
     pub fn group_packs(&self) -> impl Iterator<Item = GroupPacks> {
         self.groups.iter().map(|group| &group.log).filter(|log| log.is_serving()).map(|log| {
             GroupPacks {
@@ -168,7 +173,8 @@ impl Shard {
         })
     }
 
-    /// What a backup is told of each group.
+    /// The term, the commit index and the role of each group here, from which a backup chooses
+    /// where to end its copy of the journals.
     pub fn group_cuts(&self) -> impl Iterator<Item = GroupCut> {
         self.groups.iter().filter(|group| !group.is_filling()).map(|group| GroupCut {
             group: group.log.id,
