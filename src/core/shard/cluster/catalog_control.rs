@@ -13,15 +13,15 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
-use crate::partition::Partition;
 use crate::replicated::Caller;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_partitions::{add_partition, adopt, follow};
 use crate::shard::cluster::changes::Changes;
-use crate::shard::cluster::repeats::{PROBE, Repeats, Verdict};
+use crate::shard::cluster::repeats::{PROBE, Repeats, Resolution};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -48,7 +48,7 @@ pub struct Proposal {
     request_id: CommandId,
 }
 
-/// Who waits on this shard for the result of a command.
+/// The waiter on this shard that gets the result of a catalog command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandWaiter {
     /// One part of an admin request.
@@ -74,6 +74,14 @@ pub(crate) struct CommandDone {
     pub result: Result<Applied, CatalogError>,
 }
 
+/// The answer to a command that another node has proposed.
+#[derive(Debug)]
+pub(crate) struct ProposalAnswer {
+    pub to: ReplyTo,
+    /// The catalog version that the command has led to. `None` if it wasn't accepted.
+    pub version: Option<u64>,
+}
+
 /// The catalog and the commands in progress.
 #[derive(Debug)]
 pub struct CatalogControl {
@@ -96,15 +104,23 @@ pub struct CatalogControl {
     proposed: FxHashMap<u64, CommandId>,
     /// Accepted commands that weren't applied here yet, by the catalog version that they lead to.
     accepted: FxHashMap<u64, CommandId>,
-    /// The results of the last commands, in order, each with its catalog version.
-    results: VecDeque<(u64, Result<Applied, CatalogError>)>,
+    /// The results of the last commands, in the order of their catalog versions.
+    results: VecDeque<RecentResult>,
     /// Answers to proposals of other nodes.
-    answers: Vec<(ReplyTo, Option<u64>)>,
+    answers: Vec<ProposalAnswer>,
     /// Partitions that were deleted since the last `take_deleted`. Requests may wait for their
     /// records.
     deleted: Vec<PartitionKey>,
 }
 
+#[derive(Debug)]
+struct RecentResult {
+    /// The catalog version that the command has led to.
+    version: u64,
+    result: Result<Applied, CatalogError>,
+}
+
+/// A command that shard 0 has applied, and that `missing` other shards haven't acknowledged yet.
 #[derive(Debug)]
 struct Spreading {
     version: u64,
@@ -141,9 +157,10 @@ impl CatalogControl {
         self.has_catalog
     }
 
-    /// How far the catalog is, if it is complete.
+    /// The versions of the catalog and of its users and ACLs, if the catalog is complete.
     pub(crate) fn mark(&self) -> Option<CatalogMark> {
-        let (version, access_version) = (self.catalog.version, self.catalog.access().version);
+        let version = self.catalog.version;
+        let access_version = self.catalog.access().version;
         self.has_catalog.then_some(CatalogMark { version, access_version })
     }
 
@@ -177,7 +194,8 @@ impl CatalogControl {
         self.next_request += 1;
         self.waiting.insert(request, waiter);
         self.changes.proposed(request, || self.catalog.in_words(&command));
-        // In the journal, a command beyond the decoder's limits would stop group 0.
+        // A command that can't be decoded again is refused here, since in the journal it would stop
+        // group 0.
         let mut bytes = Vec::new();
         command.encode(&mut bytes);
         if let Err(why) = Command::decode(&bytes) {
@@ -190,8 +208,9 @@ impl CatalogControl {
         self.submit(request, command, cluster, groups, outputs);
     }
 
-    /// Goes on with the commands in doubt. Raft's clock paces the attempts. `is_open` says whether
-    /// an admin request still waits.
+    /// Probes for, repeats or concludes the commands whose results were lost with a leader of group
+    /// 0. Called with every tick of Raft's clock. `is_open` says whether an admin request still
+    /// waits.
     pub(crate) fn repeat_lost(
         &mut self,
         is_open: impl Fn(usize) -> bool,
@@ -206,11 +225,11 @@ impl CatalogControl {
                 {
                     self.repeats.judge(request, &self.catalog)
                 }
-                _ => Some(Verdict::Done(Err(CatalogError::NoLeader))),
+                _ => Some(Resolution::Done(Err(CatalogError::NoLeader))),
             };
             match verdict {
-                Some(Verdict::Done(result)) => self.conclude(request, result),
-                Some(Verdict::Repeat(command)) => {
+                Some(Resolution::Done(result)) => self.conclude(request, result),
+                Some(Resolution::Repeat(command)) => {
                     self.submit(request, command, cluster, groups, outputs);
                 }
                 None => {}
@@ -270,13 +289,13 @@ impl CatalogControl {
         match (group, Command::decode(command)) {
             // A level that this release doesn't know would stop the nodes for good.
             (_, Ok(Command::RaiseLevel { to, .. })) if to > FeatureLevel::NEWEST => {
-                self.answers.push((reply, None));
+                self.answers.push(ProposalAnswer { to: reply, version: None });
             }
             (Some(group), Ok(command)) => {
                 let request_id = Some(CommandId::Peer(reply));
                 group.log.control.push(ControlItem::Command { command, request_id });
             }
-            _ => self.answers.push((reply, None)),
+            _ => self.answers.push(ProposalAnswer { to: reply, version: None }),
         }
     }
 
@@ -319,12 +338,14 @@ impl CatalogControl {
             self.accepted.insert(version, request_id);
             return;
         }
-        if let Some(spreading) = self.spreading.iter_mut().find(|it| it.version == version) {
+        if let Some(spreading) =
+            self.spreading.iter_mut().find(|spreading| spreading.version == version)
+        {
             spreading.request_id = Some(request_id);
             return;
         }
-        let known = self.results.iter().find(|(known, _)| *known == version);
-        let result = known.map_or(Err(CatalogError::NoLeader), |(_, result)| result.clone());
+        let known = self.results.iter().find(|recent| recent.version == version);
+        let result = known.map_or(Err(CatalogError::NoLeader), |recent| recent.result.clone());
         self.tell(request_id, result, cluster.shard(), outputs);
     }
 
@@ -342,7 +363,7 @@ impl CatalogControl {
 
     /// Takes the answers for other nodes. Each has the catalog version that the proposal led to, if
     /// it was accepted.
-    pub(crate) fn take_answers(&mut self) -> Vec<(ReplyTo, Option<u64>)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<ProposalAnswer> {
         std::mem::take(&mut self.answers)
     }
 
@@ -362,7 +383,7 @@ impl CatalogControl {
             if self.results.len() == RESULTS_KEPT {
                 self.results.pop_front();
             }
-            self.results.push_back((version, result.clone()));
+            self.results.push_back(RecentResult { version, result: result.clone() });
         }
         let mut missing = 0;
         if self.has_catalog {
@@ -400,7 +421,7 @@ impl CatalogControl {
         self.repeats.on_skipped();
         let version = self.catalog.version;
         let mut passed: Vec<u64> =
-            self.accepted.keys().copied().filter(|it| *it <= version).collect();
+            self.accepted.keys().copied().filter(|accepted| *accepted <= version).collect();
         passed.sort_unstable();
         for version in passed {
             if let Some(request_id) = self.accepted.remove(&version) {
@@ -476,7 +497,8 @@ impl CatalogControl {
             let Some(spreading) = self.spreading.pop_front() else { return };
             match spreading.request_id {
                 Some(CommandId::Peer(reply)) => {
-                    self.answers.push((reply, Some(spreading.version)));
+                    self.answers
+                        .push(ProposalAnswer { to: reply, version: Some(spreading.version) });
                 }
                 Some(request_id) => {
                     self.tell(request_id, spreading.result, cluster.shard(), outputs)
@@ -486,7 +508,7 @@ impl CatalogControl {
         }
     }
 
-    /// Sends the result of a command to whoever asked for it.
+    /// Sends the result of a command to the shard or node that has asked for it.
     fn tell(
         &mut self,
         request_id: CommandId,
@@ -500,7 +522,9 @@ impl CatalogControl {
                 let message = ShardMessage::Done { request, result };
                 outputs.push_back(Output::SendShard { to: from, message });
             }
-            CommandId::Peer(reply) => self.answers.push((reply, None)),
+            CommandId::Peer(reply) => {
+                self.answers.push(ProposalAnswer { to: reply, version: None })
+            }
         }
     }
 
@@ -540,69 +564,16 @@ impl CatalogControl {
     ) -> Result<Applied, CatalogError> {
         let result = self.catalog.apply(command);
         if let Ok(applied) = &result {
-            self.follow(applied, groups);
+            follow(&self.catalog, applied, groups, &mut self.deleted);
         }
         self.repeats.on_applied(command, &result);
         result
-    }
-
-    /// Creates or removes partitions as a command did in the catalog.
-    fn follow(&mut self, applied: &Applied, groups: &mut RaftGroups) {
-        match applied {
-            Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
-                let share = keys.len() / self.catalog.groups() as usize;
-                groups.iter_mut().for_each(|group| group.log.partitions.reserve(share));
-                for key in keys {
-                    add_partition(&self.catalog, *key, groups);
-                }
-            }
-            Applied::TopicDeleted { keys, .. } => {
-                for group in groups.iter_mut() {
-                    for key in keys {
-                        group.log.delete_partition(*key);
-                    }
-                }
-                self.deleted.extend(keys);
-            }
-            _ => {}
-        }
     }
 }
 
 /// Whether it makes sense to wait for a leader of group 0. It doesn't on a node that was removed.
 fn may_find_leader(cluster: &Cluster) -> bool {
     cluster.has_others() && cluster.holders(CATALOG_GROUP).contains(&cluster.node())
-}
-
-fn add_partition(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups) {
-    let Some(placement) = catalog.placement(key) else { return };
-    if let Some(group) = groups.get_mut(placement.group) {
-        group.log.partitions.insert(Partition::new(key));
-    }
-}
-
-/// Adapts the partitions of all groups to a complete catalog. The partitions may come from recovery
-/// or from other nodes.
-///
-/// Missing partitions are created empty, and deleted ones are removed. A partition that the catalog
-/// doesn't know yet stays, because its group's journal may be ahead of the catalog's. Returns the
-/// removed partitions.
-fn adopt(catalog: &Catalog, groups: &mut RaftGroups) -> Vec<PartitionKey> {
-    let mut gone = Vec::new();
-    for group in groups.iter_mut() {
-        let keys = group.log.partitions.iter().map(|partition| partition.key);
-        let deleted: Vec<PartitionKey> = keys.filter(|key| catalog.was_deleted(*key)).collect();
-        for key in deleted {
-            group.log.delete_partition(key);
-            gone.push(key);
-        }
-    }
-    for topic in catalog.topics() {
-        for placement in &topic.partitions {
-            add_partition(catalog, placement.key, groups);
-        }
-    }
-    gone
 }
 
 #[cfg(test)]

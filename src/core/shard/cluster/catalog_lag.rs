@@ -9,56 +9,65 @@ use std::time::Duration;
 use crate::shard::boundary::news::{CatalogMark, Staleness};
 use hutong_protocol::model::time::Time;
 
-/// How long a node may lack a change of which it has heard. The time for a second change only
-/// begins when the first has arrived, so twice this must be well below ten seconds.
+/// How long a node may lack a change of the catalog of which it has heard, before it stops serving
+/// clients. The time for a second change only begins when the first has arrived, so twice this must
+/// be well below ten seconds.
 const LAG_MAX: Duration = Duration::from_secs(4);
-/// After this time, a majority is asked whether the change exists. The node that has told of it may
-/// have kept entries that the cluster has lost, and must not stop all others.
+/// After this node has lacked a change of the catalog for this long, a majority is asked whether
+/// the change exists. The node that has told of it may have kept entries that the cluster has lost,
+/// and must not stop all others.
 const DOUBT_AFTER: Duration = Duration::from_secs(1);
 
 /// The changes that this node's catalog lacks.
 #[derive(Debug, Default)]
-pub(crate) struct CatalogLag(Option<Lacking>);
+pub(crate) struct CatalogLag {
+    lacking: Option<Lacking>,
+}
 
 #[derive(Debug)]
 struct Lacking {
     /// The first version that this node has missed, and when it heard of that.
     version: u64,
     since: Time,
-    /// The newest catalog of which it has heard, and when it first did.
+    /// The newest catalog of which this node has heard, and when it first heard of it.
     newest: CatalogMark,
     newest_since: Time,
 }
 
 impl CatalogLag {
-    /// Another node's catalog is this far.
+    /// Notes the version of another node's catalog that is newer than this node's.
     pub fn hear(&mut self, mark: CatalogMark, now: Time) {
         let first = Lacking { version: mark.version, since: now, newest: mark, newest_since: now };
-        let lacking = self.0.get_or_insert(first);
+        let lacking = self.lacking.get_or_insert(first);
         if mark.version > lacking.newest.version {
-            (lacking.newest, lacking.newest_since) = (mark, now);
+            lacking.newest = mark;
+            lacking.newest_since = now;
         }
     }
 
     /// A majority has confirmed that this node has all that was committed before this time.
     pub fn on_confirmed(&mut self, as_of: Time) {
-        self.0.take_if(|lacking| lacking.newest_since < as_of);
+        self.lacking.take_if(|lacking| lacking.newest_since < as_of);
     }
 
-    /// Whether a confirmation should be asked for.
+    /// Whether this node has lacked a change for so long that a majority should be asked whether
+    /// the change exists.
     pub fn has_doubt(&self, now: Time) -> bool {
-        self.0.as_ref().is_some_and(|lacking| now.since(lacking.since) >= DOUBT_AFTER)
+        self.lacking.as_ref().is_some_and(|lacking| now.since(lacking.since) >= DOUBT_AFTER)
     }
 
-    /// Judges this node's catalog. A node that is starting has none.
+    /// Judges whether this node's catalog, which has the versions `own`, is out of date. A node
+    /// that is starting passes `None`.
     pub fn judge(&mut self, own: Option<CatalogMark>, now: Time) -> Staleness {
         let has = |version| own.is_some_and(|own| own.version >= version);
-        self.0.take_if(|lacking| has(lacking.newest.version));
-        let Some(lacking) = &mut self.0 else { return Staleness::Current };
-        // A node that has stepped back only returns when it has all.
+        self.lacking.take_if(|lacking| has(lacking.newest.version));
+        let Some(lacking) = &mut self.lacking else { return Staleness::Current };
+        // A node that is out of date only becomes current again when it has every change of which
+        // it has heard.
         if now.since(lacking.since) < LAG_MAX {
             if has(lacking.version) {
-                (lacking.version, lacking.since) = (lacking.newest.version, lacking.newest_since);
+                lacking.version = lacking.newest.version;
+                lacking.since = lacking.newest_since;
             }
             Staleness::Current
         } else if own.is_some_and(|own| own.access_version != lacking.newest.access_version) {

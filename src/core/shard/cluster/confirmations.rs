@@ -22,7 +22,8 @@ const ASK_INTERVAL: Duration = Duration::from_millis(300);
 /// The running round, and the shards that wait for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
-    /// They can't join a running round, since its answers may be older than their notes.
+    /// The shards that wait for the next round of confirmation. They can't join a running round,
+    /// since its answers may be older than their requests.
     waiting: BTreeSet<ShardId>,
     round: Option<Round>,
     /// The number of the latest round.
@@ -38,13 +39,13 @@ struct Round {
     next_question: Time,
 }
 
-/// The result of a round.
+/// The result of a round in which a majority has confirmed the catalog.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Confirmed {
-    /// The shards that have asked for it.
+    /// The shards that have asked for the confirmation.
     pub shards: BTreeSet<ShardId>,
     pub began: Time,
-    /// The time of day at which it began, if a majority's clocks agree with this node's.
+    /// The time of day at which the round began, if a majority's clocks agree with this node's.
     pub agreed: Option<Wallclock>,
 }
 
@@ -54,7 +55,7 @@ impl Confirmations {
         self.waiting.insert(shard);
     }
 
-    /// Whether any shard waits.
+    /// Whether any shard waits for a confirmation of the catalog.
     #[inline(always)]
     pub fn is_wanted(&self) -> bool {
         self.round.is_some() || !self.waiting.is_empty()
@@ -77,12 +78,15 @@ impl Confirmations {
 
     /// A node has answered the question of the round with this number.
     pub fn on_answer(&mut self, number: u64, from: NodeId, last: Chain) {
-        if let Some(round) = self.round.as_mut().filter(|_| number == self.number) {
+        if number == self.number
+            && let Some(round) = &mut self.round
+        {
             round.last_entries.entry(from).or_insert(last);
         }
     }
 
-    /// Ends the round if the node `own` has `applied` enough.
+    /// Ends the round if this node (`own`) has applied every entry that may be committed in the
+    /// journals of a majority of the voters.
     pub fn finish(
         &mut self,
         own: NodeId,
@@ -90,15 +94,15 @@ impl Confirmations {
         applied: Chain,
         clocks: &Clocks,
     ) -> Option<Confirmed> {
-        let most = |holds: &dyn Fn(NodeId) -> bool| {
+        let is_majority = |holds: &dyn Fn(NodeId) -> bool| {
             2 * voters.iter().filter(|node| holds(**node)).count() > voters.len()
         };
         // Entries of an earlier term behind the applied one can never be committed.
         let is_applied = |last: &Chain| last.index <= applied.index || last.term < applied.term;
-        let Round { shards, began, .. } = self
-            .round
-            .take_if(|round| most(&|node| round.last_entries.get(&node).is_some_and(is_applied)))?;
-        let agree = most(&|node| node == own || clocks.agrees(node, began));
+        let Round { shards, began, .. } = self.round.take_if(|round| {
+            is_majority(&|node| round.last_entries.get(&node).is_some_and(is_applied))
+        })?;
+        let agree = is_majority(&|node| node == own || clocks.agrees(node, began));
         Some(Confirmed { shards, began: began.time, agreed: agree.then_some(began.wallclock) })
     }
 }

@@ -12,9 +12,10 @@ use crate::shard::peers::news_wire::News;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
-/// How long news counts.
+/// How long a node's news about its links stays valid.
 const NEWS_LIFE: Duration = Duration::from_secs(3);
-/// News ages by this much with each node that passes it on, so that none circles forever.
+/// The age of a node's news grows by this much with each node that passes it on, so that no news
+/// circles forever.
 const HOP: Duration = Duration::from_millis(100);
 /// A link has failed once it is missing for this long. A node that has just started is dialed
 /// within a second, and the news of that takes another half.
@@ -35,7 +36,8 @@ struct Held {
 }
 
 impl Links {
-    /// Takes in news. Returns whether it is the latest of its node.
+    /// Stores the news of a node, unless newer news of that node is known. Returns whether it was
+    /// stored.
     pub fn hear(&mut self, news: &News, now: Time) -> bool {
         let expires = now + NEWS_LIFE.saturating_sub(Duration::from_millis(news.age_ms.into()));
         let is_latest = self.news.get(&news.node).is_none_or(|held| held.expires <= expires);
@@ -45,8 +47,9 @@ impl Links {
         is_latest
     }
 
-    /// The connection to a node was closed. Its own last words don't show that it still runs.
-    /// But a failed link may pass news and be closed again and again, which says nothing.
+    /// The connection to a node was closed, so the news that came straight from that node no longer
+    /// shows that it runs. The news stays if the link had already failed, since such a link may
+    /// open and close again and again.
     pub fn on_down(&mut self, own: NodeId, node: NodeId, now: Time) {
         let has_failed =
             self.missing.get(&(own, node)).is_some_and(|since| now.since(*since) >= MISSING_MAX);
@@ -70,14 +73,19 @@ impl Links {
         hears(one, other) && hears(other, one)
     }
 
-    /// Forgets old news, and sums up the rest for the node `own`.
+    /// Forgets old news, and sums up for the node `own` which nodes run, which are out of date, and
+    /// which don't reach each other.
     pub fn overview(&mut self, own: NodeId, staleness: Staleness, now: Time) -> Overview {
         self.news.retain(|_, held| now < held.expires);
         let before = std::mem::take(&mut self.missing);
         let mut overview = Overview { own: staleness, ..Overview::default() };
         for (&node, held) in &self.news {
-            overview.running.extend((node != own).then_some(node));
-            overview.out_of_date.extend(held.news.is_out_of_date.then_some(node));
+            if node != own {
+                overview.running.insert(node);
+            }
+            if held.news.is_out_of_date {
+                overview.out_of_date.insert(node);
+            }
             for &other in self.news.keys() {
                 if other == node || self.are_linked(node, other) {
                     continue;

@@ -1,5 +1,7 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
 //!
+//! - `brokers`: the brokers and their addresses, as clients are told them
+//! - `catalog_partitions`: creates and removes the partitions of groups as the catalog says
 //! - `catalog_control`: holds this shard's copy of the catalog, and changes the catalog
 //! - `changes`: remembers who asked for each change, for the audit log
 //! - `repeats`: finds out what became of a change whose leader was lost, and repeats it if need be
@@ -10,32 +12,27 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::metadata::Terms;
 use crate::metadata::layout::{Layout, LayoutNode};
-use crate::metadata::{PartitionPlacement, Terms};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::news::{InSync, Overview};
 use crate::shard::boundary::output::Output;
-use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 use hutong_protocol::limits::GROUPS_MAX;
-use hutong_protocol::model::ids::{
-    BROKERS_PER_NODE, CATALOG_GROUP, ListenerId, NodeId, RaftGroupId, ShardId, broker_id,
-    shard_of_group,
-};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
+mod brokers;
 pub mod catalog_control;
 pub(crate) mod catalog_lag;
+mod catalog_partitions;
 pub mod changes;
 pub(crate) mod confirmations;
 pub(crate) mod links;
 mod repeats;
 mod replicas;
-
-/// How long producers and consumers are still told of a lost node, as in Kafka.
-const LINGER_MS: u32 = 9000;
 
 /// The cluster as this shard knows it.
 #[derive(Clone, Debug)]
@@ -60,32 +57,25 @@ pub struct Cluster {
     shard_hosts: BTreeMap<String, Vec<String>>,
     /// Each group's latest known leader.
     leaders: Vec<Option<Leader>>,
-    /// What the leader of each group said last about its replicas.
+    /// The replicas that are in sync, as the leader of each group has last told them.
     in_sync: BTreeMap<RaftGroupId, InSync>,
     pub overview: Overview,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
     resigned: BTreeSet<RaftGroupId>,
     /// Whether more than half of the nodes are reachable, including this one.
     reaches_majority: bool,
-    /// Whether a shard of this node has had to do with transactions.
+    /// Whether a shard of this node has dealt with a transaction.
     pub has_transactions: bool,
-    /// Whether this node is the last one, and a group of this shard still has work with another.
+    /// Whether this node is the last one in the cluster, and a group of this shard still has to
+    /// remove another member or keeps something for it.
     pub has_leavers: bool,
-    /// Until when each lost node lingers.
+    /// Until when each lost node is still listed as a broker for producers and consumers.
     lingering: BTreeMap<NodeId, Time>,
     /// Whether this node has coordinated offsets for a producer that may be librdkafka's.
     pub must_linger: bool,
-    /// The nodes that stop in order and have no such producer, and until when that counts.
+    /// The nodes that shut down in order and needn't stay in the list of brokers, each with the
+    /// time until which that holds.
     leaving: BTreeMap<NodeId, Time>,
-}
-
-/// A broker in a Metadata response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Broker<'a> {
-    pub id: i32,
-    pub host: &'a str,
-    pub port: i32,
-    pub rack: Option<&'a str>,
 }
 
 impl Cluster {
@@ -134,7 +124,8 @@ impl Cluster {
                 (Some(known), address) => {
                     known.directory = node.directory;
                     if let Some((host, port)) = address {
-                        (known.host, known.port) = (host, port);
+                        known.host = host;
+                        known.port = port;
                     }
                 }
                 (None, Some((host, port))) => self.addresses.push(NodeAddress {
@@ -174,10 +165,10 @@ impl Cluster {
         self.racks.get(&node).map_or("", String::as_str)
     }
 
-    /// What is known of a node, if it is a member of the cluster.
+    /// The addresses, shards and rack of a node, if it is a member of the cluster.
     pub(crate) fn heard_of(&self, id: NodeId) -> Option<&Node> {
         let is_member = id == self.node || self.members.contains(&id);
-        self.nodes.get(&id).filter(|_| is_member)
+        if is_member { self.nodes.get(&id) } else { None }
     }
 
     /// Whether any shard of this node is connected to `node`.
@@ -240,7 +231,8 @@ impl Cluster {
         is_news
     }
 
-    /// No shard of this node is connected to a node any more. Returns what is known of it.
+    /// Notes that no shard of this node is connected to another node any more. Returns that node's
+    /// description.
     pub fn lost_node(&mut self, id: NodeId) -> Option<Node> {
         let node = self.nodes.get_mut(&id)?;
         node.is_up = false;
@@ -259,7 +251,7 @@ impl Cluster {
     /// The leader of a group and its term.
     pub(crate) fn leading(&self, group: RaftGroupId) -> Option<Leader> {
         let leader = *self.leaders.get(group.0 as usize)?;
-        leader.filter(|_| !self.resigned.contains(&group))
+        if self.resigned.contains(&group) { None } else { leader }
     }
 
     /// Each group whose leader is known, with that leader.
@@ -284,196 +276,10 @@ impl Cluster {
         self.leaders.iter().map(|leader| leader.map_or(0, |leader| leader.term.0 as u32)).collect()
     }
 
-    /// The broker that leads a group, and its term, for clients. It is always one of
-    /// `brokers`. Clients that get `None` ask again.
-    pub fn leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
-        let leader = self.leading(group)?;
-        let node = self.heard_of(leader.node).filter(|_| self.is_told(leader.node))?;
-        let shard = shard_of_group(group, node.shards);
-        Some((broker_id(leader.node, shard), leader.term.0 as i32))
-    }
-
-    /// The leader of a group that this shard doesn't lead. The result is never this shard, which
-    /// may not have heard yet that it was replaced.
-    pub(crate) fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
-        self.leader(group).filter(|(leader, _)| *leader != self.own_id())
-    }
-
-    /// Like `leader`, with the leader epoch of a partition.
-    pub(crate) fn leader_of(&self, partition: PartitionPlacement) -> Option<(i32, i32)> {
-        let (broker, term) = self.leader(partition.group)?;
-        Some((broker, partition.epoch(Term(term as u64))))
-    }
-
-    /// Like `other_leader`, with the leader epoch of a partition.
-    pub(crate) fn other_leader_of(&self, partition: PartitionPlacement) -> Option<(i32, i32)> {
-        self.leader_of(partition).filter(|(leader, _)| *leader != self.own_id())
-    }
-
-    /// The address of the leader that a response names, for clients of a listener. `None` if the
-    /// leader's node has no such listener.
-    pub fn hint(
-        &self,
-        leader: Option<(i32, i32)>,
-        listener: ListenerId,
-    ) -> Option<NodeEndpoint<'_>> {
-        let (id, _) = leader?;
-        self.brokers(listener).find(|broker| broker.id == id).map(|broker| NodeEndpoint {
-            node_id: broker.id,
-            host: broker.host,
-            port: broker.port,
-            rack: broker.rack,
-        })
-    }
-
-    /// Where other nodes reach a broker.
-    pub(crate) fn address_for_nodes(&self, broker: i32) -> Option<(String, u16)> {
-        let node = self.heard_of(NodeId((broker / BROKERS_PER_NODE) as u32))?;
-        let at = node.endpoints.first();
-        let shard = (broker % BROKERS_PER_NODE) as u16;
-        Some((at.host.clone(), at.port.checked_add(shard)?))
-    }
-
-    /// The brokers for Metadata responses, which are the reachable ones, with the addresses for
-    /// clients of a listener. Nodes without that listener are left out, as in Kafka.
-    ///
-    /// A node that doesn't reach a majority can't know whether the others are down, or itself cut
-    /// off. So it returns all brokers. A client that only knows this node would never ask another
-    /// one.
-    pub fn brokers(&self, listener: ListenerId) -> impl Iterator<Item = Broker<'_>> {
-        self.brokers_at(listener, Time::NEVER)
-    }
-
-    /// Lets a node that was just lost linger, if transactions are in use. librdkafka 2.16 never
-    /// looks for a new coordinator of a transaction's offsets if the old one has left the list of
-    /// brokers before that.
-    pub fn linger(&mut self, id: NodeId, now: Time) {
-        if self.has_transactions && self.leaving.get(&id).is_none_or(|until| *until <= now) {
-            self.lingering.insert(id, now.after_ms(LINGER_MS));
-        }
-    }
-
-    /// Notes that a node stops in order and needn't linger. Admin clients would wait for it.
-    pub fn leaves(&mut self, id: NodeId, now: Time) {
-        self.lingering.remove(&id);
-        self.leaving.insert(id, now.after_ms(LINGER_MS));
-    }
-
-    /// Like `brokers`, with those that still linger at this time.
-    pub(crate) fn brokers_at(
-        &self,
-        listener: ListenerId,
-        now: Time,
-    ) -> impl Iterator<Item = Broker<'_>> {
-        self.all_brokers(listener).map(|(broker, _)| broker).filter(move |broker| {
-            let node = NodeId((broker.id / BROKERS_PER_NODE) as u32);
-            self.is_told(node) || self.lingering.get(&node).is_some_and(|until| now < *until)
-        })
-    }
-
     /// Whether a node is known to run. Clients may reach it even if this node doesn't.
     fn runs(&self, node: NodeId) -> bool {
         self.heard_of(node)
             .is_some_and(|known| known.is_up || self.overview.running.contains(&node))
-    }
-
-    /// Whether clients are told about a node.
-    fn is_told(&self, node: NodeId) -> bool {
-        (self.runs(node) && !self.overview.out_of_date.contains(&node)) || !self.reaches_majority
-    }
-
-    /// All brokers that have a listener, and whether each is reachable. If a node wasn't heard of
-    /// since this one started, only its shard 0 is known, at the address that nodes use. Only
-    /// clients of the first listener are told that address.
-    pub(crate) fn all_brokers(
-        &self,
-        listener: ListenerId,
-    ) -> impl Iterator<Item = (Broker<'_>, bool)> {
-        let is_first = listener == ListenerId::default();
-        let listener = self.own().endpoints.name(listener);
-        let nodes = self.addresses.iter().filter_map(move |address| {
-            let Some(node) = self.heard_of(address.node) else {
-                let unheard = (address.node, &address.host, address.port, 1, false);
-                return is_first.then_some(unheard);
-            };
-            let at = node.endpoints.of(listener)?;
-            Some((address.node, &at.host, at.port, node.shards, self.runs(address.node)))
-        });
-        nodes.flat_map(|(node, host, port, shards, is_up)| {
-            let rack = self.racks.get(&node).map(String::as_str);
-            let names = self.shard_hosts.get(host);
-            (0..shards).map(move |shard| {
-                let (host, port) = address_of(names, host, port, shard);
-                (Broker { id: broker_id(node, ShardId(shard)), host, port, rack }, is_up)
-            })
-        })
-    }
-
-    /// Whether clients of a listener can reach a broker.
-    pub(crate) fn has_listener(&self, broker: i32, listener: ListenerId) -> bool {
-        let name = self.own().endpoints.name(listener);
-        let node = self.nodes.get(&NodeId((broker / BROKERS_PER_NODE) as u32));
-        node.is_none_or(|node| node.endpoints.of(name).is_some())
-    }
-
-    /// The ids of the brokers that clients are told about, whichever listeners they have.
-    pub(crate) fn broker_ids(&self) -> impl Iterator<Item = i32> {
-        self.addresses.iter().flat_map(|address| {
-            let shards = self.heard_of(address.node).map_or(1, |node| node.shards);
-            let told = if self.is_told(address.node) { shards } else { 0 };
-            (0..told).map(|shard| broker_id(address.node, ShardId(shard)))
-        })
-    }
-
-    /// The broker that holds a group on a node. It is shard 0 as long as the node's number of
-    /// shards is unknown.
-    pub(crate) fn replica_of(&self, group: RaftGroupId, node: NodeId) -> i32 {
-        broker_id(node, shard_of_group(group, self.shards_of(node)))
-    }
-
-    /// The number of brokers of all nodes, whether they run or not.
-    pub(crate) fn count_brokers(&self) -> usize {
-        self.members.iter().map(|node| usize::from(self.shards_of(*node))).sum()
-    }
-
-    fn shards_of(&self, id: NodeId) -> u16 {
-        let heard = self.heard_of(id).map(|node| node.shards);
-        heard.or_else(|| self.last_shards.get(&id).copied()).unwrap_or(1)
-    }
-
-    /// The broker id of this shard.
-    pub(crate) fn own_id(&self) -> i32 {
-        broker_id(self.node, self.shard)
-    }
-
-    /// The broker that changes the catalog, which is the leader of group 0. Every other shard
-    /// forwards such requests, so clients may also send them to this one.
-    ///
-    /// If clients of this listener can't reach it, they are told this node.
-    pub fn controller_id(&self, listener: ListenerId) -> i32 {
-        let leader = self.leader(CATALOG_GROUP).map(|(broker, _)| broker);
-        let reached = leader.filter(|broker| self.has_listener(*broker, listener));
-        reached.unwrap_or(broker_id(self.node, ShardId(0)))
-    }
-
-    /// The name of a listener of this node.
-    pub(crate) fn listener_name(&self, listener: ListenerId) -> &str {
-        match self.own().endpoints.name(listener) {
-            "" => "PLAINTEXT",
-            name => name,
-        }
-    }
-
-    /// The addresses of this shard, as Kafka writes them in `advertised.listeners`.
-    pub(crate) fn own_listeners(&self) -> String {
-        let listeners = (0..).map(ListenerId).zip(self.own().endpoints.all()).map(|(id, at)| {
-            let name = self.listener_name(id);
-            let names = self.shard_hosts.get(&at.host);
-            let (host, port) = address_of(names, &at.host, at.port, self.shard.0);
-            let brackets = if at.host.contains(':') { ("[", "]") } else { ("", "") };
-            format!("{name}://{}{host}{}:{port}", brackets.0, brackets.1)
-        });
-        listeners.collect::<Vec<_>>().join(",")
     }
 
     /// The cluster's id.
@@ -487,7 +293,7 @@ impl Cluster {
         (0..self.own().shards).map(ShardId).filter(move |shard| *shard != own)
     }
 
-    /// Sends a message to each of them.
+    /// Sends a message to each other shard of this node.
     pub(crate) fn tell_shards(&self, message: &ShardMessage, outputs: &mut VecDeque<Output>) {
         let tell = |to| Output::SendShard { to, message: message.clone() };
         outputs.extend(self.other_shards().map(tell));
@@ -523,23 +329,12 @@ impl Cluster {
     }
 }
 
-/// The address of a shard: its own name if it has one, and otherwise its own port.
-fn address_of<'a>(
-    names: Option<&'a Vec<String>>,
-    host: &'a str,
-    port: u16,
-    shard: u16,
-) -> (&'a str, i32) {
-    match names.and_then(|names| names.get(usize::from(shard))) {
-        Some(name) => (name, port.into()),
-        None => (host, i32::from(port) + i32::from(shard)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
+    use crate::shard::cluster::brokers::LINGER_MS;
+    use hutong_protocol::model::ids::{ListenerId, broker_id};
 
     const FIRST: ListenerId = ListenerId(0);
 
@@ -559,12 +354,12 @@ mod tests {
         ShardConfig { nodes: vec![own], ..crate::shard::boundary::config::tests::config() }
     }
 
-    /// Its shard 1.
+    /// The cluster as shard 1 of a node that is alone knows it.
     fn alone() -> Cluster {
         Cluster::new(&ShardConfig { shard: ShardId(1), shards: 2, ..config() })
     }
 
-    /// Its layout after the nodes from 1 to `last` were added.
+    /// The layout of a cluster that node 0 has formed, after the nodes from 1 to `last` were added.
     fn layout_up_to(last: u32) -> Layout {
         (1..=last).fold(Layout::formed(1, &[NodeId(0)]), |layout, id| {
             layout.with_node(NodeId(id), &id.to_string(), 9092).expect("it may come")
@@ -647,7 +442,9 @@ mod tests {
         cluster.learn_node(NodeId(3), node(3, 1));
         let told = |listener: u8| {
             let brokers = cluster.brokers(ListenerId(listener));
-            brokers.map(|it| format!("{} {}:{}", it.id, it.host, it.port)).collect::<Vec<_>>()
+            brokers
+                .map(|broker| format!("{} {}:{}", broker.id, broker.host, broker.port))
+                .collect::<Vec<_>>()
         };
         assert_eq!(told(0), ["0 0:9092", "1000 1:9092", "2000 2:9092", "3000 3:9092"]);
         assert_eq!(told(1), ["0 0.example:443", "1000 1.example:444", "3000 3:9092"]);
@@ -661,7 +458,9 @@ mod tests {
         let endpoints = Endpoints::unnamed("s{shard}.example", 443);
         let cluster =
             Cluster::new(&ShardConfig { endpoints, shards: 2, rack: "a".into(), ..config() });
-        let told = Vec::from_iter(cluster.brokers(FIRST).map(|it| (it.host, it.port, it.rack)));
+        let told = Vec::from_iter(
+            cluster.brokers(FIRST).map(|broker| (broker.host, broker.port, broker.rack)),
+        );
         assert_eq!(told, [("s0.example", 443, Some("a")), ("s1.example", 443, Some("a"))]);
         assert_eq!(cluster.own_listeners(), "PLAINTEXT://s0.example:443");
     }

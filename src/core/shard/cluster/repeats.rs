@@ -10,10 +10,12 @@ use std::rc::Rc;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
 
-/// Each release refuses this command, so it only takes a place in the log.
+/// A command that changes nothing: each release refuses it, so it only takes a place in the log of
+/// group 0.
 pub(super) const PROBE: Command = Command::AllocateProducerIds { count: 0 };
 
-/// How many commands may be in doubt. The clients of further ones are told to ask again.
+/// How many commands with an unknown result may wait to be repeated. The clients of further ones
+/// are told to ask again.
 const DOUBTS_MAX: usize = 16_384;
 
 type Outcome = Result<Applied, CatalogError>;
@@ -31,7 +33,8 @@ pub(super) struct Repeats {
 #[derive(Debug)]
 struct Watched {
     bytes: Rc<[u8]>,
-    /// The result of the first equal command that this shard has applied since.
+    /// The result of the first equal command that this shard has applied since the watched one was
+    /// proposed.
     seen: Option<Outcome>,
 }
 
@@ -40,18 +43,20 @@ enum Doubt {
     NeedsProbe,
     /// The probe under way was proposed after the command had failed.
     BehindProbe,
-    /// That probe is applied.
+    /// A probe that was proposed after the command had failed is applied. So the command is
+    /// applied, too, or gone.
     Cleared,
 }
 
 /// The next step for a command that was in doubt.
-pub(super) enum Verdict {
+pub(super) enum Resolution {
     Done(Outcome),
     Repeat(Command),
 }
 
 impl Repeats {
-    /// Watches for a command with these bytes, until it is forgotten.
+    /// Begins to watch whether a command with these bytes is applied, until `forget` is called for
+    /// its request.
     pub(super) fn watch(&mut self, request: u64, bytes: Vec<u8>) {
         let bytes: Rc<[u8]> = bytes.into();
         self.by_bytes.entry(Rc::clone(&bytes)).or_default().push(request);
@@ -88,7 +93,8 @@ impl Repeats {
         }
     }
 
-    /// Looks at the result of a request. Returns whether its waiter must not hear of it yet.
+    /// Takes the result of a request. Returns true if the result is held back from its waiter,
+    /// because the leader was lost and the command may still be committed.
     pub(super) fn holds_back(&mut self, request: u64, result: &Outcome) -> bool {
         let is_lost = matches!(result, Err(CatalogError::NoLeader));
         if self.probe.take_if(|probe| *probe == request).is_some() {
@@ -110,8 +116,9 @@ impl Repeats {
         self.doubts.keys().copied().collect()
     }
 
-    /// Ends the doubt about a command, if a probe has cleared it.
-    pub(super) fn judge(&mut self, request: u64, catalog: &Catalog) -> Option<Verdict> {
+    /// Decides whether a command whose result was lost is done or must be repeated. `None` until a
+    /// probe behind it is applied.
+    pub(super) fn judge(&mut self, request: u64, catalog: &Catalog) -> Option<Resolution> {
         self.doubts.get(&request).filter(|doubt| **doubt == Doubt::Cleared)?;
         self.doubts.remove(&request);
         let watched = self.watched.get_mut(&request)?;
@@ -120,13 +127,10 @@ impl Repeats {
         // command that can be carried out again is repeated, which leads to the same state.
         let is_final =
             matches!(command, Command::CreateTopic { .. }) || catalog.check(&command).is_err();
-        Some(
-            watched
-                .seen
-                .take()
-                .filter(|_| is_final)
-                .map_or(Verdict::Repeat(command), Verdict::Done),
-        )
+        match watched.seen.take() {
+            Some(result) if is_final => Some(Resolution::Done(result)),
+            _ => Some(Resolution::Repeat(command)),
+        }
     }
 
     /// Whether a probe must be proposed now. If so, it must get this request number.

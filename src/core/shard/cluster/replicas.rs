@@ -12,17 +12,17 @@ impl Cluster {
         self.holding_brokers(group, |_| true)
     }
 
-    /// Those of them that don't run.
+    /// The brokers that hold a group and don't run.
     pub(crate) fn offline_replicas(&self, group: RaftGroupId) -> Vec<i32> {
         self.holding_brokers(group, |node| !self.runs(node))
     }
 
-    /// Those of them that run, and have caught up with their leader.
+    /// The brokers that hold a group, run, and have caught up with its leader.
     pub(crate) fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<i32> {
         self.holding_brokers(group, |node| self.is_in_sync(group, node))
     }
 
-    /// Whether that is so for a node's replica.
+    /// Whether a node runs, and its replica of a group has caught up with the leader.
     pub(crate) fn is_in_sync(&self, group: RaftGroupId, node: NodeId) -> bool {
         let leads = self.leading(group).is_some_and(|leader| leader.node == node);
         let is_named = self.in_sync.get(&group).is_some_and(|told| told.nodes.contains(&node));

@@ -1,0 +1,67 @@
+//! Creates and removes the partitions in this shard's groups, so that they match the catalog.
+
+use crate::metadata::{Applied, Catalog};
+use crate::partition::Partition;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::model::ids::PartitionKey;
+
+/// Creates or removes partitions as a command did in the catalog. The keys of removed partitions
+/// are added to `deleted`.
+pub(super) fn follow(
+    catalog: &Catalog,
+    applied: &Applied,
+    groups: &mut RaftGroups,
+    deleted: &mut Vec<PartitionKey>,
+) {
+    match applied {
+        Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
+            let share = keys.len() / catalog.groups() as usize;
+            groups.iter_mut().for_each(|group| group.log.partitions.reserve(share));
+            for key in keys {
+                add_partition(catalog, *key, groups);
+            }
+        }
+        Applied::TopicDeleted { keys, .. } => {
+            for group in groups.iter_mut() {
+                for key in keys {
+                    group.log.delete_partition(*key);
+                }
+            }
+            deleted.extend(keys);
+        }
+        _ => {}
+    }
+}
+
+/// Adds an empty partition to the group that the catalog names, if that group is on this shard and
+/// doesn't have the partition yet.
+pub(super) fn add_partition(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups) {
+    let Some(placement) = catalog.placement(key) else { return };
+    if let Some(group) = groups.get_mut(placement.group) {
+        group.log.partitions.insert(Partition::new(key));
+    }
+}
+
+/// Adapts the partitions of all groups to a complete catalog. The partitions may come from recovery
+/// or from other nodes.
+///
+/// Missing partitions are created empty, and deleted ones are removed. A partition that the catalog
+/// doesn't know yet stays, because its group's journal may be ahead of the catalog's. Returns the
+/// removed partitions.
+pub(super) fn adopt(catalog: &Catalog, groups: &mut RaftGroups) -> Vec<PartitionKey> {
+    let mut gone = Vec::new();
+    for group in groups.iter_mut() {
+        let keys = group.log.partitions.iter().map(|partition| partition.key);
+        let deleted: Vec<PartitionKey> = keys.filter(|key| catalog.was_deleted(*key)).collect();
+        for key in deleted {
+            group.log.delete_partition(key);
+            gone.push(key);
+        }
+    }
+    for topic in catalog.topics() {
+        for placement in &topic.partitions {
+            add_partition(catalog, placement.key, groups);
+        }
+    }
+    gone
+}
