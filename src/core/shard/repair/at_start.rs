@@ -9,7 +9,8 @@
 //! What lay here can be recognized by the entries behind the damage. The first intact one names the
 //! checksum of the entry before it, and so on back to the damage. So entries from another node that
 //! lead up to it are what lay here, byte for byte, committed or not. Any node that has them may
-//! give them, even one that waits for a repair itself (`held`). Each may give a part (`gather`).
+//! give them, even one that waits for a repair itself (`held`). Each may give a part (`gather`). An
+//! intact entry that continues the chain of checksums from the checkpoint is called *believed*.
 //!
 //! The entries around the damage may never have been committed: this node led once, and no other
 //! node had them. Then the others have different entries from some point on, behind the last one
@@ -47,10 +48,10 @@ mod gather;
 pub use doubt::Doubt;
 pub use gather::Gathered;
 
-/// The parts of an intact entry that are needed to check the one behind it.
+/// The parts of an intact entry that are needed to check the entry behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Believed {
-    /// The first position after it.
+    /// The first position after the entry.
     pub end: Position,
     pub term: Term,
     pub crc: u32,
@@ -65,7 +66,8 @@ pub struct DamageAtStart {
     pub segment_bytes: u64,
     /// The intact entries before the damage. The first is the last one that the checkpoint covers.
     pub believed: Vec<Believed>,
-    /// An intact entry behind the damage, until it turns out to be one that is cut off.
+    /// An intact entry behind the damage. It is `None` once it has turned out to be among the
+    /// entries that are cut off.
     pub later: Option<Later>,
     /// Set if no later entry proves that the damaged one was on disk.
     pub doubt: Option<Doubt>,
@@ -75,12 +77,12 @@ pub struct DamageAtStart {
     pub gathered: Gathered,
 }
 
-/// Another node that is asked for what is damaged here.
+/// Another node that is asked for the entries that are damaged here.
 pub trait OtherNode {
-    /// Which node it is.
+    /// The id of the other node.
     fn node(&self) -> NodeId;
 
-    /// Where its journal of a group begins, or position 0 if it has none.
+    /// Where the other node's journal of a group begins, or position 0 if it has none.
     ///
     /// # Errors
     /// A sentence, if the node can't be asked, or is too busy to look for entries.
@@ -100,7 +102,7 @@ pub trait OtherNode {
     fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String>;
 }
 
-/// Another node, which may be running, that is given what is damaged there.
+/// Another node, which may be running, to which this node gives the entries that are damaged there.
 pub trait RunningNode {
     /// The places of a group that are damaged there and that no running node can repair.
     ///
@@ -108,10 +110,11 @@ pub trait RunningNode {
     /// A sentence, if the node can't be asked.
     fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String>;
 
-    /// Gives the node the entry that follows such a place here, committed or not.
+    /// Gives the other node the entry that lies here at a place where its own is damaged, committed
+    /// or not.
     ///
     /// # Errors
-    /// A sentence, if it can't be given.
+    /// A sentence, if the entry can't be given.
     fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String>;
 }
 
@@ -120,11 +123,12 @@ pub trait RunningNode {
 pub enum Repaired {
     /// This many entries were written. The group must be examined again.
     Entries(u64),
-    /// The node doesn't have what is damaged.
+    /// The other node doesn't have the damaged entry.
     Nothing,
     /// The node has trimmed the entry and leads the group, so it can give a snapshot.
     Trimmed,
-    /// It was the last voter to report that it has no copy of a damaged tail, which is cut off now.
+    /// The other node was the last voter to report that it has no copy of the damaged last entries,
+    /// so they are cut off now.
     CutOff,
 }
 
@@ -138,7 +142,8 @@ pub enum Target {
 /// Writes to a file from this byte on, and returns once the bytes are on disk.
 pub type Write<'a> = dyn FnMut(Target, u64, &[u8]) -> Result<(), String> + 'a;
 
-/// A question for the checksums at this position only learns where a journal begins and ends.
+/// A position behind the end of any journal. Asking for the checksums there only tells where a
+/// journal begins and ends.
 pub const BEHIND_ALL: Position = Position(1 << 62);
 
 impl DamageAtStart {
@@ -166,8 +171,9 @@ impl DamageAtStart {
                 };
                 let before = *self.last();
                 let settled = self.settle(&mut doubt, source, other, write);
-                // A node may fail after it has given some entries. The doubt was about the first.
-                self.doubt = Some(doubt).filter(|_| *self.last() == before);
+                // The other node may have given some entries before it failed. The doubt was only
+                // about the first damaged entry, so it ends if any entry was written.
+                self.doubt = (*self.last() == before).then_some(doubt);
                 return settled;
             }
         };
@@ -179,7 +185,7 @@ impl DamageAtStart {
         Ok(Repaired::Entries(run.len() as u64))
     }
 
-    /// Writes an entry behind the last believed one, and believes it.
+    /// Writes an entry behind the last intact one, and adds it to the intact entries.
     fn append(
         &mut self,
         position: Position,
@@ -192,7 +198,8 @@ impl DamageAtStart {
             entry.end() > later.position || index >= later.index || term > later.term
         };
         if let Some(later) = self.later.filter(rules_out) {
-            // The leader that has replaced an entry has a later term than that entry.
+            // The truncation is noted with a term above the cut entry's, since the leader that has
+            // replaced an entry has a later term than that entry.
             let term = term.max(self.term).max(Term(later.term.0.saturating_add(1)));
             self.note_cut(Some(Truncation { position: before, term }), write)?;
             self.later = None;
@@ -202,7 +209,7 @@ impl DamageAtStart {
         Ok(())
     }
 
-    /// Notes in the vote file that nothing behind the last believed entry counts as flushed.
+    /// Notes in the vote file that nothing behind the last intact entry counts as flushed.
     fn note_cut(
         &mut self,
         truncation: Option<Truncation>,
@@ -270,9 +277,10 @@ impl DamageAtStart {
         if let Some(found) = self.ask_behind(last, other)? {
             return Ok(Some(found));
         }
-        // If the node has any entry that follows one of these, it has the one behind the first. It
-        // lacks the one behind the last. So the search goes backwards from the last, in steps that
-        // double, until the node has an entry. From there it goes back one by one.
+        // The search looks for the last entry that both journals share. If the other node has a
+        // successor of any intact entry here, it has one of the first, and it has none of the last.
+        // So the search goes backwards from the last entry, in steps that double, until the node
+        // has a successor. Then it checks the entries in between one by one, from the last.
         let mut step = 1;
         let mut first = last;
         while first > 0 {
@@ -284,7 +292,8 @@ impl DamageAtStart {
         }
         for at in (first..last).rev() {
             let Some((position, bytes)) = self.ask_behind(at, other)? else { continue };
-            let (there, here) = (Entry::of_page(&bytes, position), self.believed[at + 1]);
+            let there = Entry::of_page(&bytes, position);
+            let here = self.believed[at + 1];
             if there.crc == here.crc {
                 return Ok(None);
             }
@@ -303,8 +312,8 @@ impl DamageAtStart {
         Ok(None)
     }
 
-    /// The entry that a node has behind the believed one with index `at`, and its position. See
-    /// [`OtherNode::led`].
+    /// The entry that another node has behind the intact entry with index `at`, and its position.
+    /// See [`OtherNode::led`].
     fn ask_behind(
         &self,
         at: usize,
@@ -365,7 +374,9 @@ pub fn rewrite_headers(
     source: &mut dyn SegmentSource,
     write: &mut Write<'_>,
 ) -> Result<Vec<SegmentId>, String> {
-    let (group, node, segment_bytes) = (files.group, config.node, config.segment_bytes);
+    let group = files.group;
+    let node = config.node;
+    let segment_bytes = config.segment_bytes;
     let mut rewritten = Vec::new();
     for &segment in &files.segments {
         let mut can_read =
@@ -388,14 +399,15 @@ pub fn held(
 ) -> Option<(Position, Vec<u8>)> {
     let layout = layout(segment_bytes);
     let follows =
-        |it: &EntryHead| place.previous_crc.is_none_or(|crc| crc == it.header.previous_crc);
+        |head: &EntryHead| place.previous_crc.is_none_or(|crc| crc == head.header.previous_crc);
     let places = places_behind(&layout, place.at);
     let places = &places[..1 + usize::from(place.previous_crc.is_some())];
     places.iter().find_map(|&position| {
         let (segment, byte) = layout.locate(position);
         let room = (segment_bytes - byte).min(ENTRY_BYTES_MAX as u64);
         let until = Position(position.0.checked_add(room)?);
-        // A `Window` would read ahead, and fail at a bad sector behind the entry.
+        // The entry is read directly, since a `Window` would read ahead, and fail at a bad sector
+        // behind it.
         let mut bytes = Vec::new();
         loop {
             match scan(&bytes, position, until, follows) {

@@ -8,21 +8,22 @@
 
 use bytes::Bytes;
 
-use super::look::{Look, Looked};
+use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
-use super::{Came, Reading, Repair, Repairs, State, limit};
+use super::{FetchedEntry, Reading, Repair, Repairs, State, limit};
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
-use crate::shard::replication::lineage::Verdict;
+use crate::shard::replication::lineage::Authenticity;
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
-impl Came {
-    /// Whether the bytes read from that place prove that this is the entry that lay there.
+impl FetchedEntry {
+    /// Whether this entry may replace the damaged one: it is known to be committed, or the bytes
+    /// read from its place (`there`) name its checksum.
     pub(super) fn is_proven_by(&self, there: Option<&[u8]>) -> bool {
         let crc = Entry::of_page(&self.bytes, self.position).crc;
         let head = there.and_then(|bytes| EntryHead::read(bytes, self.position));
@@ -62,60 +63,72 @@ impl Repair<'_> {
         }
     }
 
-    /// A node gives what it has behind such a place. It need not be the right entry.
+    /// Takes the entry that another node has at a place that is damaged here. The entry need not be
+    /// the right one.
     pub fn take_given(&mut self, from: NodeId, place: JournalPlace, entry: Bytes) {
         let JournalPlace { group, at, .. } = place;
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get(&(group, at)) else { return };
         let State::Hopeless { until } = damage.state else { return };
         if self.repairs.under_way().get(&group).is_some_and(|out| *out >= REPAIRS_IN_FLIGHT_MAX) {
-            // It is given again, or asked for in the next round.
+            // Too many repairs are under way. The entry is given again later, or asked for in the
+            // next round.
             return;
         }
         if let Ok(head) = check(own, at, damage.previous_crc, &entry) {
             let position = head.header.position;
-            let is_known = own.judge().verdict(&head, &entry, position) == Verdict::Genuine;
-            let came =
-                Came { position, bytes: entry, node: from, unproven: (!is_known).then_some(until) };
+            let is_known = own.judge().verdict(&head, &entry, position) == Authenticity::Genuine;
+            let came = FetchedEntry {
+                position,
+                bytes: entry,
+                node: from,
+                unproven: (!is_known).then_some(until),
+            };
             self.compare(group, at, came);
         }
     }
 
     /// The damaged place itself doesn't prove that this entry lay there, so the entry behind it is
     /// read.
-    pub(super) fn look_behind(&mut self, index: GroupIndex, at: Position, came: Came) {
+    pub(super) fn scan_behind(&mut self, index: GroupIndex, at: Position, came: FetchedEntry) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let entry = Entry::of_page(&came.bytes, came.position);
         let place = JournalPlace { group, at: entry.end(), previous_crc: Some(entry.crc) };
         damage.state = State::Proving { came };
-        let mut look = Look::new(place, ENTRY_ALIGN_BYTES);
-        let looked = look.begin(&own.log.journal, limit(own));
-        self.on_looked_behind(index, at, look, looked);
+        let mut scan = EntryScan::new(place, ENTRY_ALIGN_BYTES);
+        let scanned = scan.begin(&own.log.journal, limit(own));
+        self.on_scanned_behind(index, at, scan, scanned);
     }
 
-    pub(super) fn on_behind_read(&mut self, mut look: Look, at: Position, page: Option<Page>) {
-        let Some(index) = self.groups.index(look.place.group) else { return };
+    pub(super) fn on_behind_read(&mut self, mut scan: EntryScan, at: Position, page: Option<Page>) {
+        let Some(index) = self.groups.index(scan.place.group) else { return };
         let own = self.groups.at_mut(index);
-        let looked = look.on_judged_read(own, limit(own), page);
-        self.on_looked_behind(index, at, look, looked);
+        let scanned = scan.on_judged_read(own, limit(own), page);
+        self.on_scanned_behind(index, at, scan, scanned);
     }
 
-    fn on_looked_behind(&mut self, index: GroupIndex, at: Position, look: Look, looked: Looked) {
+    fn on_scanned_behind(
+        &mut self,
+        index: GroupIndex,
+        at: Position,
+        scan: EntryScan,
+        scanned: Scanned,
+    ) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let State::Proving { came } = &damage.state else { return };
         let last = own.log.applied();
-        let is_proven = match looked {
-            Looked::Read { position, bytes } => {
-                let reading = Reading::Behind { look, at };
+        let is_proven = match scanned {
+            Scanned::Read { position, bytes } => {
+                let reading = Reading::Behind { scan, at };
                 return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
-            Looked::Entries { .. } => true,
-            Looked::End => (last.end, Some(last.crc)) == (look.place.at, look.place.previous_crc),
-            Looked::Bad { .. } => false,
+            Scanned::Entries { .. } => true,
+            Scanned::End => (last.end, Some(last.crc)) == (scan.place.at, scan.place.previous_crc),
+            Scanned::Bad { .. } => false,
         };
         let came = came.clone();
         if is_proven {

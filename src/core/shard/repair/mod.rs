@@ -9,7 +9,7 @@
 //! - `replace`: asks other nodes for a damaged entry, and writes it again
 //! - `given`: accepts an entry from a node that doesn't know whether it is committed
 //! - `questions`: answers questions of other nodes and tools about the journals of this shard
-//! - `look`: reads entries from disk for all of these
+//! - `entry_scan`: reads entries from disk for all of these
 //! - `at_start`: repairs the entries without which a node can't start
 //!
 //! Only entries that are committed and on this disk are repaired. Nothing else is written to their
@@ -27,7 +27,7 @@ use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
-use crate::shard::repair::look::Look;
+use crate::shard::repair::entry_scan::EntryScan;
 use crate::shard::repair::questions::Wanted;
 use crate::shard::repair::scrub::Scrub;
 use crate::shard::repair::trace::{Trace, TraceId};
@@ -38,22 +38,22 @@ use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
 pub mod at_start;
+mod entry_scan;
 mod given;
-mod look;
 pub mod questions;
 mod replace;
 pub mod scrub;
 mod trace;
 
 /// How long a node may take to answer before the next one is asked.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to remember that an entry reported as damaged turned out to be intact.
 const WHOLE_PAUSE: Duration = Duration::from_secs(10);
 
 /// If no node has the entry, they are all asked again after this pause. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
-/// The longest such pause.
+/// The longest pause before all nodes are asked again for a damaged entry.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The damage known on this shard, and the state of each repair.
@@ -61,19 +61,27 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 pub struct Repairs {
     /// Whether there are other nodes, which may have what is damaged here.
     has_others: bool,
-    /// Keyed by the end of the entry before the damaged one.
+    /// The damaged places, keyed by their group and by the end of the entry before the damaged one.
     places: BTreeMap<(RaftGroupId, Position), Damage>,
     reads: BTreeMap<ReadId, Reading>,
     next_read: u64,
     traces: BTreeMap<TraceId, Trace>,
     /// The reads for backups that are under way. One that fails shows where to look for damage.
-    pub(crate) backup_reads: Vec<(ReplyTo, RaftGroupId, FileQuestion)>,
+    pub(crate) backup_reads: Vec<BackupRead>,
     /// Repairs that have ended since the fetches were last told, and whether each one succeeded.
     outcomes: Vec<Outcome>,
     /// When the next repair needs attention.
     due: Option<Time>,
     pub scrub: Scrub,
     pub metrics: RepairMetrics,
+}
+
+/// A backup's request for a group's files that the runtime is answering.
+#[derive(Debug)]
+pub(crate) struct BackupRead {
+    pub reply: ReplyTo,
+    pub group: RaftGroupId,
+    pub question: FileQuestion,
 }
 
 /// The parts of the shard that repairs change.
@@ -84,12 +92,12 @@ pub struct Repair<'a> {
     pub outputs: &'a mut VecDeque<Output>,
 }
 
-/// Counts since the process began.
+/// The counters of damaged and repaired entries since the process began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairMetrics {
     /// Entries found damaged or missing.
     pub damaged: u64,
-    /// How many of those are whole again.
+    /// How many of the damaged entries are whole again.
     pub repaired: u64,
 }
 
@@ -97,7 +105,7 @@ pub struct RepairMetrics {
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome {
     pub group: RaftGroupId,
-    /// The end of the entry before it.
+    /// The end of the entry before the damaged one.
     pub at: Position,
     pub repaired: bool,
 }
@@ -105,20 +113,20 @@ pub struct Outcome {
 /// A place where an entry should lie but doesn't.
 #[derive(Debug)]
 struct Damage {
-    /// The checksum of the entry before it, if known.
+    /// The checksum of the entry before the damaged one, if known.
     previous_crc: Option<u32>,
     state: State,
     /// Nodes already asked in this round.
     asked: Vec<NodeId>,
     /// How many rounds ended without an answer from any node.
     rounds: u32,
-    /// Whether the disk has the head of another entry there.
+    /// Whether the disk has the header of another entry in the place of the damaged one.
     is_stale: bool,
 }
 
 #[derive(Debug)]
 enum State {
-    /// The next node is yet to be asked.
+    /// The next node is yet to be asked for the damaged entry.
     New,
     Asked {
         node: NodeId,
@@ -126,12 +134,12 @@ enum State {
     },
     /// The entry that arrived is being compared with what lies in its place.
     Comparing {
-        came: Came,
+        came: FetchedEntry,
     },
     /// The place itself doesn't prove that this entry lay there. The entry behind it may, and is
     /// being read.
     Proving {
-        came: Came,
+        came: FetchedEntry,
     },
     Writing {
         write: WriteId,
@@ -144,7 +152,7 @@ enum State {
         node: NodeId,
         until: Time,
     },
-    /// No node has it. Readers get an error until the nodes are asked again.
+    /// No node has the damaged entry. Readers get an error until the nodes are asked again.
     Hopeless {
         until: Time,
     },
@@ -152,7 +160,7 @@ enum State {
 
 /// An entry from another node that may be the one that is damaged here.
 #[derive(Clone, Debug)]
-struct Came {
+struct FetchedEntry {
     position: Position,
     bytes: Bytes,
     node: NodeId,
@@ -165,13 +173,13 @@ struct Came {
 #[derive(Debug)]
 enum Reading {
     Question {
-        look: Look,
+        scan: EntryScan,
         reply: ReplyTo,
         wanted: Wanted,
     },
-    Scrub(Look),
+    Scrub(EntryScan),
     Trace {
-        look: Look,
+        scan: EntryScan,
         id: TraceId,
     },
     Compare {
@@ -180,12 +188,12 @@ enum Reading {
     },
     /// Reads what follows an entry that may belong to `at`.
     Behind {
-        look: Look,
+        scan: EntryScan,
         at: Position,
     },
 }
 
-/// Who reported the damage.
+/// The reader that has found a damaged entry.
 #[derive(Clone, Copy, Debug)]
 pub enum FoundBy {
     /// A consumer that reads a partition, at this offset.
@@ -193,16 +201,17 @@ pub enum FoundBy {
         offset: Offset,
         key: PartitionKey,
     },
-    /// The leader, while it read for a member that lacks entries.
+    /// The leader has found the damage while it read for a member that lacks entries.
     CatchUp,
     Scrub,
     /// A job that moves records to a dense file.
     Settling,
     /// Another node or a tool that compares journals.
     Comparison,
-    /// A backup, for which the disk could not read it.
+    /// A backup, for which the disk could not read the entry.
     Disk,
-    /// A trace, which has found another node to have a different entry there.
+    /// A check of the chain of checksums (`trace`), which has found that another node has a
+    /// different entry there.
     Trace,
 }
 

@@ -1,6 +1,6 @@
 //! Answers questions of other nodes and tools about the journals of this shard, from its disk.
 
-use super::look::{Look, Looked};
+use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -11,7 +11,7 @@ use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, READ_CHUNK_BYTES, SCRUB_READ_BYTES};
 use hutong_protocol::model::position::{Position, Term};
 
-/// What the question asks for.
+/// The kind of answer that a question about a journal asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     /// The next entry, if it is committed.
@@ -60,9 +60,11 @@ impl Repair<'_> {
         let asked = self.repairs.reads.values();
         let waiting = asked.filter(|reading| matches!(reading, Reading::Question { .. })).count();
         let busy = waiting >= JOURNAL_QUESTIONS_MAX || self.peers.is_choked(reply.connection);
-        let Some(own) = self.groups.get(place.group).filter(|_| !busy) else {
-            let why = if busy { NoSums::Busy } else { NoSums::NotHere };
-            return self.refuse_question(reply, wanted, why);
+        if busy {
+            return self.refuse_question(reply, wanted, NoSums::Busy);
+        }
+        let Some(own) = self.groups.get(place.group) else {
+            return self.refuse_question(reply, wanted, NoSums::NotHere);
         };
         let start = own.log.journal.start();
         place.at = own.log.journal.entry_start(place.at);
@@ -74,12 +76,13 @@ impl Repair<'_> {
             if !sums {
                 return self.peers.answer(reply, |_| {});
             }
-            (place.at, place.previous_crc) = (start, None);
+            place.at = start;
+            place.previous_crc = None;
         }
         let bytes = if sums { READ_CHUNK_BYTES } else { SCRUB_READ_BYTES };
-        let mut look = Look::new(place, bytes);
-        let looked = look.begin(&own.log.journal, wanted.limit(own));
-        self.answer_question(look, looked, reply, wanted);
+        let mut scan = EntryScan::new(place, bytes);
+        let scanned = scan.begin(&own.log.journal, wanted.limit(own));
+        self.answer_question(scan, scanned, reply, wanted);
     }
 
     /// Tells the reason for a refusal, if the kind of answer has room for one.
@@ -93,34 +96,41 @@ impl Repair<'_> {
     /// The read for an answer is done. `None` means that the disk failed.
     pub(super) fn on_question_read(
         &mut self,
-        mut look: Look,
+        mut scan: EntryScan,
         page: Option<Page>,
         reply: ReplyTo,
         wanted: Wanted,
     ) {
         // The group may have left this node meanwhile.
-        let Some(own) = self.groups.get(look.place.group) else {
+        let Some(own) = self.groups.get(scan.place.group) else {
             return self.refuse_question(reply, wanted, NoSums::NotHere);
         };
-        let looked = match wanted {
-            // The asker proves such an entry by its own journal. This group may have no Raft now.
-            Wanted::Held => look.on_read(&own.log.journal, wanted.limit(own), page),
-            _ => look.on_judged_read(own, wanted.limit(own), page),
+        let scanned = match wanted {
+            // The asking node checks a possibly uncommitted entry against its own journal. It can't
+            // be judged here, since this group may have no Raft now.
+            Wanted::Held => scan.on_read(&own.log.journal, wanted.limit(own), page),
+            _ => scan.on_judged_read(own, wanted.limit(own), page),
         };
-        self.answer_question(look, looked, reply, wanted);
+        self.answer_question(scan, scanned, reply, wanted);
     }
 
     /// Answers the question, or reads more.
-    fn answer_question(&mut self, look: Look, looked: Looked, reply: ReplyTo, wanted: Wanted) {
-        let Some(own) = self.groups.get(look.place.group) else { return };
+    fn answer_question(
+        &mut self,
+        scan: EntryScan,
+        scanned: Scanned,
+        reply: ReplyTo,
+        wanted: Wanted,
+    ) {
+        let Some(own) = self.groups.get(scan.place.group) else { return };
         let journal = &own.log.journal;
-        if let Looked::Read { position, bytes } = looked {
-            let reading = Reading::Question { look, reply, wanted };
+        if let Scanned::Read { position, bytes } = scanned {
+            let reading = Reading::Question { scan, reply, wanted };
             return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
         }
         if wanted != Wanted::Sums {
             return self.peers.answer(reply, |out| {
-                let Looked::Entries { page, heads, .. } = &looked else { return };
+                let Scanned::Entries { page, heads, .. } = &scanned else { return };
                 let entry = &page.bytes()[..heads[0].entry_bytes()];
                 match wanted {
                     Wanted::Held => put_held(Ok(entry), out),
@@ -128,9 +138,10 @@ impl Repair<'_> {
                 }
             });
         }
-        let JournalPlace { at, previous_crc, .. } = look.place;
-        // Without the checksum before it, the place that was asked for may be wrong instead.
-        if matches!(looked, Looked::Bad { .. }) && previous_crc.is_some() {
+        let JournalPlace { at, previous_crc, .. } = scan.place;
+        // Damage is only reported if the question has the previous entry's checksum. Without it,
+        // the position in the question may simply be wrong.
+        if matches!(scanned, Scanned::Bad { .. }) && previous_crc.is_some() {
             let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
             repairs.damaged(own, at, previous_crc, FoundBy::Comparison, outputs);
         }
@@ -142,8 +153,8 @@ impl Repair<'_> {
             is_damaged,
             entries,
         };
-        let answer = match looked {
-            Looked::Entries { heads, end, .. } => {
+        let answer = match scanned {
+            Scanned::Entries { heads, end, .. } => {
                 let sum = heads.iter().map(|head| EntrySum {
                     position: head.header.position,
                     term: head.header.term,
@@ -151,8 +162,8 @@ impl Repair<'_> {
                 });
                 answer(journal.entry_start(end), false, sum.collect())
             }
-            Looked::Bad { .. } => answer(journal.entry_start(look.place.at), true, Vec::new()),
-            Looked::End | Looked::Read { .. } => answer(look.place.at, false, Vec::new()),
+            Scanned::Bad { .. } => answer(journal.entry_start(scan.place.at), true, Vec::new()),
+            Scanned::End | Scanned::Read { .. } => answer(scan.place.at, false, Vec::new()),
         };
         self.peers.answer(reply, |out| put_sums(Ok(&answer), out));
     }

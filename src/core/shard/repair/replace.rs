@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::trace::TraceId;
 use super::{
-    Came, Damage, FoundBy, Outcome, PATIENCE, PAUSE_MAX, PAUSE_MIN, Reading, Repair, Repairs,
-    State, WHOLE_PAUSE, limit,
+    ANSWER_TIMEOUT, Damage, FetchedEntry, FoundBy, Outcome, PAUSE_MAX, PAUSE_MIN, Reading, Repair,
+    Repairs, State, WHOLE_PAUSE, limit,
 };
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
@@ -33,7 +34,8 @@ impl Repairs {
         let at = group.log.journal.entry_start(at);
         if let Some(damage) = self.places.get_mut(&(group.log.id, at)) {
             if let State::Whole { node, until } = damage.state {
-                // This place was compared a moment ago and is intact, so waiting would never end.
+                // The entry was compared with another node's a moment ago and is intact, so a
+                // reader that waited for a repair would wait forever.
                 damage.state = State::Hopeless { until };
                 self.metrics.damaged += 1;
                 let line = format!(
@@ -46,7 +48,7 @@ impl Repairs {
                 return false;
             }
             if damage.previous_crc.is_none() && previous_crc.is_some() {
-                // Now that the checksum before it is known, the entry may be found.
+                // Now that the previous entry's checksum is known, another node may find the entry.
                 damage.previous_crc = previous_crc;
                 if matches!(damage.state, State::Hopeless { until } if until < Time::NEVER) {
                     *damage = Damage::new(previous_crc, State::New);
@@ -55,8 +57,13 @@ impl Repairs {
             }
             return !matches!(damage.state, State::Hopeless { .. });
         }
-        // The reader has bytes from before a repair, of which it will hear in this turn.
-        if self.outcomes.iter().any(|it| it.repaired && (it.group, it.at) == (group.log.id, at)) {
+        // The entry was just repaired, and the reader has read it before that. The reader is told
+        // of the repair in this turn.
+        if self
+            .outcomes
+            .iter()
+            .any(|outcome| outcome.repaired && outcome.group == group.log.id && outcome.at == at)
+        {
             return true;
         }
         if self.places.len() >= DAMAGED_PLACES_MAX {
@@ -77,10 +84,12 @@ impl Repairs {
         is_repairable
     }
 
-    /// The group's journal was given up, and its damage with it.
+    /// Forgets the damaged places of a group whose journal was given up.
     pub fn forget(&mut self, group: RaftGroupId) {
         let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
-        for ((group, at), _) in self.traces.extract_if(.., |(of, _), _| *of == group) {
+        for (TraceId { group, start: at }, _) in
+            self.traces.extract_if(.., |id, _| id.group == group)
+        {
             self.scrub.on_outcome(group, at, true);
         }
         for (group, at) in gone {
@@ -94,8 +103,9 @@ impl Repairs {
         self.due = Some(Time(0));
     }
 
-    /// A stale entry was replaced. The places behind it that no node could fill may only have been
-    /// blamed because they didn't follow it. If not, they will be reported again.
+    /// Forgets the unrepairable places behind an outdated entry that was just replaced. They may
+    /// only have scanned damaged because they didn't follow that entry. If they are damaged, they
+    /// will be reported again.
     fn acquit_behind(&mut self, group: RaftGroupId, at: Position) {
         let behind = (group, at)..=(group, Position(u64::MAX));
         let is_given_up = |damage: &Damage| matches!(damage.state, State::Hopeless { .. });
@@ -106,7 +116,7 @@ impl Repairs {
         }
     }
 
-    /// No node has the entry now.
+    /// Notes that no node has a damaged entry now, and sets the time at which they are asked again.
     fn give_up(&mut self, group: RaftGroupId, at: Position, now: Time) {
         let Some(damage) = self.places.get_mut(&(group, at)) else { return };
         let pause = PAUSE_MIN.saturating_mul(1 << damage.rounds.min(10)).min(PAUSE_MAX);
@@ -242,7 +252,7 @@ impl Repair<'_> {
         }
     }
 
-    /// A repair has ended. Those who waited for it go on.
+    /// Lets the traces, the scrub and the followers go on that have waited for a repair.
     pub(crate) fn on_outcome(&mut self, outcome: &Outcome, now: Time) {
         self.trace_after(outcome, now);
         self.wake_readers(outcome);
@@ -252,7 +262,7 @@ impl Repair<'_> {
     pub(super) fn wake_readers(&mut self, outcome: &Outcome) {
         let Outcome { group, at, repaired } = *outcome;
         self.repairs.scrub.on_outcome(group, at, repaired);
-        if let Some(own) = self.groups.get_mut(group).filter(|_| repaired) {
+        if repaired && let Some(own) = self.groups.get_mut(group) {
             own.catch_ups_repaired();
         }
     }
@@ -261,7 +271,7 @@ impl Repair<'_> {
     fn ask_next(&mut self, group: RaftGroupId, at: Position, now: Time) -> bool {
         let Some(own) = self.groups.get(group) else { return false };
         if at < own.log.journal.start() {
-            // It was trimmed, so nobody needs it.
+            // The damaged entry was trimmed, so nobody needs it.
             self.repairs.places.remove(&(group, at));
             self.repairs.end(group, at, true);
             return false;
@@ -274,7 +284,7 @@ impl Repair<'_> {
             }
             damage.asked.push(node);
             if self.peers.ask_entry(node, place) {
-                damage.state = State::Asked { node, until: now + PATIENCE };
+                damage.state = State::Asked { node, until: now + ANSWER_TIMEOUT };
                 return true;
             }
         }
@@ -282,7 +292,8 @@ impl Repair<'_> {
         damage.asked.iter().for_each(|node| self.peers.ask_held(*node, place));
         let is_first = damage.rounds == 0;
         if !damage.asked.is_empty() && damage.previous_crc.is_some() && own.minds_others() {
-            // No node has an entry that follows a stale one.
+            // The entry before this place may be an outdated one that no other node has a successor
+            // of. A trace finds that out.
             self.repairs.trace_up_to(own, at, FoundBy::Comparison);
         }
         self.repairs.give_up(group, at, now);
@@ -317,7 +328,7 @@ impl Repair<'_> {
         match check(own, at, damage.previous_crc, &bytes) {
             Ok(head) => {
                 let position = head.header.position;
-                let came = Came { position, bytes, node: from, unproven: None };
+                let came = FetchedEntry { position, bytes, node: from, unproven: None };
                 self.compare(group, at, came);
             }
             Err(why) => {
@@ -331,7 +342,7 @@ impl Repair<'_> {
     }
 
     /// Reads what the disk has in the place of an entry that another node sent.
-    pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: Came) {
+    pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: FetchedEntry) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let (position, bytes) = (came.position, came.bytes.len());
@@ -340,7 +351,8 @@ impl Repair<'_> {
         self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
     }
 
-    /// `there` is what the disk has in that place, or `None` if it can't be read.
+    /// Compares another node's entry with what the disk has in its place (`there`), and writes the
+    /// entry if they differ. `there` is `None` if the disk can't read the place.
     pub(super) fn on_compared(
         &mut self,
         group: RaftGroupId,
@@ -352,7 +364,8 @@ impl Repair<'_> {
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let State::Comparing { came } = &damage.state else { return };
         if there.as_ref().is_some_and(|page| page.bytes() == &came.bytes[..]) {
-            // Most likely it was repaired after the reader had read it. Whoever waits reads again.
+            // The entry was most likely repaired after the reader had read it. The readers that
+            // wait read it again.
             damage.state = State::Whole { node: came.node, until: now.time + WHOLE_PAUSE };
             self.repairs.metrics.repaired += 1;
             return self.repairs.end(group, at, true);
@@ -363,12 +376,12 @@ impl Repair<'_> {
         damage.is_stale = head.is_some_and(|head| head.crc != crc);
         match came.is_proven_by(there.as_ref().map(Page::bytes)) {
             true => self.put_back(index, at, came),
-            false => self.look_behind(index, at, came),
+            false => self.scan_behind(index, at, came),
         }
     }
 
     /// Writes the other node's entry over the damaged one.
-    pub(super) fn put_back(&mut self, index: GroupIndex, at: Position, came: Came) {
+    pub(super) fn put_back(&mut self, index: GroupIndex, at: Position, came: FetchedEntry) {
         let own = self.groups.at_mut(index);
         let Some(damage) = self.repairs.places.get_mut(&(own.log.id, at)) else { return };
         if came.position < own.log.journal.start() {
@@ -376,7 +389,7 @@ impl Repair<'_> {
             self.repairs.due = Some(Time(0));
             return;
         }
-        let Came { position, bytes, node, .. } = came;
+        let FetchedEntry { position, bytes, node, .. } = came;
         let write = own.log.journal.repair(position, page_of(position, &bytes));
         damage.state = State::Writing { write, position, node };
         self.groups.at_mut(index).log.give_out(self.outputs);
@@ -410,11 +423,11 @@ impl Repair<'_> {
     pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<Page>, now: Now) {
         match self.repairs.reads.remove(&read) {
             Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
-            Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),
-            Some(Reading::Trace { look, id }) => self.on_trace_read(id, look, page, now.time),
-            Some(Reading::Scrub(look)) => self.on_scrub_read(look, page, now),
-            Some(Reading::Question { look, reply, wanted }) => {
-                self.on_question_read(look, page, reply, wanted);
+            Some(Reading::Behind { scan, at }) => self.on_behind_read(scan, at, page),
+            Some(Reading::Trace { scan, id }) => self.on_trace_read(id, scan, page, now.time),
+            Some(Reading::Scrub(scan)) => self.on_scrub_read(scan, page, now),
+            Some(Reading::Question { scan, reply, wanted }) => {
+                self.on_question_read(scan, page, reply, wanted);
             }
             None => {}
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::look::{Look, Looked};
+use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
 use crate::shard::peers::repair_wire::JournalPlace;
@@ -22,31 +22,41 @@ pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
 /// node that is restarted regularly would never read its last journals.
 const LONG_ROUND_SECONDS: u64 = 600;
 
-/// How long to wait before looking again whether the shard serves.
+/// How long the scrub waits before it checks again whether the shard serves.
 const NOT_SERVING_PAUSE: Duration = Duration::from_secs(1);
+
+/// A repair for which the scrub waits.
+#[derive(Clone, Copy, Debug)]
+struct AwaitedRepair {
+    /// The damaged place, at which the scrub continues after the repair.
+    place: JournalPlace,
+    /// Where the scrub continues if the repair fails.
+    otherwise: JournalPlace,
+}
 
 /// The progress of the scrub.
 #[derive(Debug)]
 pub struct Scrub {
     bytes_per_second: u64,
-    /// When to read on. Never, while a read or a repair is under way.
+    /// When the scrub reads next. It is `Time::NEVER` while a read or a repair is under way.
     next: Time,
     /// The group to read. If it has left this shard, the next one is read.
     group: RaftGroupId,
-    /// Where to go on in that group. `None` is its beginning.
+    /// Where the scrub continues in the current group. `None` is the beginning of its journal.
     place: Option<JournalPlace>,
-    /// From where on the entries before `place` aren't proven to be genuine.
+    /// The first of the entries before `place` that aren't proven yet to belong to the group's log.
     unproven: Option<JournalPlace>,
-    /// The group's end when its turn came. A journal may grow faster than it is read.
+    /// The end of the group's journal when the scrub began with it. A journal may grow faster than
+    /// it is read.
     until: Option<Position>,
-    /// A random number, until it has chosen where the first round begins.
+    /// The random number that chooses where the first round begins. It is `None` once it is used.
     seed: Option<u64>,
-    /// Whether this round has left out its beginning.
+    /// Whether this round of the scrub began in the middle of the journals.
     is_partial: bool,
-    /// The place whose repair it waits for, and where to go on if the repair fails.
-    waits: Option<(JournalPlace, JournalPlace)>,
-    /// The last place that was repaired. If it is damaged again, the scrub doesn't wait a second
-    /// time.
+    /// Set while the scrub waits for a repair.
+    waits: Option<AwaitedRepair>,
+    /// The last place that was repaired for the scrub. If it is damaged again, the scrub doesn't
+    /// wait a second time.
     repaired: Option<Position>,
     /// How far each group has been read in this round or, if not yet, in the last one.
     reached: BTreeMap<RaftGroupId, Position>,
@@ -76,7 +86,7 @@ impl Scrub {
         }
     }
 
-    /// When to read on.
+    /// When the scrub reads next.
     pub fn next(&self) -> Time {
         self.next
     }
@@ -101,7 +111,10 @@ impl Scrub {
 
     fn next_group(&mut self, done: RaftGroupId) {
         self.group = RaftGroupId(done.0 + 1);
-        (self.place, self.unproven, self.until, self.repaired) = Default::default();
+        self.place = None;
+        self.unproven = None;
+        self.until = None;
+        self.repaired = None;
     }
 
     /// Lets a long round begin at a random segment.
@@ -117,7 +130,8 @@ impl Scrub {
                 let skipped = skipped - skipped % group.log.journal.segment_bytes();
                 let at = Position(group.log.journal.start().0 + skipped);
                 self.place = Some(JournalPlace { group: group.log.id, at, previous_crc: None });
-                (self.group, self.is_partial) = (group.log.id, true);
+                self.group = group.log.id;
+                self.is_partial = true;
                 return;
             }
             skipped -= bytes(group);
@@ -126,7 +140,7 @@ impl Scrub {
 
     /// The repair of a damaged place succeeded, or was given up for now.
     pub(super) fn on_outcome(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
-        let Some((place, otherwise)) = self.waits else { return };
+        let Some(AwaitedRepair { place, otherwise }) = self.waits else { return };
         if (place.group, place.at) != (group, at) {
             return;
         }
@@ -152,7 +166,9 @@ impl Repair<'_> {
             scrub.begin_anywhere(self.groups, seed);
         }
         let Some(own) = self.groups.iter().find(|own| own.log.id >= scrub.group) else {
-            (scrub.group, scrub.place, scrub.until) = (RaftGroupId(0), None, None);
+            scrub.group = RaftGroupId(0);
+            scrub.place = None;
+            scrub.until = None;
             if !std::mem::take(&mut scrub.is_partial) {
                 scrub.rounds += 1;
                 scrub.next = now.time + SCRUB_PAUSE;
@@ -172,33 +188,33 @@ impl Repair<'_> {
         if place.at >= *scrub.until.get_or_insert(limit(own)) {
             return scrub.next_group(own.log.id);
         }
-        let mut look = Look::new(place, SCRUB_READ_BYTES);
-        let looked = look.begin(&own.log.journal, limit(own));
-        self.scrubbed(look, looked, now);
+        let mut scan = EntryScan::new(place, SCRUB_READ_BYTES);
+        let scanned = scan.begin(&own.log.journal, limit(own));
+        self.scrubbed(scan, scanned, now);
     }
 
     /// A read of the scrub is done.
-    pub(super) fn on_scrub_read(&mut self, mut look: Look, page: Option<Page>, now: Now) {
+    pub(super) fn on_scrub_read(&mut self, mut scan: EntryScan, page: Option<Page>, now: Now) {
         let read = page.as_ref().map_or(0, |page| page.bytes().len());
         self.repairs.scrub.spend(read, now.time);
-        let Some(own) = self.groups.get(look.place.group) else { return };
-        let looked = look.on_judged_read(own, limit(own), page);
-        self.scrubbed(look, looked, now);
+        let Some(own) = self.groups.get(scan.place.group) else { return };
+        let scanned = scan.on_judged_read(own, limit(own), page);
+        self.scrubbed(scan, scanned, now);
     }
 
-    fn scrubbed(&mut self, look: Look, looked: Looked, now: Now) {
-        let place = look.place;
+    fn scrubbed(&mut self, scan: EntryScan, scanned: Scanned, now: Now) {
+        let place = scan.place;
         let Some(own) = self.groups.get(place.group) else { return };
         let journal = &own.log.journal;
-        match looked {
-            Looked::Read { position, bytes } => {
+        match scanned {
+            Scanned::Read { position, bytes } => {
                 self.repairs.scrub.next = Time::NEVER;
-                let read = self.repairs.read(own, position, bytes, Reading::Scrub(look));
+                let read = self.repairs.read(own, position, bytes, Reading::Scrub(scan));
                 self.outputs.push_back(read);
             }
-            Looked::Entries { page, heads, end } => {
+            Scanned::Entries { page, heads, end } => {
                 let proven = own.judge().proven(&heads, page.bytes());
-                let earlier = self.repairs.scrub.unproven.filter(|_| proven == 0);
+                let earlier = if proven == 0 { self.repairs.scrub.unproven } else { None };
                 self.repairs.scrub.unproven =
                     (proven < heads.len()).then(|| earlier.unwrap_or(place));
                 let previous_crc = heads.last().map(|head| head.crc);
@@ -206,12 +222,12 @@ impl Repair<'_> {
                 self.repairs.scrub.reached.insert(own.log.id, at);
                 self.repairs.scrub.place = Some(JournalPlace { at, previous_crc, ..place });
             }
-            Looked::End => self.repairs.scrub.next_group(place.group),
-            Looked::Bad { .. } if place.at < journal.start() => {
-                // Its segment was removed while it was being read.
+            Scanned::End => self.repairs.scrub.next_group(place.group),
+            Scanned::Bad { .. } if place.at < journal.start() => {
+                // The segment was removed while the scrub read it.
                 self.repairs.scrub.place = None;
             }
-            Looked::Bad { says } => {
+            Scanned::Bad { says } => {
                 // Behind damage there is no checksum to check the next entry by. The end that the
                 // damaged entry states may be as wrong as the rest.
                 let next = journal.next_segment_start(place.at);
@@ -231,20 +247,22 @@ impl Repair<'_> {
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };
         let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
-        // The entries before the place may be the wrong ones.
+        // The entries before the place may be outdated ones that the disk has returned. A trace
+        // checks them first.
         if let Some(from) = repairs.scrub.unproven.take()
             && repairs.scrub.repaired != Some(from.at)
             && own.minds_others()
             && repairs.trace(from, place.at, FoundBy::Scrub)
         {
-            (repairs.scrub.waits, repairs.scrub.next) = (Some((from, otherwise)), Time::NEVER);
+            repairs.scrub.waits = Some(AwaitedRepair { place: from, otherwise });
+            repairs.scrub.next = Time::NEVER;
             return;
         }
         let is_new_damage = repairs.scrub.repaired != Some(place.at)
             && repairs.damaged(own, place.at, place.previous_crc, FoundBy::Scrub, outputs);
         let scrub = &mut repairs.scrub;
         if is_new_damage {
-            scrub.waits = Some((place, otherwise));
+            scrub.waits = Some(AwaitedRepair { place, otherwise });
             scrub.next = Time::NEVER;
         } else {
             scrub.go_on(otherwise, now);

@@ -1,5 +1,9 @@
-//! Follows the chain of checksums from entries that are unproven (`replication/lineage`) to one
-//! that is genuine.
+//! A *trace* follows the chain of checksums from entries that may not belong to the group's log to
+//! one that is known to.
+//!
+//! An entry of the log is *genuine*. An entry is *stale* if it was cut off, and the disk has lost
+//! the write that replaced it (`replication/lineage`). The *suspects* of a trace are the entries
+//! since the last genuine one.
 //!
 //! If the chain breaks before that, either the next entry is damaged, or the last ones are stale.
 //! The other nodes tell which. They have the same entries up to the first stale one, another entry
@@ -10,9 +14,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::look::{Look, Looked};
+use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
-use super::{Came, FoundBy, Outcome, PATIENCE, PAUSE_MIN, Reading, Repair, Repairs, limit};
+use super::{
+    ANSWER_TIMEOUT, FetchedEntry, FoundBy, Outcome, PAUSE_MIN, Reading, Repair, Repairs, limit,
+};
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::shard::peers::repair_wire::JournalPlace;
@@ -30,18 +36,24 @@ const TRACES_MAX: usize = 1024;
 const SUSPECTS_MAX: usize = 1 << 16;
 
 /// The group of a trace, and the position at which it begins.
-pub(super) type TraceId = (RaftGroupId, Position);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TraceId {
+    pub group: RaftGroupId,
+    pub start: Position,
+}
 
-/// One walk through a journal.
+/// One walk along the chain of checksums in a journal, which proves that entries belong to the log.
 #[derive(Debug)]
 pub(super) struct Trace {
-    /// It ends with the first genuine entry that ends behind this position.
+    /// The trace ends with the first entry that is known to belong to the log and ends behind this
+    /// position.
     past: Position,
     found_by: FoundBy,
-    /// Where it goes on.
+    /// The place of the next entry that the trace reads.
     place: JournalPlace,
-    /// The entries since the last genuine one. `earlier` has the terms of those without room here.
-    suspects: VecDeque<(JournalPlace, Chain)>,
+    /// The entries since the last one that is known to belong to the log. `earlier` has the terms
+    /// of those that found no room here.
+    suspects: VecDeque<Suspect>,
     earlier: Lineage,
     /// The last place at which the chain broke, and the last one that was repaired.
     broken: Option<JournalPlace>,
@@ -54,26 +66,36 @@ enum Stage {
     Due,
     Reading,
     Asking(Search),
-    /// It waits for the repair of its place.
+    /// The trace waits for the repair of the entry at its place.
     Waiting,
-    /// It is over, and isn't repeated before this time.
+    /// The trace is over, and isn't repeated before this time.
     Over(Time),
 }
 
-/// The search for the first stale entry. All nodes are asked for one suspect after the other.
+/// The binary search for the first entry that doesn't belong to the log. For each candidate, all
+/// nodes are asked what they have in its place.
 #[derive(Debug, Default)]
 struct Search {
     among: Range<usize>,
     suspect: usize,
-    /// The nodes that were asked for it, and until when the last one may answer.
+    /// The nodes that were asked for the current candidate. The last of them may answer until
+    /// `until`.
     asked: Vec<NodeId>,
     until: Time,
-    /// The checksums of the entries that they have in its place.
+    /// The checksums of the entries that the asked nodes have in the candidate's place.
     answers: Vec<u32>,
 }
 
+/// An intact entry that isn't known yet to belong to the group's log.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    /// The place by which other nodes are asked for their entry there.
+    place: JournalPlace,
+    entry: Chain,
+}
+
 impl Trace {
-    /// When it needs attention.
+    /// When the trace must be continued.
     pub fn due(&self) -> Option<Time> {
         match self.stage {
             Stage::Due => Some(Time(0)),
@@ -86,15 +108,16 @@ impl Trace {
         matches!(self.stage, Stage::Over(_))
     }
 
-    /// Moves behind these entries. Returns whether it has come to its end.
+    /// Moves the trace behind these entries. Returns whether it has reached its end.
     fn follow(&mut self, own: &mut RaftGroup, heads: &[EntryHead], page: &Page) -> bool {
         let proven = own.judge().proven(heads, page.bytes());
         for (count, head) in (1..).zip(heads) {
-            self.suspects.push_back((self.place, head.chain()));
+            self.suspects.push_back(Suspect { place: self.place, entry: head.chain() });
             self.place.at = own.log.journal.entry_start(head.end());
             self.place.previous_crc = Some(head.crc);
             let kept = if count == proven { 0 } else { SUSPECTS_MAX - 1 };
-            for (_, entry) in self.suspects.drain(..self.suspects.len().saturating_sub(kept)) {
+            let dropped = self.suspects.len().saturating_sub(kept);
+            for Suspect { entry, .. } in self.suspects.drain(..dropped) {
                 self.earlier.note(entry.term, entry.index);
             }
             if count == proven {
@@ -109,10 +132,10 @@ impl Trace {
 }
 
 impl Repairs {
-    /// Has the entries from a place on proven or repaired, up to the one at `past`. Returns false
-    /// if that was just tried, or too much else is under way.
+    /// Starts a trace that proves or repairs the entries from a place up to the one at `past`.
+    /// Returns false if that was just tried, or too many traces are under way.
     pub(crate) fn trace(&mut self, place: JournalPlace, past: Position, found_by: FoundBy) -> bool {
-        let id = (place.group, place.at);
+        let id = TraceId { group: place.group, start: place.at };
         match self.traces.get_mut(&id) {
             Some(trace) if !trace.is_over() => {
                 trace.past = trace.past.max(past);
@@ -125,14 +148,23 @@ impl Repairs {
         if running >= RUNNING_MAX || self.traces.len() >= TRACES_MAX {
             return false;
         }
-        let (stage, (suspects, earlier, broken, repaired)) = (Stage::Due, Default::default());
-        let trace = Trace { past, found_by, place, suspects, earlier, broken, repaired, stage };
+        let trace = Trace {
+            past,
+            found_by,
+            place,
+            suspects: VecDeque::new(),
+            earlier: Lineage::default(),
+            broken: None,
+            repaired: None,
+            stage: Stage::Due,
+        };
         self.traces.insert(id, trace);
         self.due = Some(Time(0));
         true
     }
 
-    /// The same for a fault at or before a position at which no entry need begin.
+    /// Starts a trace for a fault at or before the position `past`, which need not be the beginning
+    /// of an entry.
     pub(crate) fn trace_up_to(&mut self, own: &RaftGroup, past: Position, by: FoundBy) -> bool {
         let journal = &own.log.journal;
         // Stale entries in a row may begin in the segment before.
@@ -150,13 +182,13 @@ impl Repair<'_> {
         let due = self.repairs.traces.iter().filter(|(_, trace)| is_due(trace));
         for id in Vec::from_iter(due.map(|(id, _)| *id)) {
             let trace = &self.repairs.traces[&id];
-            match (self.groups.get(id.0), &trace.stage) {
+            match (self.groups.get(id.group), &trace.stage) {
                 (None, _) => self.end_trace(id, false, now),
                 (_, Stage::Asking(_)) => self.ask_for_suspect(id, now),
                 (Some(own), _) => {
-                    let mut look = Look::new(trace.place, READ_CHUNK_BYTES);
-                    let looked = look.begin(&own.log.journal, limit(own));
-                    self.traced(id, look, looked, now);
+                    let mut scan = EntryScan::new(trace.place, READ_CHUNK_BYTES);
+                    let scanned = scan.begin(&own.log.journal, limit(own));
+                    self.traced(id, scan, scanned, now);
                 }
             }
         }
@@ -166,57 +198,59 @@ impl Repair<'_> {
     pub(super) fn on_trace_read(
         &mut self,
         id: TraceId,
-        mut look: Look,
+        mut scan: EntryScan,
         page: Option<Page>,
         now: Time,
     ) {
         // The journal may have been given up meanwhile.
-        if let Some((own, trace)) = self.groups.get(id.0).zip(self.repairs.traces.get(&id))
+        if let Some((own, trace)) = self.groups.get(id.group).zip(self.repairs.traces.get(&id))
             && matches!(trace.stage, Stage::Reading)
-            && trace.place == look.place
+            && trace.place == scan.place
         {
-            let looked = look.on_judged_read(own, limit(own), page);
+            let scanned = scan.on_judged_read(own, limit(own), page);
             self.repairs.due = Some(Time(0));
-            self.traced(id, look, looked, now);
+            self.traced(id, scan, scanned, now);
         }
     }
 
-    fn traced(&mut self, id: TraceId, look: Look, looked: Looked, now: Time) {
-        let found = self.groups.get_mut(id.0).zip(self.repairs.traces.get_mut(&id));
+    fn traced(&mut self, id: TraceId, scan: EntryScan, scanned: Scanned, now: Time) {
+        let found = self.groups.get_mut(id.group).zip(self.repairs.traces.get_mut(&id));
         let Some((own, trace)) = found else { return };
-        match looked {
+        match scanned {
             _ if trace.place.at < own.log.journal.start() => self.end_trace(id, false, now),
-            Looked::End => self.end_trace(id, false, now),
-            Looked::Read { position, bytes } => {
+            Scanned::End => self.end_trace(id, false, now),
+            Scanned::Read { position, bytes } => {
                 trace.stage = Stage::Reading;
-                let reading = Reading::Trace { look, id };
+                let reading = Reading::Trace { scan, id };
                 self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
-            Looked::Entries { page, heads, .. } => match trace.follow(own, &heads, &page) {
+            Scanned::Entries { page, heads, .. } => match trace.follow(own, &heads, &page) {
                 true => self.end_trace(id, true, now),
                 false => trace.stage = Stage::Due,
             },
-            Looked::Bad { .. } => {
+            Scanned::Bad { .. } => {
                 let is_new = trace.broken.replace(trace.place) != Some(trace.place);
                 let among = 0..if is_new { trace.suspects.len() } else { 0 };
-                // Mostly no entry is stale, which the last one shows.
+                // Usually all entries belong to the log, and asking for the last one shows that at
+                // once.
                 let suspect = among.end.saturating_sub(1);
                 trace.stage = Stage::Asking(Search { among, suspect, ..Search::default() });
             }
         }
     }
 
-    /// Asks the next node. If no suspect is left, the entry behind them is the damaged one.
+    /// Asks the next node for the entry that the search is checking. If no candidate is left, all
+    /// of them belong to the log, and the entry behind them is the damaged one.
     fn ask_for_suspect(&mut self, id: TraceId, now: Time) {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
         let Stage::Asking(search) = &mut trace.stage else { return };
         while !search.among.is_empty() {
-            let (place, entry) = trace.suspects[search.suspect];
+            let Suspect { place, entry } = trace.suspects[search.suspect];
             let next =
                 self.peers.nodes_reached().into_iter().find(|node| !search.asked.contains(node));
             if let Some(node) = next {
                 search.asked.push(node);
-                search.until = now + PATIENCE;
+                search.until = now + ANSWER_TIMEOUT;
                 if self.peers.ask_entry(node, place) {
                     return;
                 }
@@ -230,7 +264,7 @@ impl Repair<'_> {
         }
         trace.stage = Stage::Waiting;
         let (place, by) = (trace.place, trace.found_by);
-        let own = self.groups.get(id.0).filter(|_| trace.repaired != Some(place));
+        let own = if trace.repaired == Some(place) { None } else { self.groups.get(id.group) };
         let JournalPlace { at, previous_crc, .. } = place;
         if !own.is_some_and(|own| self.repairs.damaged(own, at, previous_crc, by, self.outputs)) {
             self.end_trace(id, false, now);
@@ -245,27 +279,34 @@ impl Repair<'_> {
         at: Position,
         bytes: Option<&Bytes>,
     ) {
-        let (Some(own), mut stale) = (self.groups.get(group), None) else { return };
+        let Some(own) = self.groups.get(group) else { return };
+        let mut stale = None;
         for trace in self.repairs.traces.values_mut() {
             let Stage::Asking(search) = &mut trace.stage else { continue };
-            let Some(&(place, suspect)) = trace.suspects.get(search.suspect) else { continue };
+            let Some(&Suspect { place, entry: suspect }) = trace.suspects.get(search.suspect)
+            else {
+                continue;
+            };
             let is_awaited = search.asked.last() == Some(&node) && search.until > Time(0);
             if (place.group, place.at) != (group, at) || !is_awaited {
                 continue;
             }
-            (search.until, self.repairs.due) = (Time(0), Some(Time(0)));
+            search.until = Time(0);
+            self.repairs.due = Some(Time(0));
             let Some(bytes) = bytes else { continue };
             let Ok(head) = check(own, at, place.previous_crc, bytes) else { continue };
-            // The other node's entry may be the stale one.
+            // The other node's entry may be the outdated one. It only wins if it is known to belong
+            // to the log, has a later term, or a second node has it, too.
             let wins = own.judge().proven(&[head], bytes) == 1
                 || head.header.term > suspect.term
                 || search.answers.contains(&head.crc);
             search.answers.push(head.crc);
             if wins && head.crc != suspect.crc {
                 trace.suspects.truncate(search.suspect);
-                (trace.place, trace.stage) = (place, Stage::Waiting);
+                trace.place = place;
+                trace.stage = Stage::Waiting;
                 let position = head.header.position;
-                let came = Came { position, bytes: bytes.clone(), node, unproven: None };
+                let came = FetchedEntry { position, bytes: bytes.clone(), node, unproven: None };
                 stale = Some((place.previous_crc, came));
             }
         }
@@ -280,12 +321,16 @@ impl Repair<'_> {
 
     /// A repair has ended, for which traces may wait.
     pub(super) fn trace_after(&mut self, outcome: &Outcome, now: Time) {
-        let (Outcome { group, at, repaired }, mut failed) = (*outcome, Vec::new());
-        self.repairs.traces.retain(|id, trace| !(id.0 == group && repaired && trace.is_over()));
+        let Outcome { group, at, repaired } = *outcome;
+        let mut failed = Vec::new();
+        self.repairs.traces.retain(|id, trace| !(id.group == group && repaired && trace.is_over()));
         for (id, trace) in &mut self.repairs.traces {
-            if matches!(trace.stage, Stage::Waiting) && (id.0, trace.place.at) == (group, at) {
-                (trace.stage, trace.repaired) = (Stage::Due, Some(trace.place));
-                failed.extend((!repaired).then_some(*id));
+            if matches!(trace.stage, Stage::Waiting) && (id.group, trace.place.at) == (group, at) {
+                trace.stage = Stage::Due;
+                trace.repaired = Some(trace.place);
+                if !repaired {
+                    failed.push(*id);
+                }
             }
         }
         failed.into_iter().for_each(|id| self.end_trace(id, false, now));
@@ -293,8 +338,9 @@ impl Repair<'_> {
 
     fn end_trace(&mut self, id: TraceId, is_proven: bool, now: Time) {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
-        (trace.suspects, trace.earlier) = Default::default();
+        trace.suspects = VecDeque::new();
+        trace.earlier = Lineage::default();
         trace.stage = Stage::Over(now + PAUSE_MIN);
-        self.wake_readers(&Outcome { group: id.0, at: id.1, repaired: is_proven });
+        self.wake_readers(&Outcome { group: id.group, at: id.start, repaired: is_proven });
     }
 }

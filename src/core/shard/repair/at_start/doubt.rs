@@ -1,8 +1,9 @@
-//! Settles damage in the last entries, of which no later entry proves that they were on disk.
+//! Resolves a *doubt*: damage in the last entries of a journal, of which no later entry proves that
+//! they were on disk.
 //!
-//! They may have been acknowledged, so the group stays closed like for any other damage. But no
-//! other node need have them. So they are cut off once all other voters have said that they have no
-//! intact copy. Nothing is written before the doubt is settled, so it outlives a restart.
+//! Those entries may have been acknowledged, so the group stays closed like for any other damage.
+//! But no other node need have them. So they are cut off once all other voters have said that they
+//! have no intact copy. Nothing is written before the doubt is settled, so it outlives a restart.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, JOURNAL_ENTRIES_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Position, Term};
 
-/// Such damage, and what the voters have said about it.
+/// Damage in the last entries of a journal, and what the other voters have said about it.
 #[derive(Debug)]
 pub struct Doubt {
     pub tail: DamagedTail,
@@ -22,12 +23,22 @@ pub struct Doubt {
     pub unheard: BTreeSet<NodeId>,
     /// Whether the other voters can elect a leader without this node.
     others_are_majority: bool,
-    /// Among the entries that may or may not be the damaged one, that of the latest term.
-    offered: Option<(Term, Position, Vec<u8>)>,
+    /// Of the entries that other nodes have offered without proof that they are the damaged one,
+    /// the one of the latest term.
+    offered: Option<OfferedEntry>,
+}
+
+/// An entry of another node that may be the damaged one. The order is by term first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct OfferedEntry {
+    term: Term,
+    position: Position,
+    bytes: Vec<u8>,
 }
 
 impl Doubt {
-    /// The doubt before any of the other voters was asked. The only voter has nobody to wait for.
+    /// The state of a damaged journal tail before any other voter was asked. `None` if this node is
+    /// the only voter, and has nobody to wait for.
     pub(crate) fn new(tail: DamagedTail, unheard: BTreeSet<NodeId>) -> Option<Doubt> {
         let others_are_majority = unheard.len() > 1;
         (!unheard.is_empty()).then_some(Doubt { tail, unheard, others_are_majority, offered: None })
@@ -35,7 +46,8 @@ impl Doubt {
 }
 
 impl DamageAtStart {
-    /// Asks a node that has nothing which leads to an intact entry here.
+    /// Asks one more node for the damaged last entries, and cuts them off once no voter is left
+    /// that may have a copy.
     pub(super) fn settle(
         &mut self,
         doubt: &mut Doubt,
@@ -43,7 +55,9 @@ impl DamageAtStart {
         other: &mut dyn OtherNode,
         write: &mut Write<'_>,
     ) -> Result<Repaired, String> {
-        // A busy node answers as if it had no entry. This question fails or waits instead.
+        // A busy node answers a request for an entry as if it had none. The request for its
+        // journal's start fails or waits instead, so a busy node isn't taken for one without a
+        // copy.
         let start = other.journal_start(self.group);
         let written = self.take_known(doubt, source, other, write)?;
         if written > 0 {
@@ -53,8 +67,9 @@ impl DamageAtStart {
         if led != Repaired::Nothing {
             return Ok(led);
         }
-        // A node that has trimmed the place by now has its records elsewhere. Once the others have
-        // a leader, that one gives a snapshot.
+        // A voter that has trimmed the damaged place by now has the records elsewhere, so it
+        // doesn't count as having no copy. Once the other voters have a leader, that one gives a
+        // snapshot.
         let has_trimmed = start?.max(other.journal_start(self.group)?) > self.position();
         if !has_trimmed || !doubt.others_are_majority {
             doubt.unheard.remove(&other.node());
@@ -62,12 +77,12 @@ impl DamageAtStart {
         if !doubt.unheard.is_empty() {
             return Ok(Repaired::Nothing);
         }
-        if let Some((_, position, bytes)) = &doubt.offered {
+        if let Some(OfferedEntry { position, bytes, .. }) = &doubt.offered {
             self.put(self.last().end, *position, bytes, write)?;
             return Ok(Repaired::Entries(1));
         }
         self.note_cut(None, write)?;
-        // With these zeros, the entry is one that was never written.
+        // Zeros in its first block make the damaged entry look like one that was never written.
         let (segment, byte) = layout(self.segment_bytes).locate(doubt.tail.position);
         write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
         Ok(Repaired::CutOff)
@@ -93,7 +108,8 @@ impl DamageAtStart {
                 break;
             }
             if next.term < self.term && Some(next.crc) != doubt.tail.crc {
-                doubt.offered = doubt.offered.take().max(Some((next.term, position, bytes)));
+                let offered = OfferedEntry { term: next.term, position, bytes };
+                doubt.offered = doubt.offered.take().max(Some(offered));
                 break;
             }
             self.append(position, &bytes, write)?;

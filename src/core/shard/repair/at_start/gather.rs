@@ -1,6 +1,8 @@
-//! Collects the entries that lay in a damaged stretch, also if no other node has them all.
+//! Collects from several nodes the entries that lay in a damaged range of a journal, if no single
+//! node has them all.
 //!
-//! Only the intact entry behind the stretch proves them. So they stay in memory until then.
+//! Only the intact entry behind the range proves that they are the right ones. So they stay in
+//! memory until they lead up to that entry.
 
 use super::{Believed, DamageAtStart, OtherNode, believed};
 use crate::journal::format::Entry;
@@ -11,17 +13,19 @@ use hutong_protocol::model::position::Position;
 /// Consecutive entries with their positions.
 type Row = Vec<(Position, Vec<u8>)>;
 
-/// The longest beginning of the stretch that other nodes have given so far.
+/// The longest run of entries from the beginning of a damaged range that other nodes have given so
+/// far.
 #[derive(Debug, Default)]
 pub struct Gathered {
-    /// The entry that it follows.
+    /// The intact entry that the gathered entries follow.
     behind: Option<Believed>,
     row: Row,
     has_grown: bool,
 }
 
 impl DamageAtStart {
-    /// Whether a node has given a part since the last call, so that all are worth asking again.
+    /// Whether a node has given more of the damaged entries since the last call, so that all nodes
+    /// are worth asking again.
     pub fn has_got_further(&mut self) -> bool {
         std::mem::take(&mut self.gathered.has_grown)
     }
@@ -36,7 +40,8 @@ impl DamageAtStart {
         if self.gathered.behind != behind {
             self.gathered = Gathered { behind, ..Gathered::default() };
         }
-        // The gathered entries may be of a journal that differs, so this node's own come first.
+        // The entries gathered so far may come from a journal that differs, so the asked node's
+        // entries are first tried alone.
         let (mut row, known) = (Row::new(), self.gathered.row.len());
         let mut found = self.extend(&mut row, source, other)?;
         if found.is_err() && row.len() < known {
@@ -49,7 +54,8 @@ impl DamageAtStart {
         Ok(found.map(|()| row))
     }
 
-    /// Adds the entries that a node has behind a row. Says whether the row is whole then.
+    /// Appends to `row` the entries that another node has behind it. The inner result is `Ok` if
+    /// the row then leads up to an intact entry here.
     fn extend(
         &self,
         row: &mut Row,
@@ -69,7 +75,8 @@ impl DamageAtStart {
             if self.later.is_none_or(|later| last.end > later.position)
                 || !self.has_segment(position)
             {
-                // The other journal goes past the intact entry here without leading to it.
+                // The other node's journal goes past the intact entry here without leading to it,
+                // so its entries aren't the damaged ones.
                 row.clear();
                 return Ok(Err(NotHeld::Nothing));
             }

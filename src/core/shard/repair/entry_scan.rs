@@ -1,4 +1,4 @@
-//! Reads a journal from the disk and finds the intact entries that follow a given place.
+//! Scans a journal on disk for the intact entries that follow a given place.
 //!
 //! The next entry lies right behind the one before it or, if it didn't fit there, at the start of
 //! the next segment. Only entries that are committed and on this disk are read, since nothing but a
@@ -13,21 +13,21 @@ use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
-/// One search, which may take several reads.
+/// One search for the entries that follow a place in a journal. It may take several reads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Look {
+pub(crate) struct EntryScan {
     pub place: JournalPlace,
     /// Where the current read begins.
     reading: Position,
     bytes: usize,
-    /// A larger read has failed, so each entry is now read alone.
+    /// Whether a larger read has failed, so that each entry is now read alone.
     careful: bool,
 }
 
-/// The result of a step of a [`Look`].
+/// The result of a step of a [`EntryScan`].
 #[derive(Debug)]
-pub(crate) enum Looked {
-    /// It needs this read, which lies within one segment.
+pub(crate) enum Scanned {
+    /// The search needs this read, which lies within one segment.
     Read { position: Position, bytes: usize },
     /// The intact entries that follow, from the front of the page to `end`. Each continues the
     /// chain of checksums.
@@ -37,29 +37,30 @@ pub(crate) enum Looked {
         /// Where the damaged entry ends, according to its own header.
         says: Option<Position>,
     },
-    /// There is nothing more before `limit`.
+    /// No more entries lie before the end of what may be read.
     End,
 }
 
-impl Look {
-    /// A look at what follows `place`, in reads of `bytes`.
-    pub fn new(place: JournalPlace, bytes: usize) -> Look {
-        Look { place, reading: place.at, bytes, careful: false }
+impl EntryScan {
+    /// A search for the entries that follow `place`, in reads of `bytes` bytes.
+    pub fn new(place: JournalPlace, bytes: usize) -> EntryScan {
+        EntryScan { place, reading: place.at, bytes, careful: false }
     }
 
-    /// Begins to read. `limit` is the end of what may be read.
-    pub fn begin(&mut self, journal: &Journal, limit: Position) -> Looked {
+    /// Begins the search, and returns its first read. `limit` is the journal position up to which
+    /// it may read.
+    pub fn begin(&mut self, journal: &Journal, limit: Position) -> Scanned {
         self.reading = journal.entry_start(self.place.at);
         self.read(journal, limit)
     }
 
-    fn read(&self, journal: &Journal, limit: Position) -> Looked {
+    fn read(&self, journal: &Journal, limit: Position) -> Scanned {
         if self.reading >= limit {
-            return Looked::End;
+            return Scanned::End;
         }
         let left = self.until(journal, limit).0 - self.reading.0;
         let bytes = (self.bytes as u64).min(left) as usize;
-        Looked::Read { position: self.reading, bytes }
+        Scanned::Read { position: self.reading, bytes }
     }
 
     /// The end of what may be read in the segment of the current read.
@@ -67,21 +68,22 @@ impl Look {
         journal.segment_end(self.reading).min(limit)
     }
 
-    /// Like `on_read`, and takes a stale entry for a damaged one.
+    /// Continues with the page that was read, like `on_read`. An intact entry that isn't part of
+    /// the group's log counts as damaged.
     pub(crate) fn on_judged_read(
         &mut self,
         own: &RaftGroup,
         limit: Position,
         page: Option<Page>,
-    ) -> Looked {
+    ) -> Scanned {
         let (journal, start) = (&own.log.journal, self.reading);
-        let looked = self.on_read(journal, limit, page);
-        let Looked::Entries { page, mut heads, .. } = looked else { return looked };
+        let scanned = self.on_read(journal, limit, page);
+        let Scanned::Entries { page, mut heads, .. } = scanned else { return scanned };
         let stale = heads.iter().position(|head| own.judge().is_stale(head, page.bytes(), start));
         let first = heads[0];
         heads.truncate(stale.unwrap_or(heads.len()));
         match heads.last().map(EntryHead::end) {
-            Some(end) => Looked::Entries { page, heads, end },
+            Some(end) => Scanned::Entries { page, heads, end },
             None => self.not_here(journal, limit, Some(first)),
         }
     }
@@ -92,7 +94,7 @@ impl Look {
         journal: &Journal,
         limit: Position,
         page: Option<Page>,
-    ) -> Looked {
+    ) -> Scanned {
         let Some(page) = page else {
             if self.careful {
                 return self.not_here(journal, limit, None);
@@ -105,11 +107,13 @@ impl Look {
         let (end, behind) = scan(page.bytes(), self.reading, self.until(journal, limit), |head| {
             let before = previous_crc.replace(head.crc);
             let follows = before.is_none_or(|crc| crc == head.header.previous_crc);
-            heads.extend(follows.then_some(*head));
+            if follows {
+                heads.push(*head);
+            }
             follows
         });
         match behind {
-            _ if !heads.is_empty() => Looked::Entries { page, heads, end },
+            _ if !heads.is_empty() => Scanned::Entries { page, heads, end },
             Behind::More(bytes) if bytes > self.bytes => {
                 self.bytes = bytes;
                 self.read(journal, limit)
@@ -121,9 +125,14 @@ impl Look {
         }
     }
 
-    /// The entry isn't where the last read looked. It may still be at the start of the next
+    /// The entry isn't where the last read scanned. It may still be at the start of the next
     /// segment.
-    fn not_here(&mut self, journal: &Journal, limit: Position, there: Option<EntryHead>) -> Looked {
+    fn not_here(
+        &mut self,
+        journal: &Journal,
+        limit: Position,
+        there: Option<EntryHead>,
+    ) -> Scanned {
         let next = journal.next_segment_start(self.place.at);
         let at = journal.entry_start(self.place.at);
         // Without the checksum of the entry before it, an entry of the next segment can't be told
@@ -136,7 +145,7 @@ impl Look {
         let is_ours = |head: &EntryHead| {
             self.place.previous_crc.is_none_or(|crc| crc == head.header.previous_crc)
         };
-        Looked::Bad { says: there.filter(is_ours).map(|head| head.end()) }
+        Scanned::Bad { says: there.filter(is_ours).map(|head| head.end()) }
     }
 }
 

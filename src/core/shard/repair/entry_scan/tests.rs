@@ -28,8 +28,8 @@ impl Rig {
         bytes.for_each(|at| self.flip(Position(position.0 + at as u64), 0xff));
     }
 
-    /// Looks at what follows a place. Reads that touch `failing` fail.
-    fn look(
+    /// Scans what follows a place. Reads that touch `failing` fail.
+    fn scan(
         &mut self,
         at: Position,
         previous_crc: Option<u32>,
@@ -37,38 +37,39 @@ impl Rig {
     ) -> Found {
         let limit = self.journal.flush_position();
         let place = JournalPlace { group: GROUP, at, previous_crc };
-        let mut look = Look::new(place, 2 * ENTRY_ALIGN_BYTES);
-        let mut looked = look.begin(&self.journal, limit);
+        let mut scan = EntryScan::new(place, 2 * ENTRY_ALIGN_BYTES);
+        let mut scanned = scan.begin(&self.journal, limit);
         for _ in 0..10 {
-            let Looked::Read { position, bytes } = looked else { break };
+            let Scanned::Read { position, bytes } = scanned else { break };
             let (_, at) = self.journal.locate(position);
             assert!(at + bytes as u64 <= SEGMENT_BYTES, "a read lies in one segment");
             assert!(position.0 + bytes as u64 <= limit.0, "only what is on disk is read");
             let range = position.0..position.0 + bytes as u64;
             let fails = failing.is_some_and(|bad| range.contains(&bad.0));
             let page = self.read(position, bytes as u64);
-            looked = look.on_read(&self.journal, limit, (!fails).then_some(page));
+            scanned = scan.on_read(&self.journal, limit, (!fails).then_some(page));
         }
-        match looked {
-            Looked::Entries { heads, end, .. } => {
+        match scanned {
+            Scanned::Entries { heads, end, .. } => {
                 Found::Entries(heads.iter().map(|head| head.header.index.0).collect(), end)
             }
-            Looked::Bad { says } => Found::Bad(says),
-            Looked::End => Found::End,
-            Looked::Read { .. } => panic!("it never ends"),
+            Scanned::Bad { says } => Found::Bad(says),
+            Scanned::End => Found::End,
+            Scanned::Read { .. } => panic!("it never ends"),
         }
     }
 
-    /// The indexes of all entries found by successive looks, and how the last look ended.
+    /// The indexes of all entries found by successive scans, and how the last scan ended.
     fn walk(&mut self, failing: Option<Position>) -> (Vec<u64>, Found) {
         let (mut at, mut previous_crc) = (Position(BLOCK), None);
         let mut all = Vec::new();
         loop {
-            match self.look(at, previous_crc, failing) {
+            match self.scan(at, previous_crc, failing) {
                 Found::Entries(indexes, end) => {
                     let last = *indexes.last().expect("there is one") as usize;
                     all.extend(indexes);
-                    (at, previous_crc) = (end, Some(self.entries[last - 1].crc));
+                    at = end;
+                    previous_crc = Some(self.entries[last - 1].crc);
                 }
                 end => return (all, end),
             }
@@ -87,7 +88,7 @@ enum Found {
 const BLOCKS: &[u64] = &[1, 1, 1, 1, 2, 2, 1, 3, 3, 1, 1, 1, 2];
 
 #[test]
-fn looks_go_from_entry_to_entry_and_over_the_ends_of_segments() {
+fn scans_go_from_entry_to_entry_and_over_the_ends_of_segments() {
     let mut rig = Rig::of(BLOCKS);
     assert_eq!(rig.walk(None), ((1..=BLOCKS.len() as u64).collect(), Found::End));
 }
@@ -125,7 +126,8 @@ fn what_is_left_over_from_before_a_cut_is_not_what_follows() {
     rig.journal.truncate(second, rig.entries[0].crc);
     rig.journal.release_writes();
     rig.entries.truncate(1);
-    (rig.index, rig.term) = (1, Term(2));
+    rig.index = 1;
+    rig.term = Term(2);
     rig.append_flushed(0);
     assert_eq!(rig.entries[1].end, end);
     assert_eq!(rig.walk(None), (vec![1, 2], Found::End));
@@ -177,8 +179,9 @@ fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
         let mut other = Rig::of(BLOCKS);
         let begin = Believed { end: Position(BLOCK), term: Term(1), crc: 0 };
         let before = rig.entries[..entry].iter();
-        let before = before.map(|it| Believed { end: it.end, term: Term(1), crc: it.crc });
-        let (position, index) = (rig.entries[entry + 1].position, LogIndex(entry as u64 + 2));
+        let before = before.map(|entry| Believed { end: entry.end, term: Term(1), crc: entry.crc });
+        let position = rig.entries[entry + 1].position;
+        let index = LogIndex(entry as u64 + 2);
         let mut damage = DamageAtStart {
             gathered: Default::default(),
             group: GROUP,
