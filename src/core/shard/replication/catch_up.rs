@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
-use crate::replica::{Descriptor, Outgoing};
+use crate::replica::{Descriptor, Outgoing, ReadEntry};
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
-use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX, SegmentRange};
 use crate::shard::replication::lineage::Judge;
 use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
-use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
 /// How long a member may be silent before it is asked again.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members that are being brought up to date.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct CatchUp {
     /// The last entry that the member has applied. Reading begins there if its last entry isn't
     /// ours.
     applied: Option<Chain>,
-    /// What the member answered when it was asked.
+    /// The end of the member's journal, as the member has reported it.
     reach: Reach,
     /// The last entry of each message that is on its way.
     in_flight: VecDeque<LogIndex>,
@@ -58,18 +58,18 @@ struct CatchUp {
 /// The state of a member that is being brought up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    /// It has been asked where its journal ends.
+    /// The member has been asked where its journal ends.
     #[default]
     Asked,
-    /// It must be asked whether it has the last entry applied here.
+    /// The member must be asked whether it has the last entry applied here.
     Probe,
-    /// The journal is being read for it.
+    /// The journal is being read for the member.
     Fed(Feed),
-    /// It lacks entries that were trimmed here, so only a snapshot can help it.
+    /// The member lacks entries that were trimmed here, so only a snapshot can help it.
     Trimmed,
-    /// The next entry is being repaired, or proven to be genuine.
+    /// The member's next entry is being repaired, or checked to belong to the log.
     Damaged,
-    /// What it needs could not be read. It is asked again after a while.
+    /// The entries that the member needs could not be read. It is asked again after a while.
     Resting,
 }
 
@@ -80,7 +80,7 @@ impl CatchUps {
     }
 }
 
-/// What a group asks its shard to do for members that lag behind.
+/// An action that a group asks of its shard, for members that lag behind.
 #[derive(Debug)]
 pub enum CatchUpWork {
     Ask {
@@ -111,7 +111,8 @@ pub enum CatchUpWork {
         at: Position,
         previous_crc: Option<u32>,
     },
-    /// The entries from this place on may be stale.
+    /// The entries from this place on may be outdated ones that the disk has returned, and must be
+    /// checked.
     Unproven(JournalPlace),
     /// The entry at this position doesn't follow the member's last one, and may be the wrong one.
     Doubted(Position),
@@ -131,13 +132,14 @@ impl RaftGroup {
         let cached_from = self.cached_from();
         let lagging = self.log.replica.lagging(cached_from);
         for up in self.catch_ups.members.values_mut() {
-            // The member has nothing to answer while its entries wait for this node's disk.
+            // A member doesn't count as silent while its next entries are read from this node's
+            // disk, since it has nothing to answer meanwhile.
             if matches!(up.state, State::Fed(feed) if feed.reading().is_some()) {
                 up.heard = now;
             }
         }
-        let is_patient = |up: &CatchUp| now.since(up.heard) < PATIENCE;
-        self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_patient(up));
+        let is_in_time = |up: &CatchUp| now.since(up.heard) < SILENCE_TIMEOUT;
+        self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_in_time(up));
         for (to, is_heard) in lagging {
             if is_heard && let Entry::Vacant(free) = self.catch_ups.members.entry(to) {
                 free.insert(CatchUp { state: State::Asked, heard: now, ..CatchUp::default() });
@@ -166,8 +168,8 @@ impl RaftGroup {
         }
     }
 
-    /// The user that reads for members count as. Producers wait for these reads if the voters that
-    /// are up to date are no majority.
+    /// The priority on the disk for the reads that bring members up to date. It is higher if the
+    /// voters that are up to date are no majority, since producers then wait for these reads.
     pub(crate) fn catch_up_user(&self) -> DiskUser {
         let replica = &self.log.replica;
         let lagging = replica.lagging(self.cached_from());
@@ -188,7 +190,7 @@ impl RaftGroup {
         first.unwrap_or(LogIndex(self.log.replica.last_index().0 + 1))
     }
 
-    /// Begins the reads that may begin now.
+    /// Begins the reads of the journal for those lagging members that have room for more entries.
     fn read_on(&mut self, cached_from: LogIndex) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let CatchUps { members, next_read, .. } = &mut self.catch_ups;
@@ -202,7 +204,7 @@ impl RaftGroup {
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::CatchUp, number: *next_read };
-            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            let SegmentRange { segment, at, bytes } = feed.read(&self.log.journal, read);
             work.push(CatchUpWork::Read { read, segment, at, bytes });
         }
         work
@@ -239,8 +241,9 @@ impl RaftGroup {
         up.reach = reach;
         up.sent = reach.last;
         let Reach { last, applied } = reach;
-        // Behind an entry that isn't ours, the end of a segment here may still hold an entry of the
-        // same old leader. Journals once left such places uncleared. It would seem to follow.
+        // Reading only continues behind the member's last entry if that entry is in this log.
+        // Behind another one, the unused end of a segment here may still hold an entry of the same
+        // old leader, which would seem to follow.
         if last == applied || self.log.replica.has_had_entry(last.index, last.term) {
             self.begin_behind(from);
         } else {
@@ -320,7 +323,8 @@ impl RaftGroup {
         let mut nodes = Vec::new();
         for (node, up) in &mut self.catch_ups.members {
             if up.state == State::Probe {
-                (up.state, up.heard) = (State::Asked, now);
+                up.state = State::Asked;
+                up.heard = now;
                 nodes.push(*node);
             }
         }
@@ -343,7 +347,8 @@ impl RaftGroup {
         Some(CatchUpWork::Send { message: Box::new(message), entries: None })
     }
 
-    /// No intact entry continues what was sent.
+    /// Handles a place in the journal where no intact entry follows the last one that was sent to a
+    /// member.
     fn missing(
         &mut self,
         node: NodeId,
@@ -351,7 +356,8 @@ impl RaftGroup {
         left_over: bool,
         now: Time,
     ) -> Option<CatchUpWork> {
-        let (applied, flushed) = (self.log.applied().end, self.log.journal.flush_position());
+        let applied = self.log.applied().end;
+        let flushed = self.log.journal.flush_position();
         let up = self.catch_ups.members.get_mut(&node)?;
         if at >= applied.min(flushed) {
             // Either the entry isn't committed and on this disk yet, or it is damaged. Begin anew.
@@ -437,7 +443,8 @@ impl RaftGroup {
 
     /// Sends the intact entries of a page, or decides what to do instead.
     fn send_read(&mut self, node: NodeId, page: Option<Page>, now: Time) -> Option<CatchUpWork> {
-        let (up, journal) = (self.catch_ups.members.get_mut(&node)?, &self.log.journal);
+        let up = self.catch_ups.members.get_mut(&node)?;
+        let journal = &self.log.journal;
         let State::Fed(feed) = &mut up.state else { return None };
         let judge = Judge { log: &self.log, traced: &self.lineage };
         match feed.on_read(&judge, page.as_ref(), Some(up.sent), journal.flush_position()) {
@@ -456,7 +463,7 @@ impl RaftGroup {
                 Some(CatchUpWork::Unproven(place))
             }
             Fed::Missing { at, .. } if at < journal.start() => {
-                // Its segment was removed during the read.
+                // The entry's segment was removed during the read.
                 self.try_later(node, now);
                 None
             }
@@ -473,7 +480,8 @@ impl RaftGroup {
 }
 
 /// An entry as Raft's log has it.
-fn described(head: &EntryHead) -> (Term, LogIndex, Descriptor) {
+fn described(head: &EntryHead) -> ReadEntry {
     let (position, bytes) = (head.header.position, head.entry_bytes() as u32);
-    (head.header.term, head.header.index, Descriptor { position, bytes, crc: head.crc })
+    let place = Descriptor { position, bytes, crc: head.crc };
+    ReadEntry { term: head.header.term, index: head.header.index, place }
 }

@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::position::{Chain, Term};
 use hutong_protocol::model::time::Time;
 
-/// How often a follower asks its leader.
+/// How often a follower asks its leader where the leader's journal ends.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower is in sync once it lags by no more than this.
 const LAG_CLOSE: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 /// A link is missing for less time than this when the other node has just started or died.
 const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 
-/// Why a replica doesn't count.
+/// Why a replica doesn't count for its group's majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncounted {
     /// The layout gives the group to this node, which hasn't created it yet.
@@ -73,14 +73,14 @@ pub(crate) struct Lag {
 #[derive(Clone, Copy, Debug)]
 struct Question {
     term: Term,
-    /// When it was first asked.
+    /// When the leader was first asked where its journal ends.
     at: Time,
     /// The leader's last entry, once it has answered.
     goal: Option<Chain>,
 }
 
 impl RaftGroup {
-    /// Why this replica doesn't count. `None` if it does.
+    /// Why this replica doesn't count for its group's majority. `None` if it does.
     pub fn uncounted(&self) -> Option<Uncounted> {
         if self.is_filling() {
             Some(Uncounted::Filling)
@@ -105,7 +105,7 @@ impl RaftGroup {
     }
 
     /// Notes which voters run that this member doesn't reach.
-    pub(crate) fn look_at_links(&mut self, now: Time, is_unreached: impl Fn(NodeId) -> bool) {
+    pub(crate) fn check_links(&mut self, now: Time, is_unreached: impl Fn(NodeId) -> bool) {
         self.unlinked_since.retain(|node, _| is_unreached(*node));
         for node in self.log.replica.voters().iter().filter(|node| is_unreached(**node)) {
             self.unlinked_since.entry(*node).or_insert(now);
@@ -120,16 +120,19 @@ impl RaftGroup {
             return None;
         }
         if self.log.replica.is_leader() {
-            // A link that only passes small messages is enough to win an election.
+            // A new leader only counts as in sync once it has committed an entry, since a link that
+            // only passes small messages is enough to win an election.
             if self.log.is_serving() {
                 self.lag = Lag { is_in_sync: true, reached: now, ..Lag::default() };
             }
             return None;
         }
-        let Some(leader) = self.log.replica.leader().filter(|_| self.hears_leader()) else {
+        let heard_leader = if self.hears_leader() { self.log.replica.leader() } else { None };
+        let Some(leader) = heard_leader else {
             let waited = now.since(*self.lag.leaderless_since.get_or_insert(now));
             match self.log.id {
-                // A node that doesn't hear this leader is cut off from the cluster.
+                // A node that doesn't hear the leader of the catalog's group is cut off from the
+                // cluster.
                 CATALOG_GROUP => self.lag.is_in_sync &= waited < CUT_OFF_AFTER,
                 _ => self.lag.is_in_sync |= waited >= LEADER_WAIT,
             }
@@ -137,12 +140,15 @@ impl RaftGroup {
         };
         let (term, last) = (self.log.replica.term(), self.log.last_entry());
         let flushed = self.log.journal.flush_position();
-        // With an entry of the same term, this journal is the same as the leader's up to there.
+        // The follower has reached the leader's goal once its disk has an entry of the goal's term
+        // at the goal's end. Its journal is then the same as the leader's up to there.
         let is_reached = |goal: Chain| last.term == goal.term && flushed >= goal.end;
         let lag = &mut self.lag;
         lag.leaderless_since = None;
         lag.question.take_if(|question| question.term != term);
-        if let Some(question) = lag.question.take_if(|it| it.goal.is_some_and(is_reached)) {
+        if let Some(question) =
+            lag.question.take_if(|question| question.goal.is_some_and(is_reached))
+        {
             lag.reached = question.at;
             lag.is_in_sync |= now.since(question.at) <= LAG_CLOSE;
         }
@@ -158,7 +164,8 @@ impl RaftGroup {
         Some(leader)
     }
 
-    /// Another node says what it has. That may be the leader's answer.
+    /// Takes another node's report of its journal. If that node leads the group, the end of its
+    /// journal is the goal by which this follower's lag is measured.
     pub(crate) fn on_leaders_standing(&mut self, from: NodeId, standing: Standing) {
         if let Standing::Reaches(reach) = standing
             && self.log.replica.leader() == Some(from)

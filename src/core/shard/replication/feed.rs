@@ -26,23 +26,31 @@ pub(crate) struct Feed {
     read: Option<ReadId>,
     /// The place where the next entry wasn't found. It is the end of a segment, or damage.
     passed: Option<Position>,
-    /// Whether a different entry lies there, which was once cut off.
+    /// Whether the place in `passed` holds a different entry, which was once cut off.
     left_over: bool,
-    /// A read up to here has failed, so each entry before it is read alone.
+    /// A read up to this position has failed, so each entry before it is read alone.
     careful_until: Position,
 }
 
-/// What a read has brought.
+/// The bytes of a segment's file that a read covers.
+pub(crate) struct SegmentRange {
+    pub segment: SegmentId,
+    /// The first byte, counted from the beginning of the file.
+    pub at: u64,
+    pub bytes: usize,
+}
+
+/// The result of a read of the journal for a member.
 pub(crate) enum Fed {
-    /// These entries, which fill the first `bytes` bytes of the page.
+    /// The read has brought these entries, which fill the first `bytes` bytes of the page.
     Entries { heads: Vec<EntryHead>, last: Chain, bytes: usize },
-    /// Another read is needed.
+    /// The read has brought no entry yet, and another read is needed.
     Again,
     /// No intact entry follows at this place.
     Missing { at: Position, left_over: bool },
-    /// The entry there follows another one than the member's.
+    /// The entry that was read follows another entry than the member's last one.
     Differs,
-    /// Entries follow at this place, but may be stale.
+    /// Entries follow at this place, but they may be outdated ones that the disk has returned.
     Unproven(JournalPlace),
 }
 
@@ -57,11 +65,12 @@ impl Feed {
         self.read
     }
 
-    /// Begins the next read. Returns its segment, its first byte and its length.
-    pub fn read(&mut self, journal: &Journal, read: ReadId) -> (SegmentId, u64, usize) {
+    /// Begins the next read, and returns what it must read.
+    pub fn read(&mut self, journal: &Journal, read: ReadId) -> SegmentRange {
         self.read = Some(read);
         let (segment, byte) = journal.locate(self.at);
-        (segment, byte, self.read_bytes(journal).min((journal.segment_bytes() - byte) as usize))
+        let bytes = self.read_bytes(journal).min((journal.segment_bytes() - byte) as usize);
+        SegmentRange { segment, at: byte, bytes }
     }
 
     fn is_careful(&self) -> bool {
@@ -77,8 +86,8 @@ impl Feed {
         self.bytes.map(with_next_head).or(whole).unwrap_or(READ_CHUNK_BYTES)
     }
 
-    /// Looks in the page for the entries that follow `sent`, up to `until`. There is no page if the
-    /// disk has failed.
+    /// Finds the entries in a page that follow the last `sent` one, up to `until`. There is no page
+    /// if the disk has failed.
     pub(crate) fn on_read(
         &mut self,
         judge: &Judge<'_>,
@@ -90,7 +99,8 @@ impl Feed {
         let journal = &judge.log.journal;
         if page.is_none() && !self.is_careful() {
             self.careful_until = Position(at.0 + self.read_bytes(journal) as u64);
-            (self.read, self.bytes) = (None, None);
+            self.read = None;
+            self.bytes = None;
             return Fed::Again;
         }
         let bytes = page.map_or(&[][..], Page::bytes);
@@ -115,10 +125,12 @@ impl Feed {
             let (at, previous_crc) = (passed.unwrap_or(at), sent.map(|sent| sent.crc));
             return Fed::Unproven(JournalPlace { group: judge.log.id, at, previous_crc });
         }
-        let (next, is_first) = (journal.next_segment_start(at), journal.is_segment_start(at));
+        let next = journal.next_segment_start(at);
+        let is_first = journal.is_segment_start(at);
         let differs = matches!(behind, Behind::Refused(_));
         if let Behind::More(bytes) = behind {
-            (self.read, self.bytes) = (None, Some(bytes));
+            self.read = None;
+            self.bytes = Some(bytes);
         } else if differs && is_first && (passed.is_none() || left_over) {
             return Fed::Differs;
         } else if is_first || next >= until {
@@ -149,7 +161,9 @@ pub(crate) fn following(
         let follows = last.replace(head.chain()).is_none_or(|last| {
             head.header.previous_crc == last.crc && head.header.index.0 == last.index.0 + 1
         });
-        heads.extend(follows.then_some(*head));
+        if follows {
+            heads.push(*head);
+        }
         follows
     });
     (heads, behind)

@@ -1,4 +1,5 @@
-//! Whether the disks of a group's members work. One whose disk is full or hangs must not lead.
+//! Checks whether the disks of a group's members work. A member whose disk is full or hangs must
+//! not lead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,32 +15,32 @@ use hutong_protocol::model::time::Time;
 pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk counts as stuck if writes were waiting at this many checks in a row and none of them
 /// finished. The same holds for the reads of consumers.
-const STUCK_LOOKS: u32 = 2;
+const STUCK_CHECKS: u32 = 2;
 /// How long a node counts as unfit to lead after it has said so. It repeats that at each check.
 const UNFIT_FOR: Duration = Duration::from_secs(10);
-/// How often a node reports that its disk is full, and how long such a report counts. Nodes of some
-/// releases only report it at each check.
+/// How often a node reports that its disk is full. `FULL_FOR` is how long such a report stays
+/// valid, since nodes of some releases only report it at each check of their disks.
 const FULL_INTERVAL: Duration = Duration::from_secs(1);
 const FULL_FOR: Duration = Duration::from_secs(4);
 /// If the leader has committed nothing for this long, the disks of the majority hang, and aren't
 /// full.
 const STANDS_STILL: Duration = Duration::from_secs(3);
 
-/// What is known about the disks of the nodes that could lead a group.
+/// The state of the disks of the nodes that could lead a group.
 #[derive(Debug, Default)]
 pub struct Fitness {
     /// How far this node's journal was flushed at the last check.
     flushed: Position,
-    /// How many writes of the vote file were done then.
+    /// How many writes of the vote file were done at the last check.
     votes_written: u64,
     /// At how many checks in a row writes were waiting and none had finished.
     stuck: u32,
     /// The problem of this node's disk at the last check, if there was one.
-    trouble: Option<Trouble>,
+    trouble: Option<DiskFault>,
     pub pace: SlowDisk,
     /// The other nodes that have reported a problem with their disks, and when they last did.
     others: BTreeMap<NodeId, Time>,
-    /// Those of them whose disks are full, and when they last said so.
+    /// The other nodes that have reported a full disk, and when they last did.
     full: BTreeMap<NodeId, Time>,
     /// When this node next reports that its disk is full.
     next_notice: Time,
@@ -47,7 +48,7 @@ pub struct Fitness {
 
 /// Why a disk can't serve a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trouble {
+enum DiskFault {
     Full,
     Stuck,
     StuckReading,
@@ -58,7 +59,7 @@ enum Trouble {
 pub(crate) struct ReadWatch {
     /// How many reads were done at the last check, if others were waiting.
     done: Option<u64>,
-    /// At how many checks since then none has finished.
+    /// At how many checks in a row reads were waiting and none had finished.
     stuck: u32,
 }
 
@@ -66,8 +67,9 @@ impl ReadWatch {
     /// Takes the number of finished reads, or `None` if no read waits. Returns whether reads hang.
     pub(crate) fn check(&mut self, done: Option<u64>) -> bool {
         let stands_still = done.is_some() && done == self.done;
-        (self.done, self.stuck) = (done, if stands_still { self.stuck + 1 } else { 0 });
-        self.stuck >= STUCK_LOOKS
+        self.done = done;
+        self.stuck = if stands_still { self.stuck + 1 } else { 0 };
+        self.stuck >= STUCK_CHECKS
     }
 }
 
@@ -99,14 +101,15 @@ impl RaftGroup {
     /// Whether writes were waiting at the last checks and none has finished since, or reads hang.
     pub(crate) fn disk_hangs(&self) -> bool {
         let hangs = match self.fitness.trouble {
-            Some(Trouble::Stuck) => self.writes_stand_still(),
-            Some(Trouble::StuckReading) => true,
-            Some(Trouble::Full) | None => false,
+            Some(DiskFault::Stuck) => self.writes_stand_still(),
+            Some(DiskFault::StuckReading) => true,
+            Some(DiskFault::Full) | None => false,
         };
         hangs && !self.is_filling()
     }
 
-    /// Whether writes are waiting, and none of their kind has finished since the last check.
+    /// Whether writes of the journal or of the vote file are waiting, and none of them has finished
+    /// since the last check.
     fn writes_stand_still(&self) -> bool {
         let (log, flushed) = (&self.log, self.log.journal.flush_position());
         let vote_waits =
@@ -115,22 +118,22 @@ impl RaftGroup {
     }
 
     /// Checks whether this node's disk works. Returns a line for the log if that has changed.
-    pub(crate) fn look_at_disk(&mut self, reads_hang: bool) -> Option<(LogLevel, String)> {
+    pub(crate) fn check_disk(&mut self, reads_hang: bool) -> Option<(LogLevel, String)> {
         let waits = self.writes_stand_still();
         let fitness = &mut self.fitness;
         fitness.stuck = if waits { fitness.stuck + 1 } else { 0 };
         fitness.flushed = self.log.journal.flush_position();
         fitness.votes_written = self.log.votes_written();
-        let is_stuck = fitness.stuck >= STUCK_LOOKS;
+        let is_stuck = fitness.stuck >= STUCK_CHECKS;
         let trouble = match self.log.is_disk_full() {
-            true => Some(Trouble::Full),
-            false if is_stuck => Some(Trouble::Stuck),
-            false => reads_hang.then_some(Trouble::StuckReading),
+            true => Some(DiskFault::Full),
+            false if is_stuck => Some(DiskFault::Stuck),
+            false => reads_hang.then_some(DiskFault::StuckReading),
         };
         let before = std::mem::replace(&mut self.fitness.trouble, trouble);
         let id = self.log.id;
         let hangs = |request| {
-            let seconds = (STUCK_LOOKS * BALANCE_INTERVAL).as_secs();
+            let seconds = (STUCK_CHECKS * BALANCE_INTERVAL).as_secs();
             let line = format!(
                 "group {id}: the disk has finished no {request} for {seconds} s; another node \
                  leads the group meanwhile, if one can"
@@ -139,27 +142,28 @@ impl RaftGroup {
         };
         // A full disk was already logged when there was no space for a segment.
         match (before, trouble) {
-            (Some(Trouble::Stuck), None) => {
+            (Some(DiskFault::Stuck), None) => {
                 Some((LogLevel::Info, format!("group {id}: the disk takes writes again")))
             }
-            (Some(Trouble::StuckReading), None) => {
+            (Some(DiskFault::StuckReading), None) => {
                 Some((LogLevel::Info, format!("group {id}: the disk finishes reads again")))
             }
-            (None | Some(Trouble::StuckReading), Some(Trouble::Stuck)) => hangs("write"),
-            (None | Some(Trouble::Stuck), Some(Trouble::StuckReading)) => hangs("read"),
+            (None | Some(DiskFault::StuckReading), Some(DiskFault::Stuck)) => hangs("write"),
+            (None | Some(DiskFault::Stuck), Some(DiskFault::StuckReading)) => hangs("read"),
             _ => None,
         }
     }
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
-    pub(crate) fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
-        let is_stuck = self.fitness.trouble == Some(Trouble::Stuck);
-        self.fitness.pace.look(&self.log, is_stuck, self.following.is_blocked(), now)
+    pub(crate) fn check_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
+        let is_stuck = self.fitness.trouble == Some(DiskFault::Stuck);
+        self.fitness.pace.check(&self.log, is_stuck, self.following.is_blocked(), now)
     }
 
     /// Whether the other members must be told now that this node's disk is full.
     pub(crate) fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
-        // A report makes the leader refuse records if it has no other member, so it must be fresh.
+        // A refused write of a snapshot's file only counts for a moment, since a report of a full
+        // disk makes the leader refuse records if it has no other member.
         let was_refused = self.log.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
         let is_full = match self.is_filling() {
             true => self.snapshot_lacks_segment() || was_refused,
@@ -188,7 +192,8 @@ impl RaftGroup {
             return false;
         }
         let has_room = |node: &&NodeId| !is_full(node) && (**node == own || is_up(**node));
-        let stands_still = self.log.unapplied_since().is_some_and(|it| it + STANDS_STILL <= now);
+        let stands_still =
+            self.log.unapplied_since().is_some_and(|since| since + STANDS_STILL <= now);
         2 * voters.iter().filter(has_room).count() <= voters.len()
             && (self.log.space.lacks_majority || !stands_still)
     }

@@ -1,4 +1,4 @@
-//! What a group exchanges with its other members, and what this node does as a follower.
+//! Handles the Raft messages of a group's other members, and does this node's work as a follower.
 //!
 //! A leader's message carries entries byte for byte as they lie in its journal. They are checked
 //! here, and then Raft decides about them. After that they go the same way as a leader's own
@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
-use crate::replica::{Descriptor, Incoming, Outgoing, Trouble, Work};
+use crate::replica::{Descriptor, Incoming, LostEntries, Outgoing, Work};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::{ControlItem, bytes_grown};
 use crate::shard::log::replay::replay;
@@ -20,7 +20,7 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::Now;
 
-/// What a group asks its shard to do for its members.
+/// An action that a group asks of its shard, on behalf of Raft.
 #[derive(Debug)]
 pub enum GroupWork {
     /// Write this page to the vote file, at this place.
@@ -36,7 +36,7 @@ pub enum GroupWork {
     /// The journals of two nodes differ. The text says how.
     Differs(String),
     /// A message has shown that this member or its leader lacks entries that it should have.
-    Trouble(Trouble),
+    LostEntries(LostEntries),
 }
 
 /// Entries that were cut off because the leader has others in their place.
@@ -79,16 +79,17 @@ pub struct Following {
     waiting_bytes: usize,
     /// The entries of the message that Raft handled last, until they are appended.
     staged: VecDeque<Staged>,
-    /// The answer to that message. It is sent once the entries are appended.
-    reply: Option<(ReplyTo, Term, LogIndex)>,
+    /// The answer to the message that Raft handled last. It is sent once its entries are appended.
+    reply: Option<ReceivedAnswer>,
     /// Work for which the journal has no room.
     blocked: Option<Work>,
     /// Entries that were just cut off the journal.
     cut: Option<Truncated>,
     /// Nothing is accepted any more, because the node stops.
     closed: bool,
-    /// What a message has revealed, until it is dealt with.
-    trouble: Option<Trouble>,
+    /// Set if a message has shown that this member or its leader lacks entries, until the shard has
+    /// dealt with that.
+    trouble: Option<LostEntries>,
     /// This member no longer takes part in its group, as it has entries that its leader lacks.
     withdrawn: bool,
     /// Messages from other nodes whose entries were damaged.
@@ -104,10 +105,11 @@ impl Following {
     /// Drops everything that is under way. Returns the messages that still wait for an answer.
     pub fn abandon(&mut self) -> Vec<ReplyTo> {
         let replies = self.waiting.drain(..).filter_map(|waiting| waiting.reply);
-        let replies = replies.chain(self.reply.take().map(|(to, ..)| to)).collect();
+        let replies = replies.chain(self.reply.take().map(|answer| answer.to)).collect();
         self.waiting_bytes = 0;
         self.staged.clear();
-        (self.blocked, self.cut) = (None, None);
+        self.blocked = None;
+        self.cut = None;
         replies
     }
 
@@ -172,7 +174,8 @@ impl RaftGroup {
             return Some(refused);
         }
         let following = &mut self.following;
-        // One message always fits, since an entry may be larger than the queue.
+        // An empty queue always takes a message, since one entry may be larger than the queue's
+        // limit.
         let is_full = following.waiting_bytes > 0
             && following.waiting_bytes + payload.len() > self.log.memory.peer_queue;
         if following.closed || is_full {
@@ -208,7 +211,7 @@ impl RaftGroup {
                 return Some(GroupWork::Lost(lost));
             }
             if let Some(trouble) = self.following.trouble.take() {
-                return Some(GroupWork::Trouble(trouble));
+                return Some(GroupWork::LostEntries(trouble));
             }
             if let Some((at, page)) = self.log.poll_vote() {
                 return Some(GroupWork::WriteVote { at, page });
@@ -231,7 +234,7 @@ impl RaftGroup {
                 return None;
             }
             self.following.staged.clear();
-            if let Some((to, term, index)) = self.following.reply.take() {
+            if let Some(ReceivedAnswer { to, term, index }) = self.following.reply.take() {
                 // The message's entries are in the log now, unless Raft refused them.
                 let taken = self.log.replica.has_entry(index, term);
                 let index = if taken { index } else { LogIndex(0) };
@@ -252,7 +255,8 @@ impl RaftGroup {
     ) -> Result<(), String> {
         match work {
             Work::AppendEmpty { term, index } => {
-                // The last leader may have gone on in a segment for which this disk has no room.
+                // A closed segment is opened again, since the last leader may have continued in a
+                // segment for which this disk has no room.
                 self.log.journal.reopen_segment();
                 if !self.log.append_empty(term, index, now) {
                     self.following.blocked = Some(work);
@@ -283,14 +287,14 @@ impl RaftGroup {
         self.following.waiting_bytes -= payload.len();
         match stage(&incoming, &payload) {
             Some(staged) => {
-                let last = incoming.entries().last().expect("it brings entries");
-                self.following.reply = Some((reply, last.0, last.1));
+                let (term, index) = incoming.entries().last().expect("it brings entries");
+                self.following.reply = Some(ReceivedAnswer { to: reply, term, index });
                 self.following.staged = staged;
                 self.step(incoming);
             }
             None => {
                 self.following.damaged_messages += 1;
-                self.following.reply = Some((reply, Term(0), LogIndex(0)));
+                self.following.reply = Some(ReceivedAnswer::nothing(reply));
             }
         }
         true
@@ -341,7 +345,9 @@ impl RaftGroup {
     /// candidate now, while the group is being filled, and after this member has withdrawn.
     pub fn tick(&mut self) {
         self.fitness.pace.sample(&self.log);
-        self.filling.iter_mut().for_each(|filling| filling.ballot.tick());
+        if let Some(filling) = &mut self.filling {
+            filling.ballot.tick();
+        }
         if self.is_filling() || self.following.withdrawn {
             return;
         }

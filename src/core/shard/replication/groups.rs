@@ -60,9 +60,8 @@ impl RaftGroups {
     pub fn index(&self, group: RaftGroupId) -> Option<GroupIndex> {
         let shards = u32::from(self.shards);
         let place = *self.places.get((group.0 / shards) as usize)?;
-        place
-            .filter(|_| group.0 % shards == u32::from(self.shard.0))
-            .map(|at| GroupIndex(at as usize))
+        let at = place?;
+        (group.0 % shards == u32::from(self.shard.0)).then_some(GroupIndex(at as usize))
     }
 
     /// The indexes of all groups. They borrow nothing, so the shard may change in between.
@@ -75,7 +74,7 @@ impl RaftGroups {
         &self.groups[index.0]
     }
 
-    /// The same as `at`, but mutable.
+    /// The group at an index, for a change.
     pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup {
         &mut self.groups[index.0]
     }
@@ -85,7 +84,7 @@ impl RaftGroups {
         self.groups.get(self.index(group)?.0)
     }
 
-    /// The same as `get`, but mutable.
+    /// A group for a change, if it runs here.
     pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup> {
         let index = self.index(group)?;
         self.groups.get_mut(index.0)
@@ -106,17 +105,18 @@ impl RaftGroups {
         self.groups.iter()
     }
 
-    /// The same as `iter`, but mutable.
+    /// All groups in the order of their ids, for a change.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
         self.groups.iter_mut()
     }
 
     /// The groups whose consumer groups this shard coordinates, each with its coordinator.
     pub(crate) fn coordinators(&self) -> impl Iterator<Item = (&RaftGroup, &Coordinator)> {
-        self.iter().filter_map(|it| Some((it, it.log.leaders.consumer_groups.leader.as_deref()?)))
+        self.iter()
+            .filter_map(|group| Some((group, group.log.leaders.consumer_groups.leader.as_deref()?)))
     }
 
-    /// How much waits in all groups.
+    /// The requests that wait in all groups of the shard.
     pub fn backlog(&self) -> Backlog {
         Backlog { bytes: self.queued_bytes(), requests: self.waiting_requests() }
     }

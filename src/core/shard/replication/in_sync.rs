@@ -27,7 +27,8 @@ pub(super) struct Followers {
 #[derive(Debug)]
 struct Follower {
     is_in_sync: bool,
-    /// The entry that it must reach next, which was the last committed one at the time `since`.
+    /// The entry that the follower must reach next, which was the last committed one at the time
+    /// `since`.
     goal: LogIndex,
     since: Time,
 }
@@ -35,7 +36,7 @@ struct Follower {
 impl RaftGroup {
     /// Called with each tick. Returns the replicas in sync, if this node leads and they have
     /// changed.
-    pub(crate) fn look_at_followers(
+    pub(crate) fn check_followers(
         &mut self,
         now: Time,
         is_up: impl Fn(NodeId) -> bool,
@@ -43,7 +44,8 @@ impl RaftGroup {
         if !self.log.is_serving() {
             return None;
         }
-        let (replica, Followers { term, by_node }) = (&self.log.replica, &mut self.followers);
+        let replica = &self.log.replica;
+        let Followers { term, by_node } = &mut self.followers;
         let mut has_changed = std::mem::replace(term, replica.term()) != *term;
         if has_changed {
             by_node.clear();

@@ -1,4 +1,5 @@
-//! Tells the entries of a group's log from stale ones that the disk returns in their place.
+//! Tells the *genuine* entries of a group's log from *stale* ones that the disk returns in their
+//! place.
 //!
 //! An entry that was cut off comes back if the disk loses the write that replaced it. It has the
 //! right position and checksum, and follows the entry before it. But its term gives it away, since
@@ -16,37 +17,40 @@ use crate::journal::format::{Entry, EntryHead, EntryHeader, RunKind};
 use crate::shard::log::Log;
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
-/// How many terms a lineage has at most.
+/// How many terms are remembered at most for the entries that a trace has proven.
 const TERMS_MAX: usize = 4096;
 
 /// Whether an intact entry belongs to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Authenticity {
     Genuine,
     Stale,
-    /// Only the entries behind it can tell.
+    /// The entry's term proves nothing. Only the entries behind it can tell whether it belongs to
+    /// the log.
     Unproven,
 }
 
 /// The last known entry of each term in a chain. The earlier ones of a term belong to it, too.
 #[derive(Debug, Default)]
-pub(crate) struct Lineage(BTreeMap<Term, LogIndex>);
+pub(crate) struct Lineage {
+    last_of_term: BTreeMap<Term, LogIndex>,
+}
 
 impl Lineage {
     /// Adds an entry. A term that finds no room must be traced again.
     pub fn note(&mut self, term: Term, index: LogIndex) {
-        if self.0.len() < TERMS_MAX || self.0.contains_key(&term) {
-            let last = self.0.entry(term).or_insert(index);
+        if self.last_of_term.len() < TERMS_MAX || self.last_of_term.contains_key(&term) {
+            let last = self.last_of_term.entry(term).or_insert(index);
             *last = index.max(*last);
         }
     }
 
     /// Adds a chain that has turned out to be genuine.
     pub fn adopt(&mut self, proven: Lineage) {
-        if self.0.len() + proven.0.len() > TERMS_MAX {
-            self.0.clear();
+        if self.last_of_term.len() + proven.last_of_term.len() > TERMS_MAX {
+            self.last_of_term.clear();
         }
-        proven.0.into_iter().for_each(|(term, index)| self.note(term, index));
+        proven.last_of_term.into_iter().for_each(|(term, index)| self.note(term, index));
     }
 }
 
@@ -58,40 +62,42 @@ pub(crate) struct Judge<'a> {
 
 impl Judge<'_> {
     /// Judges an intact entry among `bytes`, which lie at position `start`.
-    pub fn verdict(&self, head: &EntryHead, bytes: &[u8], start: Position) -> Verdict {
+    pub fn verdict(&self, head: &EntryHead, bytes: &[u8], start: Position) -> Authenticity {
         let EntryHeader { index, term, position, .. } = head.header;
         if self.log.replica.has_had_entry(index, term)
-            || self.traced.0.get(&term).is_some_and(|last| index <= *last)
+            || self.traced.last_of_term.get(&term).is_some_and(|last| index <= *last)
         {
-            return Verdict::Genuine;
+            return Authenticity::Genuine;
         }
         if self.log.replica.contradiction(index, term).is_some() {
-            return Verdict::Stale;
+            return Authenticity::Stale;
         }
         let entry = Entry::of_page(&bytes[(position.0 - start.0) as usize..], position);
         for (run, _) in entry.runs().filter(|(run, _)| run.kind == RunKind::Records) {
-            // An outdated catalog may have made a deleted partition anew.
+            // A partition that never had a record proves nothing, since an outdated catalog may
+            // have made a deleted partition anew.
             if let Some(partition) = self.log.partitions.by_key(run.partition)
                 && !partition.is_new()
                 && run.last_offset >= partition.log_start()
             {
                 let is_known = run.last_offset < partition.log_end()
                     && partition.epoch_at(run.last_offset) == Some(term);
-                return if is_known { Verdict::Genuine } else { Verdict::Stale };
+                return if is_known { Authenticity::Genuine } else { Authenticity::Stale };
             }
         }
-        Verdict::Unproven
+        Authenticity::Unproven
     }
 
-    /// Whether such an entry is certainly none of the log.
+    /// Whether an intact entry among `bytes` certainly doesn't belong to the log.
     pub fn is_stale(&self, head: &EntryHead, bytes: &[u8], start: Position) -> bool {
-        self.verdict(head, bytes, start) == Verdict::Stale
+        self.verdict(head, bytes, start) == Authenticity::Stale
     }
 
-    /// How many of these entries are genuine. They follow each other from the front of `bytes`.
+    /// How many of these entries are proven to belong to the log. They follow each other from the
+    /// front of `bytes`.
     pub fn proven(&self, heads: &[EntryHead], bytes: &[u8]) -> usize {
         let is_genuine = |head: &EntryHead| {
-            self.verdict(head, bytes, heads[0].header.position) == Verdict::Genuine
+            self.verdict(head, bytes, heads[0].header.position) == Authenticity::Genuine
         };
         heads.iter().rposition(is_genuine).map_or(0, |last| last + 1)
     }

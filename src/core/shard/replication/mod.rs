@@ -47,12 +47,12 @@ mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;
 
-/// What a member knows for consumers of followers.
+/// A member's state for consumers that read from a follower in their rack.
 #[derive(Debug, Default)]
 struct Readers {
     /// Whether this node is a follower that serves consumers.
     may_read: bool,
-    /// The last committed entry at the last two notes, the older first.
+    /// The commit index at the last two times it was sampled, the older first.
     committed: [LogIndex; 2],
     next_note: Time,
     /// Until when the leader takes each follower for alive.
@@ -64,7 +64,7 @@ pub struct RaftGroup {
     pub log: Log,
     pub following: Following,
     pub catch_ups: CatchUps,
-    /// The old entries that traces have proven.
+    /// The old entries that are proven to belong to the log by the chain of checksums.
     pub(crate) lineage: Lineage,
     pub snapshots: Snapshots,
     /// Which nodes have disks too slow to lead this group. This node may be one of them.
@@ -99,7 +99,7 @@ impl RaftGroup {
         }
     }
 
-    /// The judge of the entries that are read from the disk.
+    /// Tells whether entries that are read from the disk belong to the group's log.
     pub(crate) fn judge(&self) -> Judge<'_> {
         Judge { log: &self.log, traced: &self.lineage }
     }

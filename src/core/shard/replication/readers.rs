@@ -6,7 +6,8 @@ use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
-/// How often the leader notes what is committed. A follower must have the note before the last.
+/// How often the leader samples the commit index. Consumers are only sent to a follower that has
+/// reached the sample before the last.
 const NOTE_INTERVAL: Duration = Duration::from_millis(500);
 /// Raft forgets in each election timeout whom it has heard. The next heartbeat comes within this
 /// time.
@@ -20,7 +21,8 @@ impl RaftGroup {
             self.readers.committed = [self.readers.committed[1], committed];
             self.readers.next_note = now + NOTE_INTERVAL;
         }
-        let (replica, heard_until) = (&self.log.replica, &mut self.readers.heard_until);
+        let replica = &self.log.replica;
+        let heard_until = &mut self.readers.heard_until;
         heard_until.retain(|_, until| now < *until);
         let heard = replica.voters().iter().filter(|node| replica.hears(**node));
         heard_until.extend(heard.map(|node| (*node, now + HEARD_FOR)));

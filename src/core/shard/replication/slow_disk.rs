@@ -16,11 +16,11 @@ use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// A disk is slow once it was to blame at this many more ticks than it wasn't. That takes 3 s at
-/// least, and followers that are more than twice as fast.
+/// A disk is slow once producers have waited for it alone at this many more ticks than they
+/// haven't. That takes 3 s at least, and followers that are more than twice as fast.
 const BLAME_SLOW: u32 = 100;
 /// A disk is also slow if it stays behind the majority at this many checks after a hang.
-const LATE_LOOKS_SLOW: u32 = 3;
+const LATE_CHECKS_SLOW: u32 = 3;
 /// How long a slow disk must keep up before its node leads again. Without load any disk keeps up.
 /// So the time doubles whenever the disk turns out to be still slow.
 const PROBATION_MIN: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ pub struct SlowDisk {
     committed: Position,
     /// Set from a hang until the disk has caught up with the majority: at how many checks it took
     /// writes and was behind.
-    late_looks: Option<u32>,
+    late_checks: Option<u32>,
 }
 
 impl SlowDisk {
@@ -52,7 +52,7 @@ impl SlowDisk {
 
     /// Whether the disk has hung, and is still behind the majority.
     pub(super) fn is_recovering(&self) -> bool {
-        self.late_looks.is_some()
+        self.late_checks.is_some()
     }
 
     /// Notes whether the group waits for this node's disk alone. Called with each tick.
@@ -70,31 +70,36 @@ impl SlowDisk {
     }
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
         log: &Log,
         is_stuck: bool,
         is_blocked: bool,
         now: Time,
     ) -> Option<(LogLevel, String)> {
-        let (id, journal, commit) = (log.id, &log.journal, log.progress().commit);
-        let (flushed, appended) = (journal.flush_position(), journal.append_position());
+        let id = log.id;
+        let journal = &log.journal;
+        let commit = log.progress().commit;
+        let flushed = journal.flush_position();
+        let appended = journal.append_position();
         let earlier = std::mem::replace(&mut self.appended, appended).min(appended);
         let backlog = appended.0 - flushed.0;
         let is_late = flushed < std::mem::replace(&mut self.committed, commit).min(appended);
-        self.late_looks = match is_stuck {
-            true => self.late_looks.or(Some(0)),
-            false => self.late_looks.filter(|_| is_late).map(|looks| looks.saturating_add(1)),
+        self.late_checks = match is_stuck {
+            true => self.late_checks.or(Some(0)),
+            false if is_late => self.late_checks.map(|checks| checks.saturating_add(1)),
+            false => None,
         };
         if !self.is_slow {
-            if self.blame < BLAME_SLOW && self.late_looks < Some(LATE_LOOKS_SLOW) {
+            if self.blame < BLAME_SLOW && self.late_checks < Some(LATE_CHECKS_SLOW) {
                 return None;
             }
             self.probation = match now.since(self.lagged) < FORGET_AFTER {
                 true => (2 * self.probation).clamp(PROBATION_MIN, PROBATION_MAX),
                 false => PROBATION_MIN,
             };
-            (self.is_slow, self.lagged) = (true, now);
+            self.is_slow = true;
+            self.lagged = now;
             let line = format!(
                 "group {id}: the disk is too slow: it lacks {} KiB that the other nodes have on \
                  disk, and would hold up producers; another node leads the group, if one can, \

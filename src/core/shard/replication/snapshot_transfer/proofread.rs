@@ -8,17 +8,18 @@ use crate::journal::page::Page;
 use crate::shard::log::retention;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
-use crate::shard::replication::feed::{Fed, Feed};
+use crate::shard::replication::feed::{Fed, Feed, SegmentRange};
 use crate::shard::replication::lineage::Judge;
 use crate::shard::replication::snapshot_transfer::transfers::{DAMAGE_PAUSE, Proofread, Snapshots};
 use hutong_protocol::model::ids::{ReadFor, ReadId};
 use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
-    /// Notes which members may get an offer, and reads on for the others.
+    /// Notes which members may be offered a snapshot now. For the others, continues to read the
+    /// entries that they would give up, to see that these are intact here.
     pub(super) fn proofread(&mut self, now: Time) -> Option<CatchUpWork> {
-        let (log, Snapshots { members, proofread, next_read, .. }) =
-            (&self.log, &mut self.snapshots);
+        let log = &self.log;
+        let Snapshots { members, proofread, next_read, .. } = &mut self.snapshots;
         let mut at = log.journal.start();
         if members.values().any(|sending| sending.holds_until > at) {
             let start = retention::start_after(log, log.applied().end);
@@ -41,11 +42,12 @@ impl RaftGroup {
         }
         *next_read += 1;
         let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
-        let (segment, at, bytes) = feed.read(&log.journal, read);
+        let SegmentRange { segment, at, bytes } = feed.read(&log.journal, read);
         Some(CatchUpWork::Read { read, segment, at, bytes })
     }
 
-    /// A read is done, which may be such a one. Returns the damage that it has found.
+    /// Handles a finished read, if it is one that checks the journal before a snapshot is offered.
+    /// Returns the damage that it has found.
     pub(super) fn on_proofread(
         &mut self,
         read: ReadId,
@@ -60,7 +62,8 @@ impl RaftGroup {
         let (judge, at) = (Judge { log, traced: &self.lineage }, proofread.at);
         let found = match proofread.feed.on_read(&judge, page, proofread.last, limit) {
             Fed::Entries { last, .. } => {
-                (proofread.last, proofread.at) = (Some(last), log.journal.entry_start(last.end));
+                proofread.last = Some(last);
+                proofread.at = log.journal.entry_start(last.end);
                 return None;
             }
             Fed::Again => return None,
@@ -69,8 +72,10 @@ impl RaftGroup {
                 CatchUpWork::Damaged { at, previous_crc: proofread.last.map(|last| last.crc) }
             }
         };
-        (proofread.feed, proofread.not_before) = (Feed::new(at), now + DAMAGE_PAUSE);
-        // A kept checkpoint would keep the damaged segment from being settled and trimmed.
+        proofread.feed = Feed::new(at);
+        proofread.not_before = now + DAMAGE_PAUSE;
+        // The checkpoint that is kept for snapshots is dropped, since it would keep the damaged
+        // segment from being settled and trimmed.
         self.snapshots.kept = None;
         Some(found)
     }

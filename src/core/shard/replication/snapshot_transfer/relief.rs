@@ -21,23 +21,31 @@ use hutong_protocol::model::time::Time;
 
 /// How long a member may try to free space by itself.
 const STANDSTILL: Duration = Duration::from_secs(4);
-/// The time between two such snapshots for one member doubles from the first value to the second.
+/// The time between two snapshots for a member with a full disk doubles from `BACKOFF_MIN` to
+/// `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// What a leader remembers of a member that has reported a full disk.
+/// A leader's state for a member that has reported a full disk.
 #[derive(Debug, Default)]
 pub(super) struct FullMember {
-    /// The member's last entry, and since when it has stood there although space was freed.
-    stands: Option<(LogIndex, Time)>,
-    /// What the last snapshot that the member has taken knew of.
+    /// Set while the member's journal hasn't grown although the group has freed space.
+    stands: Option<Standstill>,
+    /// How far the group had freed space as of the last snapshot that the member has taken.
     known: Freed,
-    /// The same for the snapshot that the member hasn't taken yet.
+    /// How far the group had freed space as of the snapshot that is offered to the member now.
     offered: Option<Freed>,
     backoff: Duration,
     not_before: Time,
     /// The group's largest size since the last snapshot.
     peak_bytes: u64,
+}
+
+/// The last entry of a member whose journal doesn't grow, and since when it has stood there.
+#[derive(Clone, Copy, Debug)]
+struct Standstill {
+    last: LogIndex,
+    since: Time,
 }
 
 /// How far a group has come in freeing space.
@@ -50,8 +58,8 @@ struct Freed {
 impl FullMember {
     /// Whether the member has waited long enough for a snapshot of a group with `bytes` bytes.
     fn is_due(&mut self, last: LogIndex, bytes: u64, now: Time) -> bool {
-        self.stands.take_if(|(at, _)| *at != last);
-        let (_, since) = *self.stands.get_or_insert((last, now));
+        self.stands.take_if(|standstill| standstill.last != last);
+        let since = self.stands.get_or_insert(Standstill { last, since: now }).since;
         let has_halved = bytes < self.peak_bytes / 2;
         if now.since(since) < STANDSTILL || (now < self.not_before && !has_halved) {
             return false;
@@ -59,7 +67,9 @@ impl FullMember {
         let is_afresh = has_halved || now >= self.not_before + BACKOFF_MAX;
         let doubled = if is_afresh { Duration::ZERO } else { 2 * self.backoff };
         self.backoff = doubled.clamp(BACKOFF_MIN, BACKOFF_MAX);
-        (self.stands, self.not_before, self.peak_bytes) = (None, now + self.backoff, bytes);
+        self.stands = None;
+        self.not_before = now + self.backoff;
+        self.peak_bytes = bytes;
         true
     }
 }
@@ -67,7 +77,8 @@ impl FullMember {
 impl Snapshots {
     /// Whether this member waits for a snapshot that replaces the one it is stuck in.
     pub(super) fn relieves(&self, node: NodeId) -> bool {
-        self.is_wanted_by(node) && self.full.get(&node).is_some_and(|it| it.offered.is_some())
+        self.is_wanted_by(node)
+            && self.full.get(&node).is_some_and(|member| member.offered.is_some())
     }
 
     /// A member has taken an offer.
@@ -92,7 +103,8 @@ impl RaftGroup {
         }
         let own = self.log.applied();
         let (last, knows, compaction_helps) = match standing {
-            // The member lacks a committed entry, so a majority without it has all it gives up.
+            // The member lacks a committed entry, so a majority without it has all entries that it
+            // gives up for a snapshot.
             Standing::Reaches(reach)
                 if reach.last != own
                     && helps(&own, &reach)
@@ -101,15 +113,16 @@ impl RaftGroup {
             {
                 (reach.last.index, reach.applied.index, true)
             }
-            // With any snapshot, the member fetches compacted records in place of its own.
+            // Compaction is no reason for a new snapshot here: with any snapshot, the member
+            // fetches compacted records in place of its own.
             Standing::Filling(filled) if !self.snapshots.is_wanted_by(node) => {
                 (filled.last.index, filled.offer.until.index, false)
             }
             _ => return None,
         };
         let compacted_bytes = self.log.settled.metrics.compacted_bytes;
-        let (freed, bytes) =
-            (Freed { entry: self.log.space.freed, compacted_bytes }, self.log.live_bytes());
+        let freed = Freed { entry: self.log.space.freed, compacted_bytes };
+        let bytes = self.log.live_bytes();
         let member = self.snapshots.full.entry(node).or_default();
         member.peak_bytes = member.peak_bytes.max(bytes);
         let is_news = freed.entry > knows.max(member.known.entry)
@@ -125,7 +138,8 @@ impl RaftGroup {
         self.snapshots.kept = None;
         match standing {
             Standing::Reaches(reach) => self.snapshots.want(node, reach, now),
-            // The member took that offer, so it has given up nothing that counts behind it.
+            // The member took the offer of its current snapshot, so it has given up nothing behind
+            // that snapshot that anybody relies on.
             _ => self.want_anew(node, Some(knows), now),
         }
         self.snapshots.members.get_mut(&node)?.is_told = true;

@@ -7,10 +7,10 @@ use crate::shard::peers::snapshot_wire::{Filled, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
-use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX, SegmentRange};
 use crate::shard::replication::lineage::Judge;
 use crate::shard::replication::snapshot_transfer::transfers::{
-    PATIENCE, Sending, Snapshots, Stage, is_all, next_place,
+    RETRY_TIMEOUT, Sending, SentPart, Snapshots, Stage, is_all, next_place,
 };
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
@@ -51,8 +51,8 @@ impl RaftGroup {
         }
         let mut work = Vec::from_iter(self.proofread(now));
         work.extend(self.snapshots.offer(now));
-        // This also happens before the leader serves, since it may have no majority without this
-        // member.
+        // A checkpoint for a snapshot is also taken before the leader serves, since the leader may
+        // have no majority without the member that needs it.
         let applied = self.log.applied();
         if self.snapshots.wants_checkpoint(&applied, now) {
             self.log.checkpoint.hurry(applied.end);
@@ -77,7 +77,7 @@ impl RaftGroup {
                 let (snapshot, of) = (sending.offer.until.index, PartOf::Checkpoint);
                 let head = PartHead { snapshot, of, at };
                 work.push(CatchUpWork::Part { to: *to, head, part });
-                sending.in_flight.push_back((of, end as u64));
+                sending.in_flight.push_back(SentPart { of, end: end as u64 });
                 sending.stage = match end == checkpoint.len() {
                     false => Stage::Checkpoint { at: end as u64 },
                     true if is_all(&sending.offer, &sending.sent) => Stage::Sent,
@@ -98,7 +98,7 @@ impl RaftGroup {
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
-            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            let SegmentRange { segment, at, bytes } = feed.read(&self.log.journal, read);
             work.push(CatchUpWork::Read { read, segment, at, bytes });
         }
         work
@@ -132,8 +132,8 @@ impl RaftGroup {
                 work
             }
             Standing::Empty { term, .. } if term > self.log.replica.term() => {
-                // A later leader may have counted on entries that this member had. Raft must look
-                // into that.
+                // A later leader may have counted on entries that this member had. So Raft is told
+                // of the later term.
                 self.log.replica.hear_of_term(from, term);
                 Vec::new()
             }
@@ -141,7 +141,7 @@ impl RaftGroup {
                 let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
                 match offered {
                     // The member is still giving up its own journal.
-                    Some(Stage::Offered(since)) if now.since(since) < PATIENCE => {
+                    Some(Stage::Offered(since)) if now.since(since) < RETRY_TIMEOUT => {
                         self.snapshots.heard(from, now);
                     }
                     Some(Stage::Damaged(_)) => {}
@@ -161,16 +161,16 @@ impl RaftGroup {
         }
     }
 
-    /// Prepares a new snapshot for a member that has nothing. It must cover every entry that the
-    /// member had acknowledged and that still counts. Those end at `given_up` or, if that isn't
-    /// known, no later than the last entry here.
+    /// Prepares a new snapshot for a member that has no journal. The snapshot must cover every
+    /// entry that the member had acknowledged and that others may rely on. Those end at `given_up`
+    /// or, if that isn't known, no later than the last entry here.
     pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
         let own = self.reach().last;
-        // A member that knows what it has given up has no entries left to lose.
+        // A member that knows which entries it has given up has none left to lose by a snapshot.
         let last = given_up.map_or(own, |index| Chain { index, end: Position(0), ..own });
         let reach = Reach { last, applied: Chain::default() };
         let known = self.snapshots.members.get_mut(&from);
-        if let Some(wanting) = known.filter(|it| matches!(it.stage, Stage::Wanting(_))) {
+        if let Some(wanting) = known.filter(|sending| matches!(sending.stage, Stage::Wanting(_))) {
             wanting.heard = now;
             if given_up.is_some() {
                 wanting.stage = Stage::Wanting(reach);
@@ -190,15 +190,20 @@ impl RaftGroup {
     /// now on. Its commit without the member proves that no later leader exists.
     fn want_confirmed(&mut self, from: NodeId, now: Time) {
         let Chain { index: last, end, .. } = self.reach().last;
-        let waits = |it: &&Sending| matches!(it.stage, Stage::Wanting(_));
-        let known = self.snapshots.members.get(&from).filter(waits).and_then(|it| it.proof);
+        let waits = |sending: &&Sending| matches!(sending.stage, Stage::Wanting(_));
+        let known =
+            self.snapshots.members.get(&from).filter(waits).and_then(|sending| sending.proof);
         let proof = known.unwrap_or(LogIndex(last.0 + 1));
         self.want_anew(from, Some(proof), now);
-        if let Some(wanting) = self.snapshots.members.get_mut(&from).filter(|_| known.is_none()) {
-            (wanting.proof, wanting.holds_until) = (Some(proof), end);
+        if known.is_none()
+            && let Some(wanting) = self.snapshots.members.get_mut(&from)
+        {
+            wanting.proof = Some(proof);
+            wanting.holds_until = end;
         }
         if last < proof && self.log.is_serving() && !self.log.changes_members() {
-            // The same members once more: nodes of every release apply that as no change.
+            // The entry that proves the leadership repeats the group's members, which nodes of
+            // every release apply as no change.
             let members = self.log.replica.group_members().clone();
             self.log.control.push(ControlItem::Members(members));
         }
@@ -210,7 +215,8 @@ impl RaftGroup {
         match sending.stage {
             Stage::Wanting(_) | Stage::Done => return None,
             _ if reach.applied.index < sending.offer.until.index => {
-                // The member doesn't take this snapshot. What it reports from now on counts.
+                // The member doesn't take this snapshot. The transfer is dropped, and the member's
+                // next report decides what it gets.
                 self.snapshots.members.remove(&from);
                 return None;
             }
@@ -245,7 +251,7 @@ impl RaftGroup {
             self.snapshots.stuck_since = None;
         }
         sending.has = at.max(filled.offer.start);
-        let taken = |(of, end): &(PartOf, u64)| match of {
+        let taken = |SentPart { of, end }: &SentPart| match of {
             PartOf::Checkpoint => *end <= filled.checkpoint,
             PartOf::Journal => *end <= filled.flushed.0,
         };
@@ -274,8 +280,8 @@ impl RaftGroup {
             && at >= self.log.journal.start()
             && offer.until.end <= self.log.applied().end;
         if !has_rest {
-            // The member took the offer, so it has given up nothing that counts behind its last
-            // entry.
+            // The member took the offer, so it has given up nothing behind the snapshot's last
+            // entry that anybody relies on.
             return self.want_anew(from, Some(offer.until.index), now);
         }
         let mut sending = Sending::new(Stage::Sent, offer, None, now);
@@ -292,8 +298,10 @@ impl RaftGroup {
         now: Time,
     ) -> Vec<CatchUpWork> {
         let mut members = self.snapshots.members.iter();
-        let found = members
-            .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
+        let found = members.find(|(_, sending)| match sending.stage {
+            Stage::Fed(feed) => feed.reading() == Some(read),
+            _ => false,
+        });
         let first = match found {
             Some((&node, _)) => self.snapshot_part(node, page, now),
             None if self.log.replica.is_leader() => self.on_proofread(read, page.as_ref(), now),
@@ -310,11 +318,12 @@ impl RaftGroup {
     ) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let Stage::Fed(feed) = &mut sending.stage else { return None };
-        let (until, sent) = (sending.offer.until, Some(sending.sent).filter(|it| it.index.0 > 0));
+        let until = sending.offer.until;
+        let sent = Some(sending.sent).filter(|sent| sent.index.0 > 0);
         let judge = Judge { log: &self.log, traced: &self.lineage };
         match feed.on_read(&judge, page.as_ref(), sent, until.end) {
             Fed::Entries { last, bytes, .. } => {
-                sending.in_flight.push_back((PartOf::Journal, last.end.0));
+                sending.in_flight.push_back(SentPart { of: PartOf::Journal, end: last.end.0 });
                 sending.sent = last;
                 if is_all(&sending.offer, &last) {
                     sending.stage = Stage::Sent;
@@ -335,14 +344,15 @@ impl RaftGroup {
         }
     }
 
-    /// No intact entry continues what was sent.
+    /// Handles a snapshot transfer for which no intact entry follows the last one that was sent.
     fn damaged(&mut self, node: NodeId, now: Time) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let at = next_place(&self.log.journal, sending);
         if at < self.log.journal.start()
             || sending.offer.until.end > self.log.journal.flush_position()
         {
-            // Either it was trimmed meanwhile, or this node's own disk lags behind. Begin anew.
+            // Either the entry was trimmed meanwhile, or this node's own disk lags behind. The
+            // transfer begins anew.
             self.snapshots.members.remove(&node);
             return None;
         }

@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const STANDSTILL_MAX: Duration = Duration::from_secs(10);
 
 /// How long to wait before taking a checkpoint again, or repeating an offer that got no answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait before reading damaged entries again, and reporting them again.
 pub(super) const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
@@ -41,12 +41,13 @@ pub struct Snapshots {
     pub(super) proofread: Option<Proofread>,
     /// No other checkpoint is taken for a snapshot before this time.
     next_checkpoint: Option<Time>,
-    /// The term in which this node leads. What members said in an earlier one no longer counts.
+    /// The term in which this node leads. Reports of members from an earlier term are dropped.
     pub(super) term: Term,
     pub(super) next_read: u64,
     /// Since when this node's disk is full and no member has taken any entries.
     pub(super) stuck_since: Option<Time>,
-    /// Whether that has lasted so long that the transfers keep no journal.
+    /// Whether this node's disk has been full for so long, without progress of any transfer, that
+    /// the journal is no longer kept for the transfers.
     gives_way: bool,
     pub metrics: SnapshotMetrics,
 }
@@ -68,17 +69,25 @@ pub(super) struct Kept {
     pub(super) checkpoint: Bytes,
 }
 
+/// A part of a snapshot that the member hasn't confirmed yet.
+#[derive(Debug)]
+pub(super) struct SentPart {
+    pub of: PartOf,
+    /// Where the part ends: a byte offset in the checkpoint, or a journal position.
+    pub end: u64,
+}
+
 /// The transfer to one member.
 #[derive(Debug)]
 pub(super) struct Sending {
     pub(super) stage: Stage,
     pub(super) offer: Offer,
-    /// `None` if another leader has already sent all of it.
+    /// The checkpoint of the snapshot. `None` if another leader has already sent all of it.
     pub(super) checkpoint: Option<Bytes>,
     /// The last entry that was sent. Its index is 0 if there is none yet.
     pub(super) sent: Chain,
-    /// The end of each part that is on its way.
-    pub(super) in_flight: VecDeque<(PartOf, u64)>,
+    /// The parts of the snapshot that are on their way to the member.
+    pub(super) in_flight: VecDeque<SentPart>,
     /// The member has everything before this position. The journal from here on must not be
     /// trimmed.
     pub(super) has: Position,
@@ -87,13 +96,15 @@ pub(super) struct Sending {
     pub(super) sent_bytes: u64,
     /// The bytes of settled records that the member has fetched from here.
     pub(super) settled_bytes: u64,
-    /// Whether the log already says that the member is offered a snapshot.
+    /// Whether it was already logged that the member is offered a snapshot.
     pub(super) is_told: bool,
-    /// The entry that must be committed first, if the member has lost its vote.
+    /// The entry that must be committed before the member gets a snapshot, if the member has lost
+    /// its vote file.
     pub(super) proof: Option<LogIndex>,
     /// The end of the journal that the member may still have, and would give up for an offer.
     pub(super) holds_until: Position,
-    /// Whether this node has yet to find its own copy of those entries intact.
+    /// Whether this node must still check that its own copy of the entries is intact which the
+    /// member would give up.
     pub(super) waits_for_reads: bool,
 }
 
@@ -101,13 +112,13 @@ pub(super) struct Sending {
 pub(super) enum Stage {
     /// Waits for a checkpoint that helps a member with this journal.
     Wanting(Reach),
-    /// Was offered the snapshot at this time.
+    /// The member was offered the snapshot at this time.
     Offered(Time),
     /// The checkpoint is to be sent from this byte on.
     Checkpoint { at: u64 },
-    /// The journal is being read for it.
+    /// The journal is being read for the member.
     Fed(Feed),
-    /// Everything was sent.
+    /// All parts of the snapshot were sent.
     Sent,
     /// The member has the snapshot, and catches up on the entries that follow.
     Done,
@@ -182,7 +193,8 @@ impl Snapshots {
     pub fn clear(&mut self) {
         self.members.clear();
         self.full.clear();
-        (self.kept, self.proofread) = (None, None);
+        self.kept = None;
+        self.proofread = None;
     }
 
     /// This node leads in this term. Returns whether the term is new.
@@ -198,15 +210,18 @@ impl Snapshots {
     /// A member with this journal needs a snapshot.
     pub fn want(&mut self, node: NodeId, reach: Reach, now: Time) {
         let stage = Stage::Wanting(reach);
-        let known = self.members.get_mut(&node).filter(|it| it.stage != Stage::Done);
+        let known = self.members.get_mut(&node).filter(|sending| sending.stage != Stage::Done);
         match known {
             Some(Sending { stage: known @ Stage::Wanting(_), heard, .. }) => {
-                (*known, *heard) = (stage, now);
+                *known = stage;
+                *heard = now;
             }
             // The member may not have received the offer yet.
             Some(sending) => sending.heard = now,
             None => {
-                let (start, until, term) = (Position(0), Chain::default(), self.term);
+                let start = Position(0);
+                let until = Chain::default();
+                let term = self.term;
                 let nothing = Offer { start, until, checkpoint_bytes: 0, term };
                 let sending = Sending::new(stage, nothing, None, now);
                 self.members.insert(node, Sending { holds_until: reach.last.end, ..sending });
@@ -216,7 +231,8 @@ impl Snapshots {
 
     /// A member can't be reached. It may come back with less than it has reported.
     pub(crate) fn forget_wish(&mut self, node: NodeId) {
-        self.members.retain(|of, it| *of != node || !matches!(it.stage, Stage::Wanting(_)));
+        self.members
+            .retain(|of, sending| *of != node || !matches!(sending.stage, Stage::Wanting(_)));
     }
 
     /// Whether to take a checkpoint of the applied entries now. That is so if a member waits for a
@@ -226,16 +242,20 @@ impl Snapshots {
         if !wanting || self.next_checkpoint.is_some_and(|next| now < next) {
             return false;
         }
-        self.next_checkpoint = Some(now + PATIENCE);
+        self.next_checkpoint = Some(now + RETRY_TIMEOUT);
         true
     }
 
     /// A checkpoint was taken, which needs the journal from `start` on. It is kept if a member
     /// waits for one.
     pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
-        let wants = |it: &Sending| matches!(it.stage, Stage::Wanting(_)) && !it.waits_for_reads;
+        let wants = |sending: &Sending| {
+            matches!(sending.stage, Stage::Wanting(_)) && !sending.waits_for_reads
+        };
         if self.members.values().any(wants) {
-            let (start, checkpoint_bytes, term) = (start(), checkpoint.len() as u64, self.term);
+            let start = start();
+            let checkpoint_bytes = checkpoint.len() as u64;
+            let term = self.term;
             let offer = Offer { start, until, checkpoint_bytes, term };
             self.kept = Some(Kept { offer, checkpoint: checkpoint.clone() });
         }
@@ -244,10 +264,12 @@ impl Snapshots {
     /// The journal from this position on must not be trimmed, since a transfer needs it.
     pub fn pin(&self) -> Option<Position> {
         let kept = self.kept.as_ref().map(|kept| kept.offer.start);
-        // If damage counted here, entries that all others may have trimmed would stay for ever.
-        let pins = |it: &&Sending| !matches!(it.stage, Stage::Wanting(_) | Stage::Damaged(_));
+        // A transfer that has met damage keeps no journal. Otherwise entries that all other nodes
+        // may have trimmed would stay for ever.
+        let pins =
+            |sending: &&Sending| !matches!(sending.stage, Stage::Wanting(_) | Stage::Damaged(_));
         let members = self.members.values().filter(pins);
-        members.map(|it| it.has).chain(kept).min().filter(|_| !self.gives_way)
+        if self.gives_way { None } else { members.map(|sending| sending.has).chain(kept).min() }
     }
 
     /// Whether there is no transfer, and no checkpoint is kept for one.
@@ -267,7 +289,9 @@ impl Snapshots {
             group.has(*node) && !sending.is_over(now) && needed >= journal.start()
         });
         self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
-        self.proofread.take_if(|_| self.members.is_empty());
+        if self.members.is_empty() {
+            self.proofread = None;
+        }
     }
 
     pub(super) fn watch_disk(&mut self, is_full: bool, now: Time) {
@@ -277,12 +301,12 @@ impl Snapshots {
 
     /// How many members are waiting for a snapshot or receiving one.
     pub fn count(&self) -> usize {
-        self.members.values().filter(|it| it.stage != Stage::Done).count()
+        self.members.values().filter(|sending| sending.stage != Stage::Done).count()
     }
 
     /// Whether this member is waiting for a snapshot or receiving one.
     pub fn needs(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|it| it.stage != Stage::Done)
+        self.members.get(&node).is_some_and(|sending| sending.stage != Stage::Done)
     }
 
     /// A member that has its snapshot was heard while it catches up.
@@ -304,14 +328,14 @@ impl Snapshots {
 
     /// Whether this member waits for a checkpoint.
     pub(super) fn is_wanted_by(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|it| matches!(it.stage, Stage::Wanting(_)))
+        self.members.get(&node).is_some_and(|sending| matches!(sending.stage, Stage::Wanting(_)))
     }
 
     /// Whether this member is receiving a snapshot from here, or only waits for this node's disk.
     pub(super) fn is_filling(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
-        member.is_some_and(|it| {
-            it.waits_for_reads || !matches!(it.stage, Stage::Wanting(_) | Stage::Done)
+        member.is_some_and(|sending| {
+            sending.waits_for_reads || !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)
         })
     }
 

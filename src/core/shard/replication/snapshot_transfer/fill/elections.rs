@@ -6,15 +6,17 @@ use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
-    /// Handles a message of Raft, if the group is being filled.
+    /// Handles a Raft message while the member receives a snapshot. The member may still vote.
     pub(crate) fn hear_while_filling(&mut self, incoming: &Incoming) {
         let Some(filling) = &mut self.filling else { return };
         if filling.ballot.hear(incoming) {
-            // The new leader must hear of this member within an election timeout.
+            // The member reports to the new leader at once, which must hear of it within an
+            // election timeout.
             filling.heard = Time(0);
         }
-        // The vote file also tells a start whether the journal has lost entries. So it is only
-        // written while the marker says that the journal doesn't count.
+        // The member only votes while the marker on disk says that its journal is given up. The
+        // vote file also tells a start whether the journal has lost entries, so it must not be
+        // written otherwise.
         let may_write = filling.marked && filling.stage != Stage::Finishing;
         let takes_part = !self.following.is_closed() && !self.following.is_withdrawn();
         if may_write
@@ -25,7 +27,9 @@ impl RaftGroup {
             && let Some((answer, vote)) =
                 filling.ballot.answer(incoming, self.log.replica.term(), given_up)
         {
-            vote.into_iter().for_each(|vote| self.log.vote_without_raft(vote));
+            if let Some(vote) = vote {
+                self.log.vote_without_raft(vote);
+            }
             filling.for_candidate = Some(Box::new(answer));
         }
     }

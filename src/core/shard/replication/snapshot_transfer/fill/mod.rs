@@ -1,5 +1,6 @@
-//! The member's side of a snapshot transfer. `parts` checks and writes what arrives, and
-//! `elections` answers candidates.
+//! The member's side of a snapshot transfer. A member that waits for a snapshot or receives one is
+//! being *filled*. The *marker* is the file that replaces its checkpoint meanwhile. `parts` checks
+//! and writes what arrives, and `elections` answers candidates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,7 +39,7 @@ const WRITE_RETRY: Duration = Duration::from_secs(1);
 /// are gone by then.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
-/// What a group that is being filled asks its shard to do.
+/// An action that a group asks of its shard while it receives a snapshot.
 #[derive(Debug)]
 pub enum FillWork {
     Answer {
@@ -67,11 +68,20 @@ pub enum FillWork {
     Filled,
 }
 
+/// A snapshot that is completely on disk.
+pub(crate) struct WholeSnapshot {
+    pub checkpoint: Checkpoint,
+    /// The requests of the leader that still wait for an answer.
+    pub replies: Vec<ReplyTo>,
+    /// The log line that reports the snapshot.
+    pub line: String,
+}
+
 /// The state of a group that is being filled by a snapshot.
 #[derive(Debug, Default)]
 pub struct Filling {
     stage: Stage,
-    /// Whether the marker is on disk.
+    /// Whether the marker is on disk, which says that the member has given up its journal.
     marked: bool,
     /// The last discarded entry that anyone may rely on, or `None` if it isn't known. A snapshot
     /// that reaches it replaces all that was given up.
@@ -85,8 +95,8 @@ pub struct Filling {
     /// Parts that have arrived but find no room in the journal yet.
     waiting: VecDeque<Piece>,
     waiting_bytes: usize,
-    /// Parts to answer once everything before the position is on disk.
-    unanswered: VecDeque<(Position, ReplyTo)>,
+    /// Parts that are in the journal, and are answered once they are on disk.
+    unanswered: VecDeque<UnansweredPart>,
     /// Parts that can be answered now.
     answers: Vec<ReplyTo>,
     /// Segments that existed when the node started.
@@ -97,7 +107,7 @@ pub struct Filling {
     retry: Option<Time>,
     /// Since when the snapshot has waited for disk space.
     full_since: Option<Time>,
-    /// Whether the log says so.
+    /// Whether it was logged that the disk has no space for the snapshot.
     is_told: bool,
     /// The node uses the catalog as of this entry already, and can't go back to an older snapshot.
     published: LogIndex,
@@ -106,19 +116,19 @@ pub struct Filling {
     for_candidate: Option<Box<Outgoing>>,
 }
 
-/// What the member waits for.
+/// The event for which a member that receives a snapshot waits next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// An offer.
+    /// The member waits for the leader to offer a snapshot.
     #[default]
     Waiting,
-    /// The end of all reads and writes of the old journal.
+    /// The member waits for the end of all reads and writes of its old journal.
     Resting,
-    /// The write of the marker.
+    /// The member waits for the write of the marker, which says that its journal is given up.
     Marking,
-    /// Parts of the snapshot.
+    /// The member waits for the parts of the snapshot.
     Taking,
-    /// The write of the checkpoint.
+    /// The member waits for the write of the snapshot's checkpoint.
     Finishing,
 }
 
@@ -126,7 +136,7 @@ enum Stage {
 struct Offered {
     from: NodeId,
     offer: Offer,
-    /// Tells the leader that it can send parts.
+    /// The offer's request, whose answer tells the leader that it can send parts.
     reply: Option<ReplyTo>,
 }
 
@@ -135,17 +145,25 @@ struct Offered {
 struct Piece {
     at: Position,
     bytes: Bytes,
-    /// The last of these entries.
+    /// The last entry in this part of the snapshot.
     last: Chain,
     reply: ReplyTo,
 }
 
+/// A part of a snapshot that is answered once the journal is on disk up to `end`.
+#[derive(Clone, Copy, Debug)]
+struct UnansweredPart {
+    end: Position,
+    reply: ReplyTo,
+}
+
 impl Filling {
-    /// The state after a start that found these segments, which no longer count. With a marker on
-    /// disk they can be removed at once. Without one they stay until a snapshot is offered.
+    /// The state of a member that waits for a snapshot after a start, and has found these segments
+    /// of the journal that it gave up. With a marker on disk they can be removed at once. Without
+    /// one they stay until a snapshot is offered.
     pub fn found(leftovers: &[SegmentId], marker: Option<&[u8]>) -> Filling {
-        let given_up =
-            marker.and_then(|it| Some(GivenUp { index: given_up(it)?, term: term_of(it) }));
+        let given_up = marker
+            .and_then(|marker| Some(GivenUp { index: given_up(marker)?, term: term_of(marker) }));
         let leftovers = leftovers.to_vec();
         Filling { leftovers, given_up, marked: marker.is_some(), ..Filling::default() }
     }
@@ -157,7 +175,7 @@ impl Filling {
         self.last = Chain::default();
         self.waiting_bytes = 0;
         self.answers.extend(self.waiting.drain(..).map(|piece| piece.reply));
-        self.answers.extend(self.unanswered.drain(..).map(|(_, reply)| reply));
+        self.answers.extend(self.unanswered.drain(..).map(|part| part.reply));
         self.answers.extend(self.offered.take().and_then(|offered| offered.reply));
     }
 
@@ -194,8 +212,9 @@ impl RaftGroup {
         self.filling = Some(Box::default());
     }
 
-    /// The end of the entries that this disk may have. Segments that no longer count here may have
-    /// the last intact copy of an entry, so others can ask for it until a snapshot is offered.
+    /// The end of the entries that this disk may have. The segments of a journal that was given up
+    /// may have the last intact copy of an entry, so other nodes can ask for it until a snapshot is
+    /// offered.
     pub(crate) fn held_end(&self) -> Position {
         let waiting = self.filling.as_ref().filter(|filling| filling.stage == Stage::Waiting);
         match waiting.and_then(|filling| filling.leftovers.last()) {
@@ -209,12 +228,12 @@ impl RaftGroup {
         self.filling.as_ref()?.decoded.as_ref()
     }
 
-    /// The node that has offered it.
+    /// The node that has offered the snapshot which is arriving.
     pub(crate) fn snapshot_sender(&self) -> Option<NodeId> {
         Some(self.filling.as_ref()?.offered?.from)
     }
 
-    /// What this member has, as it tells the leader.
+    /// The state of this member's replica, as it is reported to the leader.
     pub(crate) fn standing(&self) -> Standing {
         if self.following.is_withdrawn() {
             return Standing::Absent;
@@ -229,7 +248,7 @@ impl RaftGroup {
             }),
             _ => Standing::Empty {
                 term: self.log.replica.term(),
-                given_up: filling.given_up.map(|it| it.index),
+                given_up: filling.given_up.map(|entry| entry.index),
             },
         }
     }
@@ -247,7 +266,8 @@ impl RaftGroup {
             && offer.until.end.0 + SEGMENT_HEADER_BYTES >= offer.start.0
             && offer.checkpoint_bytes <= SNAPSHOT_CHECKPOINT_BYTES_MAX;
         let takes_it = match &self.filling {
-            // An earlier leader may lack entries that a later one had acknowledged here.
+            // An offer from an earlier term is refused, since its leader may lack entries that a
+            // later leader had acknowledged here.
             Some(filling) => {
                 filling.stage != Stage::Finishing
                     && offer.term >= self.log.replica.term()
@@ -280,12 +300,14 @@ impl RaftGroup {
         if filling.stage != Stage::Marking {
             filling.stage = Stage::Resting;
         }
-        // The leader made this offer for a member with this journal, or for one it knew nothing
-        // about.
+        // If the member doesn't know what it has given up, the snapshot's last entry stands for it.
+        // The leader made this offer for a member with this journal, or for one that it knew
+        // nothing about.
         filling.given_up.get_or_insert(GivenUp::until(&offer.until));
         filling.offered = Some(Offered { from, offer, reply: Some(reply) });
-        (filling.heard, filling.began) = (now, now);
-        // A job that keeps a segment must end first, so it is hurried.
+        filling.heard = now;
+        filling.began = now;
+        // A job that turns a segment into a dense file must end first, so it is hurried.
         self.log.settled.plan_now();
         work.extend(self.following.abandon().into_iter().map(|to| FillWork::Refuse { to }));
         work
@@ -336,7 +358,7 @@ impl RaftGroup {
         waits && self.log.space_deadline().is_some()
     }
 
-    /// Whether the log says that the disk has no space for the snapshot.
+    /// Whether it was logged that the disk has no space for the snapshot.
     pub(crate) fn has_told_of_room(&self) -> bool {
         self.filling.as_ref().is_some_and(|filling| filling.is_told)
     }
@@ -368,7 +390,8 @@ impl RaftGroup {
     fn rest(&mut self, level: FeatureLevel, now: Time, work: &mut Vec<FillWork>) {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
-        let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
+        let is_marked = filling.marked;
+        let may_write = filling.may_write_checkpoint(now);
         if is_closed || !self.log.is_quiet() || !may_write {
             return;
         }
@@ -379,8 +402,10 @@ impl RaftGroup {
         filling.stage = Stage::Marking;
         let given_up = filling.given_up;
         self.log.checkpoint.begin();
-        let mut bytes = marker(self.log.id, given_up.map(|it| it.index));
-        if let Some(term) = given_up.and_then(|it| it.term).filter(|_| level >= TERM_FROM) {
+        let mut bytes = marker(self.log.id, given_up.map(|entry| entry.index));
+        if level >= TERM_FROM
+            && let Some(term) = given_up.and_then(|entry| entry.term)
+        {
             add_term(&mut bytes, term);
         }
         let position = self.log.checkpoint.position;
@@ -398,7 +423,8 @@ impl RaftGroup {
         let Offer { start, until, .. } = offered.offer;
         filling.answers.extend(offered.reply.take());
         filling.stage = Stage::Taking;
-        (filling.heard, filling.last.end) = (now, start);
+        filling.heard = now;
+        filling.last.end = start;
         let leftovers = std::mem::take(&mut filling.leftovers);
         let first = SegmentId(start.0 / segment_bytes);
         self.log.journal.restart(first, until.crc, &leftovers);
@@ -418,7 +444,7 @@ impl RaftGroup {
         let lacks_settled = self.log.settled.holds_up_snapshot();
         let filling = self.filling_mut();
         // The last part is answered once the group is open, unless that may take long.
-        while let Some((end, reply)) = filling.unanswered.front().copied()
+        while let Some(UnansweredPart { end, reply }) = filling.unanswered.front().copied()
             && end <= flushed
             && (end < until || lacks_settled)
         {
@@ -431,7 +457,8 @@ impl RaftGroup {
             && filling.waiting.is_empty()
             && flushed >= until;
         let may_finish = is_all && filling.may_write_checkpoint(now) && !self.following.is_closed();
-        // A start compares the journal with the vote file, which is still about the old journal.
+        // The vote file is written before the snapshot's checkpoint, since a start compares the
+        // journal with it, and it still describes the old journal.
         if may_finish && self.log.note_flushed_first() {
             let filling = self.filling_mut();
             filling.stage = Stage::Finishing;
@@ -474,7 +501,7 @@ impl RaftGroup {
                 }
                 filling.retry = Some(now + WRITE_RETRY);
             }
-            // This write was begun before the group was filled.
+            // This checkpoint's write was begun before the member started to receive a snapshot.
             (Stage::Waiting | Stage::Resting | Stage::Taking, _) => {}
         }
         work
@@ -506,9 +533,8 @@ impl RaftGroup {
         filling.answers
     }
 
-    /// Takes out what the open group is made from: the checkpoint, the requests of the leader that
-    /// still wait for an answer, and a line for the log.
-    pub(crate) fn take_filled(&mut self, now: Time) -> Option<(Checkpoint, Vec<ReplyTo>, String)> {
+    /// Ends the snapshot, and returns what is needed to open the group from it.
+    pub(crate) fn take_filled(&mut self, now: Time) -> Option<WholeSnapshot> {
         let mut filling = self.filling.take()?;
         let took = now.since(filling.began);
         let offered = filling.offered?;
@@ -519,6 +545,6 @@ impl RaftGroup {
             "goes on from the snapshot of node {} as of entry {}, position {}, after {took:.1?}",
             offered.from, until.index, until.end
         );
-        Some((decoded, filling.answers, line))
+        Some(WholeSnapshot { checkpoint: decoded, replies: filling.answers, line })
     }
 }

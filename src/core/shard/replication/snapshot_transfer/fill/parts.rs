@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{FillWork, Piece, Stage};
+use super::{FillWork, Piece, Stage, UnansweredPart};
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -15,7 +15,7 @@ use hutong_protocol::model::position::{LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
-    /// A part has arrived. `fill` answers it.
+    /// A part of a snapshot has arrived. A later turn answers it, in `fill`.
     pub(crate) fn on_part(
         &mut self,
         head: PartHead,
@@ -28,7 +28,7 @@ impl RaftGroup {
             Stage::Taking => filling.offer(),
             _ => None,
         });
-        let offer = offer.filter(|it| it.until.index == head.snapshot && !is_closed);
+        let offer = offer.filter(|offer| offer.until.index == head.snapshot && !is_closed);
         let Some(offer) = offer else {
             return vec![FillWork::Answer { to: reply, standing: self.standing() }];
         };
@@ -78,7 +78,7 @@ impl RaftGroup {
         let filling = self.filling_mut();
         filling.decoded = Some(decoded);
         match filling.has_journal() {
-            true => filling.unanswered.push_back((offer.until.end, reply)),
+            true => filling.unanswered.push_back(UnansweredPart { end: offer.until.end, reply }),
             false => filling.answers.push(reply),
         }
         Ok(true)
@@ -123,7 +123,7 @@ impl RaftGroup {
 
     pub(super) fn write_waiting(&mut self) -> Result<(), String> {
         if self.following.is_closed() {
-            // The leader sends them again later.
+            // The node stops, so no more parts are written. The leader sends them again later.
             return Ok(());
         }
         while let Some(piece) = self.filling_mut().waiting.pop_front() {
@@ -142,7 +142,9 @@ impl RaftGroup {
             self.log.journal.copy(piece.at, page, piece.last.crc);
             let filling = self.filling_mut();
             filling.waiting_bytes -= piece.bytes.len();
-            filling.unanswered.push_back((piece.last.end, piece.reply));
+            filling
+                .unanswered
+                .push_back(UnansweredPart { end: piece.last.end, reply: piece.reply });
         }
         Ok(())
     }
