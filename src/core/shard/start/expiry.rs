@@ -1,4 +1,5 @@
-//! What retention would delete as soon as a backup is started, and how a restore holds it back.
+//! Finds the records and offsets that retention would delete as soon as a restored backup is
+//! started, and holds retention to prevent that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::shard::log::retention::{finished_until, retained_from};
 use crate::shard::log::settled::Settled;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// All that has passed its retention.
+/// The topics and consumer groups of a backup that have passed their retention.
 #[derive(Debug, Default)]
 pub struct Expired {
     pub topics: BTreeMap<String, ExpiredTopic>,
@@ -21,7 +22,7 @@ pub struct Expired {
     pub consumer_groups: BTreeSet<String>,
 }
 
-/// How many offsets of a topic would go, and how many it has.
+/// How many offsets of a topic retention would delete, and how many the topic has.
 #[derive(Debug, Default)]
 pub struct ExpiredTopic {
     pub expired: i64,
@@ -29,7 +30,7 @@ pub struct ExpiredTopic {
 }
 
 impl Expired {
-    /// Adds what a group has, at this time in milliseconds since 1970.
+    /// Adds the expired records and offsets of one group. `now` is in milliseconds since 1970.
     pub fn add(&mut self, group: &Checkpoint, manifest: Manifest, catalog: &Catalog, now: i64) {
         let mut settled = Settled::default();
         settled.manifest = manifest;
@@ -39,8 +40,8 @@ impl Expired {
             let Some((topic, _)) = catalog.partition(partition.key) else { continue };
             let timestamp = topic.config.retention_ms.map(|ms| now.saturating_sub(ms));
             let retention = Retention { timestamp, bytes: topic.config.retention_bytes };
-            let (counts, start) =
-                (self.topics.entry(topic.name.to_string()).or_default(), partition.log_start());
+            let counts = self.topics.entry(topic.name.to_string()).or_default();
+            let start = partition.log_start();
             let finished = finished_until(partition, &group.stores.queues, catalog);
             counts.expired +=
                 retained_from(partition, &settled, &retention).min(finished).0 - start.0;
@@ -49,9 +50,9 @@ impl Expired {
         let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;
         for (id, stored) in group.stores.consumer_groups.groups() {
             let mut offsets = stored.offsets.values();
-            if offsets
-                .any(|it| it.expires_at.unwrap_or(it.committed_at.saturating_add(kept)) <= now)
-            {
+            if offsets.any(|offset| {
+                offset.expires_at.unwrap_or(offset.committed_at.saturating_add(kept)) <= now
+            }) {
                 self.consumer_groups.insert(id.to_owned());
             }
         }
@@ -69,5 +70,7 @@ pub fn hold_retention(catalog: &mut Catalog) -> Result<(), String> {
         Command::RaiseLevel { to: FeatureLevel::SAFE_RESTORES, epoch: catalog.layout().epoch },
         Command::AlterBrokerConfig { changes, replace_all: false },
     ];
-    commands.iter().try_for_each(|it| catalog.apply(it).map(drop).map_err(|why| why.to_string()))
+    commands
+        .iter()
+        .try_for_each(|command| catalog.apply(command).map(drop).map_err(|why| why.to_string()))
 }

@@ -1,4 +1,5 @@
-//! Keeps the past of a backup or of a last node from being taken for its future.
+//! Keeps a restored backup, or the last node of a cluster, from giving out producer ids, epochs and
+//! partition keys that were used before.
 //!
 //! The journals end at different moments. So the catalog may not know of producer ids and partition
 //! keys that other groups have, and a coordinator may not know of epochs that its participants have
@@ -12,8 +13,8 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::transactions::{KnownEnds, fence_all};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
-/// A batch may name any producer id. The catalog has given out none from here on, and passing one
-/// of them could use up all ids.
+/// The catalog has given out no producer id from this one on. A batch may still name such an id,
+/// and moving the catalog past it could use up all ids.
 const MADE_UP_FROM: i64 = 1 << 62;
 
 /// Moves the catalog past all that the groups have, and fences all transactional producers.
@@ -27,9 +28,10 @@ pub(super) fn fence(
 ) -> Result<(), String> {
     let producer_id = groups.values().flat_map(producer_ids).filter(|id| *id < MADE_UP_FROM).max();
     catalog.pass(producer_id, groups.values().flat_map(partition_keys).max());
-    groups.values_mut().for_each(|it| it.stores.queues.go_back_to(catalog.version));
-    // The original may still write to the bucket, under the same numbers.
-    groups.values_mut().for_each(|it| it.stores.packs.owner = None);
+    groups.values_mut().for_each(|group| group.stores.queues.go_back_to(catalog.version));
+    // The original cluster may still write objects with the same numbers to the bucket, so the copy
+    // needs an owner of its own there.
+    groups.values_mut().for_each(|group| group.stores.packs.owner = None);
     let mut allocate = |count| match catalog.apply(&Command::AllocateProducerIds { count }) {
         Ok(Applied::ProducerIds { first, .. }) => Ok(first),
         Ok(other) => unreachable!("a block of producer ids is {other:?}"),
@@ -37,7 +39,8 @@ pub(super) fn fence(
     };
     // Producers that still run may have ids that no journal here has.
     allocate(PRODUCER_IDS_PER_BLOCK_MAX)?;
-    let stores = groups.iter_mut().map(|(group, it)| (*group, &mut it.stores.transactions));
+    let stores =
+        groups.iter_mut().map(|(group, checkpoint)| (*group, &mut checkpoint.stores.transactions));
     fence_all(&mut stores.collect(), ends, || allocate(1))
 }
 
@@ -48,10 +51,12 @@ fn producer_ids(group: &Checkpoint) -> impl Iterator<Item = i64> {
     of_ids.chain(of_open).chain(of_batches.map(|(id, _)| id))
 }
 
-/// A new topic would inherit the offsets that consumer groups have for one of these.
+/// The partition keys that a group knows in any way. A new topic with one of them would inherit the
+/// offsets that consumer groups have committed for it.
 fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
     let consumers = group.stores.consumer_groups.groups();
-    let of_offsets = consumers.flat_map(|(_, it)| it.offsets.keys().chain(it.staged.keys()));
+    let of_offsets =
+        consumers.flat_map(|(_, stored)| stored.offsets.keys().chain(stored.staged.keys()));
     group
         .partitions
         .iter()

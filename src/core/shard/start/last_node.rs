@@ -49,8 +49,9 @@ pub struct LastNode<'a> {
 /// The new state of the node as a cluster of its own.
 #[derive(Debug, Default)]
 pub struct Alone {
-    /// The new files of each group. As long as those of the last one are the old ones, the whole
-    /// operation can be repeated. That is group 0, or one with a loss if the node had no others.
+    /// The new files of each group, in the order in which they must be written. The whole operation
+    /// can be repeated until the last group's files are replaced. The last is group 0, or a group
+    /// with a loss if the node had no others.
     pub groups: Vec<GroupAlone>,
     /// The other nodes. Their ids are never used again.
     pub gone: Vec<NodeId>,
@@ -59,7 +60,8 @@ pub struct Alone {
     pub topics: usize,
     /// Topics with partitions that this node had no copy of. These partitions are empty now.
     pub emptied: Vec<String>,
-    /// The numbers of these partitions, for each topic that has others too.
+    /// The numbers of the emptied partitions, for each topic that also has partitions which weren't
+    /// lost.
     pub emptied_in_part: BTreeMap<String, Vec<i32>>,
     /// How many groups are the coordinators of consumer groups and transactional ids, and those of
     /// them that this node had no copy of.
@@ -67,7 +69,7 @@ pub struct Alone {
     pub emptied_coordinators: Vec<RaftGroupId>,
     /// Whether any partition has a record.
     pub has_records: bool,
-    /// Whether any has records in a bucket.
+    /// Whether any partition has records in a bucket.
     pub has_packs: bool,
     pub partitions: usize,
     pub consumer_groups: usize,
@@ -84,7 +86,7 @@ pub struct GroupAlone {
     pub is_new: bool,
 }
 
-/// What the journals of a node come to.
+/// The state of all groups after all entries in a node's journals are applied.
 #[derive(Default)]
 struct Journals {
     settled: BTreeMap<RaftGroupId, Checkpoint>,
@@ -92,6 +94,15 @@ struct Journals {
     commands: Vec<Command>,
     ends: KnownEnds,
     losses: BTreeMap<RaftGroupId, Loss>,
+}
+
+/// A group whose entries are applied as far as the consumers' progress in them is kept.
+struct PartlyApplied {
+    group: RaftGroupId,
+    checkpoint: Checkpoint,
+    unmarked: Unmarked,
+    /// The remaining entries, without the consumers' progress.
+    later: VecDeque<AppendedEntry>,
 }
 
 impl LastNode<'_> {
@@ -113,8 +124,9 @@ impl LastNode<'_> {
         })
     }
 
-    /// Does the same for a copy of a node's data directory, also if that node had no others.
-    /// `directory` is the copy's own random number, by which other nodes tell it from the original.
+    /// Returns the state with which the groups begin as a cluster of their own, for a copy of a
+    /// node's data directory, also if that node had no others. `directory` is the copy's own random
+    /// number, by which other nodes tell it from the original.
     ///
     /// # Errors
     /// A sentence: the files can't be trusted.
@@ -127,7 +139,8 @@ impl LastNode<'_> {
         self.copied_with(files, source, directory, &Progress::default())
     }
 
-    /// Like [`LastNode::copied`], with only this much of the consumers' progress.
+    /// Returns the state with which the groups of a copied data directory begin, keeping only this
+    /// much of the consumers' progress.
     ///
     /// # Errors
     /// A sentence: the files can't be trusted.
@@ -145,13 +158,16 @@ impl LastNode<'_> {
             };
             let node = next.nodes.get_mut(&self.node);
             let node = node.ok_or_else(|| format!("node {} isn't of its cluster", self.node))?;
-            // The copy may run anywhere. Its command line says where.
-            (node.directory, node.address) = (directory, None);
+            // The copy forgets the original's address, since it may run anywhere. Its command line
+            // says where.
+            node.directory = directory;
+            node.address = None;
             Ok(next)
         })
     }
 
-    /// Does the same for a backup of a whole cluster. This node holds all its groups.
+    /// Returns the state with which the groups of a whole cluster's backup begin on one node. This
+    /// node holds all its groups.
     ///
     /// # Errors
     /// A sentence: the files can't be trusted.
@@ -182,26 +198,31 @@ impl LastNode<'_> {
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
         let term = last_term(files, &settled);
         let all = (0..catalog.groups()).map(RaftGroupId);
-        let all: Vec<RaftGroupId> = all.filter(|it| !catalog.layout().is_given_up(*it)).collect();
+        let all: Vec<RaftGroupId> =
+            all.filter(|group| !catalog.layout().is_given_up(*group)).collect();
         let new: Vec<RaftGroupId> =
-            all.iter().copied().filter(|it| !settled.contains_key(it)).collect();
+            all.iter().copied().filter(|group| !settled.contains_key(group)).collect();
         for group in &new {
             settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
         }
         hold_offsets(&mut settled, &catalog);
         fence(&mut settled, &mut catalog, &ends)?;
         let mut alone = Alone::without(&new, gone, &catalog);
-        for (group, mut checkpoint) in settled.into_iter().filter(|(it, _)| all.contains(it)) {
+        for (group, mut checkpoint) in settled.into_iter().filter(|(group, _)| all.contains(group))
+        {
             forget_unknown(&mut checkpoint, &catalog);
             alone.consumer_groups += checkpoint.stores.consumer_groups.groups().count();
             alone.has_packs |= checkpoint.has_packs();
-            alone.has_records |=
-                checkpoint.partitions.iter().any(|it| it.log_start() < it.log_end());
+            alone.has_records |= checkpoint
+                .partitions
+                .iter()
+                .any(|partition| partition.log_start() < partition.log_end());
             if group == CATALOG_GROUP {
                 checkpoint.catalog = Some(catalog.clone());
             }
             let vote = vote_file(files.iter().find(|files| files.group == group), term);
-            let (checkpoint, is_new) = (checkpoint.encode(catalog.level()), new.contains(&group));
+            let checkpoint = checkpoint.encode(catalog.level());
+            let is_new = new.contains(&group);
             alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
         }
         alone.groups.rotate_left(1);
@@ -225,7 +246,8 @@ impl LastNode<'_> {
         let unknown = |group: RaftGroupId, entry: Undecodable| {
             format!("group {group}: {entry}. Use the release that has written it")
         };
-        let (mut all, mut begun) = (Journals::default(), Vec::new());
+        let mut all = Journals::default();
+        let mut begun = Vec::new();
         for files in files.iter().filter(is_here) {
             let Some(found) = self.what_is_left(files, source, &mut all.losses)? else { continue };
             let Replayed { applied, catalog, partitions, stores, members, mut entries, .. } = found;
@@ -235,12 +257,12 @@ impl LastNode<'_> {
             let later = progress.split_off(files.group, &mut entries);
             apply_entries(entries, &mut checkpoint, &mut unmarked, &mut all)
                 .map_err(|entry| unknown(files.group, entry))?;
-            begun.push((files.group, checkpoint, unmarked, later));
+            begun.push(PartlyApplied { group: files.group, checkpoint, unmarked, later });
         }
-        for (_, checkpoint, ..) in &mut begun {
+        for PartlyApplied { checkpoint, .. } in &mut begun {
             progress.drop_undecided(&mut checkpoint.stores, &all.ends);
         }
-        for (group, mut checkpoint, mut unmarked, later) in begun {
+        for PartlyApplied { group, mut checkpoint, mut unmarked, later } in begun {
             apply_entries(later, &mut checkpoint, &mut unmarked, &mut all)
                 .map_err(|entry| unknown(group, entry))?;
             unmarked.deleted.into_iter().for_each(|key| checkpoint.partitions.remove(key));
@@ -251,7 +273,8 @@ impl LastNode<'_> {
         Ok(all)
     }
 
-    /// Reads a group, and notes what it has lost. `None` if that is everything.
+    /// Reads a group, and notes which of its files are lost. Returns `None` if nothing of the group
+    /// is left.
     fn what_is_left(
         &self,
         files: &GroupFiles,
@@ -264,10 +287,11 @@ impl LastNode<'_> {
             _ => format!("{why}. To give the group up, move the folder group-{group} away"),
         };
         let found = replay_group(self.node, self.segment_bytes, files, source).map_err(refusal)?;
-        // Each change of members is soon followed by a checkpoint.
+        // A change of members in a journal without a checkpoint shows that the checkpoint is lost,
+        // since each such change is soon followed by one.
         let mut items = found.entries.iter().flat_map(|entry| &entry.control);
         let had_one =
-            !found.has_checkpoint() && items.any(|it| matches!(it, ControlItem::Members(_)));
+            !found.has_checkpoint() && items.any(|item| matches!(item, ControlItem::Members(_)));
         let Some(loss) = loss_of(files, &found).or(had_one.then_some(Loss::Checkpoint)) else {
             return Ok(Some(found));
         };
@@ -280,18 +304,24 @@ impl LastNode<'_> {
 }
 
 impl Alone {
-    /// Says what is missing if the groups `new` begin empty. The groups are still to be added.
+    /// Describes the topics and coordinators that are lost if the groups in `new` begin empty. The
+    /// caller adds the groups' files.
     fn without(new: &[RaftGroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
         let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
         for topic in catalog.topics() {
-            let lost = (0..).zip(&topic.partitions).filter(|(_, it)| new.contains(&it.group));
+            let lost = (0..)
+                .zip(&topic.partitions)
+                .filter(|(_, placement)| new.contains(&placement.group));
             let lost: Vec<i32> = lost.map(|(number, _)| number).collect();
-            emptied.extend((!lost.is_empty()).then(|| topic.name.to_string()));
+            if !lost.is_empty() {
+                emptied.push(topic.name.to_string());
+            }
             if (1..topic.partitions.len()).contains(&lost.len()) {
                 emptied_in_part.insert(topic.name.to_string(), lost);
             }
         }
-        let (topics, coordinators) = (catalog.topic_count(), catalog.layout().formed_groups);
+        let topics = catalog.topic_count();
+        let coordinators = catalog.layout().formed_groups;
         let emptied_coordinators =
             new.iter().copied().filter(|group| group.0 < coordinators).collect();
         Alone {
@@ -456,7 +486,8 @@ fn staged_within(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>)
         for (key, staged) in &group.staged {
             records.extend(staged.iter().cloned().map(|(producer_id, mut offset)| {
                 if let Some(end) = end_of(*key).filter(|end| offset.offset > end.0) {
-                    (offset.offset, offset.leader_epoch) = (end.0, -1);
+                    offset.offset = end.0;
+                    offset.leader_epoch = -1;
                 }
                 let offsets = vec![(*key, offset)];
                 Record::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
@@ -486,7 +517,8 @@ fn last_term(files: &[GroupFiles], settled: &BTreeMap<RaftGroupId, Checkpoint>) 
 fn vote_file(files: Option<&GroupFiles>, last: Term) -> Vec<u8> {
     let mut file = files.map_or_else(Vec::new, |files| files.vote.clone());
     file.resize(VOTE_FILE_BYTES, 0);
-    let mut state = files.map(|it| vote_of(it).unwrap_or_else(|known| known)).unwrap_or_default();
+    let mut state =
+        files.map(|files| vote_of(files).unwrap_or_else(|known| known)).unwrap_or_default();
     state.flushed = Position(0);
     let vote = Vote { term: Term(last.0 + TERMS_LEFT_OUT), voted_for: None };
     let (at, slot) = state.next(vote);
@@ -523,7 +555,7 @@ mod tests {
         assert_eq!(past.len(), 1, "who is not ahead stays");
         past.into_iter().for_each(|record| store.apply(record));
         let read = |group: &str| -> Vec<i64> {
-            store.group(group).unwrap().offsets.values().map(|it| it.offset).collect()
+            store.group(group).unwrap().offsets.values().map(|committed| committed.offset).collect()
         };
         assert_eq!((read("ahead"), read("behind")), (vec![10, 7, 10, 10], vec![4]));
         let held = &store.group("ahead").unwrap().offsets[&PartitionKey(1)];
@@ -535,7 +567,9 @@ mod tests {
         let (key, mut store) = (PartitionKey(1), Store::default());
         let (group, offsets) = ("g".to_owned(), vec![(key, committed(9))]);
         store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
-        staged_within(&store, |_| Some(Offset(4))).into_iter().for_each(|it| store.apply(it));
+        staged_within(&store, |_| Some(Offset(4)))
+            .into_iter()
+            .for_each(|record| store.apply(record));
         store.end_transaction(7, true);
         assert_eq!(store.group("g").map(|group| group.offsets[&key].offset), Some(4));
     }

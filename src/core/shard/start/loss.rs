@@ -1,9 +1,9 @@
 //! Finds out whether the files of a group have less than they once had: a folder or a file is
 //! missing, empty, or from an older copy than the rest.
 //!
-//! Two witnesses tell. The vote file says how much of the journal was on disk. A copy of the vote,
-//! which lies outside the group's folder, says how far the vote file had come. A witness may lag
-//! behind, but is never ahead. So a crash doesn't look like a loss.
+//! Two *witnesses* show such a loss. The vote file says how much of the journal was on disk. A copy
+//! of the vote, which lies outside the group's folder, says how far the vote file had come. A
+//! witness may lag behind, but is never ahead. So a crash doesn't look like a loss.
 
 use std::fmt;
 
@@ -13,7 +13,8 @@ use crate::shard::start::last_node::TERMS_LEFT_OUT;
 use crate::shard::start::open::Replayed;
 use hutong_protocol::model::position::{Position, Term};
 
-/// The cure for a node without others.
+/// The advice in the error message of a node that has lost files and has no other node to get them
+/// from.
 pub const CURE_ALONE: &str = "Put the group's folder back as it was, or restore the whole data \
                               directory from a backup. To go on with what is left, run 'hutong \
                               cluster recover' on the data directory";
@@ -21,15 +22,15 @@ pub const CURE_ALONE: &str = "Put the group's folder back as it was, or restore 
 /// The part of a group's files that is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The vote and the journal.
+    /// The whole folder of the group is lost, with its vote and its journal.
     Folder,
-    /// Only the vote, as far as the witnesses tell.
+    /// Only the vote file is lost, as far as is known.
     Vote,
-    /// The last entries.
+    /// The last entries of the journal are lost.
     Tail { end: Position, flushed: Position },
-    /// All segments.
+    /// All segments of the journal are lost.
     Journal,
-    /// A checkpoint with a state that doesn't follow from the journal.
+    /// A checkpoint is lost whose state doesn't follow from the journal.
     Checkpoint,
 }
 
@@ -64,9 +65,11 @@ pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
     }
 }
 
-/// Compares the journal that was found with the witnesses.
+/// Compares the journal that was found with the vote file and its copy, to find out whether files
+/// are lost.
 pub fn loss_of(files: &GroupFiles, found: &Replayed) -> Option<Loss> {
-    let (end, last_term) = (found.recovered.tail.append, found.recovered.last.term);
+    let end = found.recovered.tail.append;
+    let last_term = found.recovered.last.term;
     let lacks = |flushed| found.recovered.segments.entry_start(end) < flushed;
     // The segment in which a checkpoint ends is never trimmed.
     let ends_within = !end.0.is_multiple_of(found.recovered.segments.segment_bytes());

@@ -50,7 +50,8 @@ pub(crate) fn open_group(
     source: &mut dyn SegmentSource,
 ) -> Result<Opened, String> {
     let mut opened = open_journal(config, files, source)?;
-    let (group, mut settled) = (files.group, Settled::new(Manifest::open(files, source)));
+    let group = files.group;
+    let mut settled = Settled::new(Manifest::open(files, source));
     for (file, why) in &settled.manifest.unreadable {
         let line = format!("group {group}: dense file {file} can't be read: {why}");
         opened.notes.push((LogLevel::Info, line));
@@ -120,7 +121,8 @@ fn open_replayed(
     members: Members,
     notes: Vec<(LogLevel, String)>,
 ) -> Opened {
-    let (group, vote_file) = (files.group, vote_of(files).unwrap_or_else(|known| known));
+    let group = files.group;
+    let vote_file = vote_of(files).unwrap_or_else(|known| known);
     let Replayed { applied, recovered, .. } = found;
     let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
     let mut journal = Journal::new(
@@ -160,13 +162,13 @@ fn refusal(config: &ShardConfig, group: RaftGroupId, why: &str) -> String {
     format!("{why}. The folder is {}/group-{group}. {cure}", config.data_directory)
 }
 
-/// Whether a group had better go on with a loss than wait for a snapshot.
+/// Whether a group should continue although it has lost files, instead of waiting for a snapshot.
 fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
     match loss {
-        // The only voter can't elect two leaders.
+        // A lost vote does no harm if this node is the only voter, which can't elect two leaders.
         Loss::Vote => members.voters == [config.node],
-        // No leader could be elected to send a snapshot. Of two voters, the other one has all that
-        // is committed, and gives no vote to a shorter journal.
+        // With up to two voters, no leader could be elected to send a snapshot. The other voter has
+        // all committed entries, and gives no vote to a shorter journal.
         Loss::Tail { .. } => !config.is_alone() && members.voters.len() <= 2,
         Loss::Folder | Loss::Journal | Loss::Checkpoint => false,
     }
@@ -197,7 +199,8 @@ fn doubt(config: &ShardConfig, files: &GroupFiles, found: &Replayed) -> Option<D
     if config.is_alone() || has_lost {
         return None;
     }
-    // The last change of members may have been committed.
+    // The voters of the newest change of members are asked, too, since that change may have been
+    // committed.
     let newest = member_changes(found).pop().unwrap_or_default();
     let voters = members.voters.into_iter().chain(newest.voters);
     Doubt::new(tail, voters.filter(|voter| *voter != config.node).collect())
@@ -245,7 +248,7 @@ fn start_replica(
 
 /// Opens a group that must be filled from a snapshot. Either the node stopped while that was in
 /// progress, which a marker shows, or the group's files are damaged or lost. Only the group's vote
-/// still counts, unless that is lost, too.
+/// is kept, unless that is lost, too.
 fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
     let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
     let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
@@ -303,7 +306,7 @@ pub struct Replayed {
     /// The entries after the checkpoint.
     pub entries: VecDeque<AppendedEntry>,
     raft: Vec<(Term, Descriptor)>,
-    /// The latest date of these entries.
+    /// The latest date of the entries after the checkpoint.
     latest_date: Wallclock,
     /// Where the journal ends.
     pub recovered: Recovered,
@@ -314,7 +317,7 @@ pub struct Replayed {
 }
 
 impl Replayed {
-    /// Whether a checkpoint was read. Each one has the members.
+    /// Whether a checkpoint was read. Every checkpoint has the group's members.
     pub(crate) fn has_checkpoint(&self) -> bool {
         self.applied.index.0 > 0 || !self.members.voters.is_empty()
     }
@@ -331,7 +334,9 @@ pub fn replay_group(
     source: &mut dyn SegmentSource,
 ) -> Result<Replayed, String> {
     let Checkpoint { applied, mut partitions, stores, members, catalog } = checkpoint_of(files)?;
-    let (mut entries, mut raft, mut latest_date) = (VecDeque::new(), Vec::new(), Wallclock(0));
+    let mut entries = VecDeque::new();
+    let mut raft = Vec::new();
+    let mut latest_date = Wallclock(0);
     let visit = |entry: &Entry<'_>| {
         latest_date = latest_date.max(entry.header.appended_at);
         let position = entry.header.position;
@@ -405,8 +410,11 @@ pub fn damage_at_start(
         }
         _ => return None,
     };
-    let (group, segments, vote_file) = (files.group, files.segments.clone(), vote_of(files).ok()?);
-    // An entry may reach the disk before the vote of its term.
+    let group = files.group;
+    let segments = files.segments.clone();
+    let vote_file = vote_of(files).ok()?;
+    // The term of a later entry counts, too, since an entry may reach the disk before the vote of
+    // its term.
     let term = vote_file.vote.term.max(later.map_or(Term(0), |later| later.term));
     Some(DamageAtStart {
         group,
@@ -474,7 +482,7 @@ fn notes(group: RaftGroupId, found: &Replayed) -> Vec<(LogLevel, String)> {
 
 /// Adds an entry of the journal to the partitions it belongs to.
 fn replay_from_disk(entry: &Entry<'_>, partitions: &mut Partitions) -> AppendedEntry {
-    // Which partitions were deleted is only known once the catalog is.
+    // No partition is skipped as deleted, since that is only known once the shard has the catalog.
     let mut appended = replay(entry, partitions, Time(0), |_| false);
     appended.flushed_at = Some(Time(0));
     for grown in &appended.grown {
@@ -508,7 +516,8 @@ mod tests {
         let (_, slot) = VoteFile::default().next(Vote { term, voted_for: None });
         let mut vote = vec![0; slot.len()];
         vote.extend(slot);
-        let (group, checkpoint) = (RaftGroupId(0), Some(marker(RaftGroupId(0), None)));
+        let group = RaftGroupId(0);
+        let checkpoint = Some(marker(RaftGroupId(0), None));
         let files = GroupFiles { vote, checkpoint, ..GroupFiles::new(group) };
         open_group(&config, &files, &mut NothingWritten).expect("it opens").group
     }
@@ -534,7 +543,9 @@ mod tests {
         assert!(work.is_empty(), "{work:?}");
         let work = group.fill(FeatureLevel::NEWEST, Time(0));
         let taken = |work: &FillWork| match work {
-            FillWork::Answer { standing: Standing::Filling(it), .. } => it.offer == offer(9),
+            FillWork::Answer { standing: Standing::Filling(filled), .. } => {
+                filled.offer == offer(9)
+            }
             _ => false,
         };
         assert!(matches!(&work[..], [FillWork::Cleared, work] if taken(work)), "{work:?}");

@@ -15,25 +15,27 @@ use crate::transactions::KnownEnds;
 use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// How much progress counts. By default, all does.
+/// How much of the consumers' progress in a backup's journals is kept. By default, all of it is.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// The last entry of each group whose progress counts. No checkpoint is later than that.
+    /// For each group, the last entry whose committed offsets and other progress of consumers are
+    /// kept. No checkpoint is later than that.
     pub until: Indexes,
-    /// Whether a transaction that commits in the later entries is there whole. Then its offsets
-    /// count, too.
+    /// Whether the backup has all records of each transaction that commits after `until`. Then the
+    /// offsets of those transactions are kept, too.
     pub has_whole_transactions: bool,
 }
 
 impl Progress {
-    /// Takes the later entries away, and returns them without their progress.
+    /// Removes a group's entries after `until` from `entries`, and returns them without the
+    /// consumers' progress.
     pub(super) fn split_off(
         &self,
         group: RaftGroupId,
         entries: &mut VecDeque<AppendedEntry>,
     ) -> VecDeque<AppendedEntry> {
         let Some(until) = self.until.get(&group) else { return VecDeque::new() };
-        let mut later = entries.split_off(entries.partition_point(|it| it.index <= *until));
+        let mut later = entries.split_off(entries.partition_point(|entry| entry.index <= *until));
         for entry in &mut later {
             entry.control.retain(|item| !matches!(item, ControlItem::LogStart { .. }));
             for item in &mut entry.control {
@@ -63,7 +65,8 @@ impl Progress {
                 }
             }
             StateKind::Queues => return kept_of_queues(records),
-            // These may follow from a deletion. The copy has the blocks of the new packs anyway.
+            // Records about packs are left out, since they may follow from a deletion that is left
+            // out. The backup has the blocks of the new packs anyway.
             StateKind::Packs => {}
         }
         Ok(kept)
@@ -75,14 +78,17 @@ impl Progress {
         if self.has_whole_transactions || self.until.is_empty() {
             return;
         }
-        for opened in stores.transactions.all_opened().filter(|it| !ends.outcome_of(it).commit) {
+        for opened in
+            stores.transactions.all_opened().filter(|opened| !ends.outcome_of(opened).commit)
+        {
             stores.consumer_groups.end_transaction(opened.producer.id, false);
         }
     }
 }
 
-/// A queue that a mirror has copied is progress as a whole. Without its changes, it would begin at
-/// offset 0 and still pass for the copy.
+/// The records about queues that aren't progress of consumers. A queue that a mirror has copied is
+/// left out as a whole. Without its changes, it would begin at offset 0 and still look like the
+/// copy.
 fn kept_of_queues(records: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let (all, mut kept) = (Record::decode_all(records).collect::<Result<Vec<_>, _>>()?, Vec::new());
     let copied = BTreeSet::from_iter(all.iter().filter_map(|record| match record {

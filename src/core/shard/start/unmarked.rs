@@ -34,8 +34,9 @@ impl Unmarked {
         unmarked
     }
 
-    /// An entry has these edges, and ends the transactions of these producers. Its markers stand in
-    /// front of its batches, which may belong to the producers' next transactions.
+    /// Notes an entry that begins and ends transactions in partitions (`edges`), and ends the
+    /// transactions of the producers in `ended`. Its markers stand in front of its batches, which
+    /// may belong to the producers' next transactions.
     pub(crate) fn note_entry(&mut self, edges: &[Edge], ended: &[i64]) {
         for marker in edges.iter().filter(|edge| edge.end.is_some()) {
             self.waiting.entry(marker.producer_id).or_default().remove(&marker.partition);
