@@ -11,7 +11,8 @@ use hutong_protocol::model::codec::{
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Term};
 
-/// What a shard says of one of its groups for a cut.
+/// The state of one group on one shard, from which a backup chooses where to end its copy of the
+/// journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupCut {
     pub group: RaftGroupId,
@@ -21,7 +22,7 @@ pub struct GroupCut {
     pub voters: u16,
     /// Whether this node leads the group, and has committed an entry of its term.
     pub leads: bool,
-    /// Whether it is a voter that keeps up with the leader.
+    /// Whether this node is a voter of the group, and keeps up with the leader.
     pub counts: bool,
 }
 
@@ -60,7 +61,9 @@ impl FileQuestion {
         if reader.u8()? == 0 {
             return Ok(FileQuestion::List);
         }
-        let (file, at, bytes) = (GroupFile::decode(reader)?, reader.u64()?, reader.u32()?);
+        let file = GroupFile::decode(reader)?;
+        let at = reader.u64()?;
+        let bytes = reader.u32()?;
         let is_small = bytes as usize <= FILE_PART_BYTES_MAX;
         is_small.then_some(FileQuestion::Read { file, at, bytes }).ok_or(NotUnderstood)
     }
@@ -78,7 +81,7 @@ fn identity(reader: &mut PeerFields<'_>) -> Result<Identity, NotUnderstood> {
 /// Reads the answer to [`FileQuestion::Read`], if the file exists.
 ///
 /// # Errors
-/// If it is invalid. The same is true for the other answers.
+/// If the answer is invalid.
 pub fn file_part(bytes: &[u8]) -> Result<(Identity, &[u8]), NotUnderstood> {
     let mut reader = PeerFields::new(bytes);
     Ok((identity(&mut reader)?, reader.rest))
@@ -94,7 +97,7 @@ pub fn encode_listing(listing: &Listing) -> Vec<u8> {
     out
 }
 
-/// Reads that answer.
+/// Reads the answer to [`FileQuestion::List`].
 pub fn listing(bytes: &[u8]) -> Result<Listing, NotUnderstood> {
     let (mut reader, mut listing) = (PeerFields::new(bytes), Listing::new());
     while !reader.rest.is_empty() {
@@ -104,7 +107,7 @@ pub fn listing(bytes: &[u8]) -> Result<Listing, NotUnderstood> {
 }
 
 impl GroupCut {
-    /// Appends its bytes.
+    /// Appends the group's state to the answer for a backup.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
         out.extend(self.term.0.to_le_bytes());
@@ -138,7 +141,7 @@ pub struct GroupPacks {
     pub appended: LogIndex,
     /// Only group 0 knows the cluster's owner.
     pub owner: Option<u64>,
-    /// The number of the next object, and the objects that count.
+    /// The number of the group's next object in the bucket. `spans` has the objects that are live.
     pub next: u32,
     pub spans: Vec<Span>,
 }
@@ -154,15 +157,16 @@ impl GroupPacks {
 
     /// Reads the answer of a shard.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupPacks>, DecodeError> {
-        let all = read_all(bytes, |it| {
-            let (group, appended) = (RaftGroupId(it.u32()?), LogIndex(it.u64()?));
-            let (owner, next) = (it.option(Reader::u64)?, it.u32()?);
+        let all = read_all(bytes, |reader| {
+            let group = RaftGroupId(reader.u32()?);
+            let appended = LogIndex(reader.u64()?);
+            let (owner, next) = (reader.option(Reader::u64)?, reader.u32()?);
             Ok(GroupPacks {
                 group,
                 appended,
                 owner,
                 next,
-                spans: read_list(it, usize::MAX, Span::decode)?,
+                spans: read_list(reader, usize::MAX, Span::decode)?,
             })
         });
         all.collect()

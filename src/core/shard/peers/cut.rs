@@ -28,14 +28,16 @@ use hutong_protocol::limits::CUT_HOLD_MS_MAX;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::position::LogIndex;
 
-/// How long leaders may take to commit what they have appended, and the pause between two looks.
-pub const COMMIT_PATIENCE: Duration = Duration::from_secs(10);
+/// How long leaders may take to commit what they have appended. `COMMIT_PAUSE` is the time between
+/// two checks.
+pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// An entry of each group.
 pub type Indexes = BTreeMap<RaftGroupId, LogIndex>;
 
-/// The shards of a cluster, numbered from 0. The command and the simulator do the asking.
+/// The shards of a cluster, numbered from 0. The backup command and the simulator each implement
+/// how they are asked.
 pub trait Shards {
     fn count(&self) -> usize;
 
@@ -49,7 +51,8 @@ pub trait Shards {
     fn time_after(&mut self, pause: Duration) -> Duration;
 }
 
-/// The two places at which each journal is cut.
+/// The two entries at which a backup cuts each journal: the last one whose consumer progress is
+/// kept, and the last one at all.
 #[derive(Debug)]
 pub struct Cut {
     pub progress: Indexes,
@@ -57,10 +60,13 @@ pub struct Cut {
 }
 
 /// The answers of one round, with the numbers of their shards.
-struct Round(Vec<(usize, Vec<GroupCut>)>);
+struct Round {
+    answers: Vec<(usize, Vec<GroupCut>)>,
+}
 
 impl Cut {
-    /// Whether both places are the same, so that no progress is left out.
+    /// Whether each journal's progress is kept up to its end, so that no progress of consumers is
+    /// left out.
     pub fn has_all_progress(&self) -> bool {
         self.ends.iter().all(|(group, end)| self.progress.get(group) == Some(&end.committed))
     }
@@ -70,13 +76,14 @@ impl Cut {
     /// # Errors
     /// Why it must be tried again.
     pub fn make(shards: &mut dyn Shards, groups: &[RaftGroupId]) -> Result<Cut, String> {
-        let all = Round((0..shards.count()).map(|shard| (shard, Vec::new())).collect());
+        let all = Round { answers: (0..shards.count()).map(|shard| (shard, Vec::new())).collect() };
         let mut first = all.again(shards, 0);
         let progress = first.leaders(groups)?;
-        // So the catalog knows every topic that has records in another group.
-        first
-            .0
-            .sort_by_key(|(_, told)| told.iter().any(|it| it.group == CATALOG_GROUP && it.leads));
+        // The leader of the catalog is asked last, so that the catalog knows every topic that has
+        // records in another group.
+        first.answers.sort_by_key(|(_, told)| {
+            told.iter().any(|cut| cut.group == CATALOG_GROUP && cut.leads)
+        });
         let drained = first.until_committed(shards, groups)?;
         let began = shards.time_after(Duration::ZERO);
         let held = drained.again(shards, CUT_HOLD_MS_MAX);
@@ -88,20 +95,26 @@ impl Cut {
         }
         let ends = last.leaders(groups)?;
         for (group, led) in &ends {
-            let loyal = after.replicas(*group).filter(|it| it.counts && it.term == led.term);
+            let loyal = after.replicas(*group).filter(|cut| cut.counts && cut.term == led.term);
             if progress[group].term != led.term || 2 * loyal.count() <= led.voters.into() {
                 return Err(format!("group {group} is changing its leader"));
             }
         }
-        Ok(Cut { progress: progress.values().map(|it| (it.group, it.committed)).collect(), ends })
+        Ok(Cut {
+            progress: progress.values().map(|cut| (cut.group, cut.committed)).collect(),
+            ends,
+        })
     }
 }
 
 impl Round {
     /// Asks the shards that have answered, in the same order.
     fn again(&self, shards: &mut dyn Shards, hold_ms: u32) -> Round {
-        let told = self.0.iter().filter_map(|(it, _)| Some((*it, shards.ask(*it, hold_ms)?)));
-        Round(told.collect())
+        let told = self
+            .answers
+            .iter()
+            .filter_map(|(shard, _)| Some((*shard, shards.ask(*shard, hold_ms)?)));
+        Round { answers: told.collect() }
     }
 
     /// Asks until the leaders have committed all that they have now.
@@ -110,13 +123,14 @@ impl Round {
         shards: &mut dyn Shards,
         groups: &[RaftGroupId],
     ) -> Result<Round, String> {
-        let (appended, began) = (shards.appended()?, shards.time_after(Duration::ZERO));
+        let appended = shards.appended()?;
+        let began = shards.time_after(Duration::ZERO);
         if let Some(group) = groups.iter().find(|group| !appended.contains_key(group)) {
             return Err(leaderless(*group));
         }
         let is_behind = |led: &GroupCut| led.committed < appended[&led.group];
         while let Some(led) = self.leaders(groups)?.into_values().find(is_behind) {
-            if shards.time_after(COMMIT_PAUSE) - began > COMMIT_PATIENCE {
+            if shards.time_after(COMMIT_PAUSE) - began > COMMIT_TIMEOUT {
                 return Err(format!("group {} doesn't commit its entries", led.group));
             }
             self = self.again(shards, 0);
@@ -125,12 +139,16 @@ impl Round {
     }
 
     fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = &GroupCut> {
-        self.0.iter().flat_map(|(_, told)| told).filter(move |it| it.group == group)
+        self.answers.iter().flat_map(|(_, told)| told).filter(move |cut| cut.group == group)
     }
 
     fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupCut>, String> {
-        let leader = |group| self.replicas(group).filter(|it| it.leads).max_by_key(|it| it.term);
-        groups.iter().map(|it| Ok((*it, *leader(*it).ok_or_else(|| leaderless(*it))?))).collect()
+        let leader =
+            |group| self.replicas(group).filter(|cut| cut.leads).max_by_key(|cut| cut.term);
+        groups
+            .iter()
+            .map(|group| Ok((*group, *leader(*group).ok_or_else(|| leaderless(*group))?)))
+            .collect()
     }
 }
 

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::shard::peers::link::Place;
+use crate::shard::peers::link::RemoteShard;
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::time::Time;
 
-/// The pause before a lost connection is dialed again. It doubles with each failure,
+/// The first pause before a lost connection is dialed again. It doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// but never exceeds this.
+/// The longest pause before a lost connection is dialed again.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The shards of other nodes that this shard connects to.
 #[derive(Debug, Default)]
 pub(crate) struct Dials {
-    places: BTreeMap<Place, Dial>,
+    places: BTreeMap<RemoteShard, Dial>,
 }
 
 #[derive(Debug)]
 struct Dial {
     state: State,
     failures: u32,
-    /// It is dialed only once for each call of `want_once`, and not again after a failure.
+    /// The shard is dialed only once for each call of `want_once`, and not again after a failure.
     is_once: bool,
 }
 
@@ -31,25 +31,27 @@ enum State {
     Waiting(Time),
     Dialing(ConnectionId),
     Connected,
-    /// It isn't dialed until `want_once` asks for it.
+    /// The shard isn't dialed until `want_once` asks for it.
     Resting,
 }
 
 impl Dials {
     /// Keeps connections to exactly these shards of a node. Existing connections stay open.
-    pub fn want(&mut self, node: NodeId, places: &[Place], now: Time) {
-        let unwanted = |place: &Place, dial: &Dial| {
+    pub fn want(&mut self, node: NodeId, places: &[RemoteShard], now: Time) {
+        let unwanted = |place: &RemoteShard, dial: &Dial| {
             place.node == node && !places.contains(place) && dial.state != State::Connected
         };
         self.places.retain(|place, dial| !unwanted(place, dial));
         for place in places {
-            let (state, failures, is_once) = (State::Waiting(now), 0, false);
+            let state = State::Waiting(now);
+            let failures = 0;
+            let is_once = false;
             self.places.entry(*place).or_insert(Dial { state, failures, is_once });
         }
     }
 
     /// Dials a shard once, unless it is already being dialed or kept connected.
-    pub(crate) fn want_once(&mut self, place: Place, now: Time) {
+    pub(crate) fn want_once(&mut self, place: RemoteShard, now: Time) {
         let resting = Dial { state: State::Resting, failures: 0, is_once: true };
         let dial = self.places.entry(place).or_insert(resting);
         if dial.state == State::Resting {
@@ -63,7 +65,7 @@ impl Dials {
     }
 
     /// A shard that must be dialed now.
-    pub fn due(&self, now: Time) -> Option<Place> {
+    pub fn due(&self, now: Time) -> Option<RemoteShard> {
         let is_due = |dial: &Dial| matches!(dial.state, State::Waiting(at) if at <= now);
         self.places.iter().find(|(_, dial)| is_due(dial)).map(|(place, _)| *place)
     }
@@ -78,28 +80,28 @@ impl Dials {
     }
 
     /// Records that a shard is being dialed.
-    pub fn began(&mut self, place: Place, connection: ConnectionId) {
+    pub fn began(&mut self, place: RemoteShard, connection: ConnectionId) {
         if let Some(dial) = self.places.get_mut(&place) {
             dial.state = State::Dialing(connection);
         }
     }
 
     /// A dialed connection is open. Returns the shard that it leads to.
-    pub fn opened(&mut self, connection: ConnectionId) -> Option<Place> {
+    pub fn opened(&mut self, connection: ConnectionId) -> Option<RemoteShard> {
         let (place, dial) = self.find(connection)?;
         dial.state = State::Connected;
         Some(place)
     }
 
     /// A dial has failed. Returns the shard that couldn't be reached.
-    pub fn failed(&mut self, connection: ConnectionId, now: Time) -> Option<Place> {
+    pub fn failed(&mut self, connection: ConnectionId, now: Time) -> Option<RemoteShard> {
         let (place, _) = self.find(connection)?;
         self.lost(place, now);
         Some(place)
     }
 
     /// A connection was lost or refused.
-    pub fn lost(&mut self, place: Place, now: Time) {
+    pub fn lost(&mut self, place: RemoteShard, now: Time) {
         if let Some(dial) = self.places.get_mut(&place) {
             let pause = PAUSE_MIN.saturating_mul(1 << dial.failures.min(10)).min(PAUSE_MAX);
             dial.failures += 1;
@@ -107,26 +109,27 @@ impl Dials {
         }
     }
 
-    /// Dials a shard again without a pause. It isn't at fault that the two sides didn't agree.
-    pub fn again(&mut self, place: Place, now: Time) {
+    /// Dials a shard again without a pause, as when only the protocol version of the hello didn't
+    /// fit.
+    pub fn again(&mut self, place: RemoteShard, now: Time) {
         if let Some(dial) = self.places.get_mut(&place) {
             dial.state = State::Waiting(now);
         }
     }
 
     /// The handshake succeeded: the other side is the expected shard.
-    pub fn agreed(&mut self, place: Place) {
+    pub fn agreed(&mut self, place: RemoteShard) {
         if let Some(dial) = self.places.get_mut(&place) {
             dial.failures = 0;
         }
     }
 
     /// The number of failures since the last successful handshake with a shard.
-    pub fn failures(&self, place: Place) -> u32 {
+    pub fn failures(&self, place: RemoteShard) -> u32 {
         self.places.get(&place).map_or(0, |dial| dial.failures)
     }
 
-    fn find(&mut self, connection: ConnectionId) -> Option<(Place, &mut Dial)> {
+    fn find(&mut self, connection: ConnectionId) -> Option<(RemoteShard, &mut Dial)> {
         let mut dials = self.places.iter_mut();
         let found = dials.find(|(_, dial)| dial.state == State::Dialing(connection))?;
         Some((*found.0, found.1))

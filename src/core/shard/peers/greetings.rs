@@ -9,44 +9,44 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::Place;
+use crate::shard::peers::link::RemoteShard;
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::time::Time;
 
 /// How long a node may be missing before this one dials it. A running node dials at least once a
 /// second, so two nodes hardly ever dial each other at the same time.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// How often to look for missing nodes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+/// How often this node checks for nodes that should have dialed it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The nodes that should have dialed this one but aren't connected.
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
-    /// When this node dials each of them.
+    /// When this node dials each of the missing nodes.
     dial_at: BTreeMap<NodeId, Time>,
-    next_look: Time,
+    next_check: Time,
 }
 
 impl Peers {
-    /// Dials the nodes that should have dialed this one, each time that `PATIENCE` has passed.
+    /// Dials the nodes that should have dialed this one, each time that `DIAL_TIMEOUT` has passed.
     pub(super) fn greet_missed(&mut self, now: Time) {
-        if now < self.missed.next_look {
+        if now < self.missed.next_check {
             return;
         }
-        self.missed.next_look = now + LOOK_INTERVAL;
+        self.missed.next_check = now + CHECK_INTERVAL;
         let own = self.hello.node;
         let lower = self.members.iter().copied().filter(|node| *node < own);
         let missed: Vec<NodeId> = lower.filter(|node| !self.is_up(*node)).collect();
         self.missed.dial_at.retain(|node, _| missed.contains(node));
         for node in missed {
-            let dial_at = self.missed.dial_at.entry(node).or_insert(now + PATIENCE);
+            let dial_at = self.missed.dial_at.entry(node).or_insert(now + DIAL_TIMEOUT);
             if *dial_at > now {
                 continue;
             }
-            *dial_at = now + PATIENCE;
+            *dial_at = now + DIAL_TIMEOUT;
             let mut places = self.places_on(node);
-            places.insert(Place { node, shard: ShardId(0) });
+            places.insert(RemoteShard { node, shard: ShardId(0) });
             places.into_iter().for_each(|place| self.dials.want_once(place, now));
         }
     }

@@ -6,20 +6,21 @@ use std::collections::BTreeSet;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::{self, FeatureLevels, Hello, Refusal, VISITOR};
-use crate::shard::peers::link::{Asked, Peer, Place};
+use crate::shard::peers::link::{Asked, Peer, RemoteShard};
 use crate::shard::peers::refusal::refusal_of_visitor;
 use crate::shard::peers::wire::Request;
-use crate::shard::peers::{PeerEvent, Peers};
+use crate::shard::peers::{NodeFacts, PeerEvent, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId, ShardId, shard_of_group};
 use hutong_protocol::model::release::{PEER_PROTOCOL_OLDEST, Release};
 use hutong_protocol::model::time::Time;
 
-/// More than a jumbo frame holds. With a wrong MTU on the way, a link passes hellos and heartbeats,
-/// and stalls at the first record. The probe makes it stall at once, so that it never looks sound.
+/// The payload of a request that tests a new link with more bytes than a jumbo frame holds. With a
+/// wrong MTU on the way, a link passes hellos and heartbeats, and stalls at the first record. This
+/// request makes it stall at once, so that it never looks sound.
 static PROBE: [u8; 10_000] = [0; 10_000];
 
 /// The refusal if a dialed address belongs to another shard than expected.
-fn misplaced(hello: &Hello, place: Place) -> Option<Refusal> {
+fn misplaced(hello: &Hello, place: RemoteShard) -> Option<Refusal> {
     let other = hello.node != place.node || hello.shard != place.shard;
     other.then(|| format!("node {}, shard {} is there", hello.node, hello.shard).into())
 }
@@ -47,7 +48,8 @@ pub fn own_hello(config: &ShardConfig) -> Hello {
             known: *level,
             formed: config.formed_level,
             marked: config.marked_level,
-            // Until this node knows its catalog, its journals may have data of this level.
+            // Until this node knows its catalog, it must assume that its journals have data of the
+            // level that its data directory is marked for.
             current: config.marked_level,
         },
     }
@@ -66,18 +68,18 @@ impl Peers {
         if tried > 0 {
             // The node may have fewer shards than this one, or than it had before. Its shard 0
             // always exists, and tells how many there are.
-            wanted.insert(Place { node, shard: ShardId(0) });
+            wanted.insert(RemoteShard { node, shard: ShardId(0) });
         }
-        let wanted: Vec<Place> = wanted.into_iter().collect();
+        let wanted: Vec<RemoteShard> = wanted.into_iter().collect();
         self.dials.want(node, &wanted, now);
     }
 
     /// The shards of a node that run groups of this shard, or would run them.
-    pub(super) fn places_on(&self, node: NodeId) -> BTreeSet<Place> {
-        let known = self.facts.get(&node).map(|(shards, _)| *shards);
+    pub(super) fn places_on(&self, node: NodeId) -> BTreeSet<RemoteShard> {
+        let known = self.facts.get(&node).map(|facts| facts.shards);
         let shards = known.unwrap_or(self.hello.shards);
         let groups = self.groups.iter();
-        groups.map(|group| Place { node, shard: shard_of_group(*group, shards) }).collect()
+        groups.map(|group| RemoteShard { node, shard: shard_of_group(*group, shards) }).collect()
     }
 
     /// Another node or a tool has dialed and sent its hello.
@@ -105,7 +107,8 @@ impl Peers {
                 }
             }
             Some(refusal) => {
-                let (Hello { node, shard, .. }, why) = (hello, &refusal.why);
+                let Hello { node, shard, .. } = hello;
+                let why = &refusal.why;
                 let line = format!("refused node {node}, shard {shard}: {why}");
                 self.note_refusal(node, &refusal, line);
                 self.close(reply.connection, now);
@@ -166,15 +169,16 @@ impl Peers {
         self.close(connection, now);
     }
 
-    fn note_failure(&mut self, place: Place, says: &str, refusal: &Refusal) {
-        let (Place { node, shard }, why) = (place, &refusal.why);
+    fn note_failure(&mut self, place: RemoteShard, says: &str, refusal: &Refusal) {
+        let RemoteShard { node, shard } = place;
+        let why = &refusal.why;
         let line = format!("no connection to node {node}, shard {shard}: {says}{why}");
         self.note_refusal(node, refusal, line);
     }
 
     /// Both sides have accepted each other. The side that was dialed only knows that once it
     /// receives another request, so one is sent.
-    fn agreed(&mut self, connection: ConnectionId, place: Place, hello: &Hello, now: Time) {
+    fn agreed(&mut self, connection: ConnectionId, place: RemoteShard, hello: &Hello, now: Time) {
         self.dials.agreed(place);
         self.connected(connection, hello, now);
         self.has_accepted(connection);
@@ -183,7 +187,7 @@ impl Peers {
     }
 
     fn connected(&mut self, connection: ConnectionId, hello: &Hello, now: Time) {
-        let place = Place { node: hello.node, shard: hello.shard };
+        let place = RemoteShard { node: hello.node, shard: hello.shard };
         let Some(link) = self.links.get_mut(&connection) else { return };
         let Hello { incarnation, directory, .. } = *hello;
         let version = hello.version.min(self.hello.version);
@@ -195,7 +199,7 @@ impl Peers {
             self.close(old, now);
             self.up.insert(place, connection);
         }
-        self.facts.insert(hello.node, (hello.shards, hello.rack.clone()));
+        self.facts.insert(hello.node, NodeFacts { shards: hello.shards, rack: hello.rack.clone() });
         self.addresses.entry(hello.node).or_insert_with(|| {
             let at = hello.endpoints.first();
             NodeAddress { node: hello.node, host: at.host.clone(), port: at.port, directory }

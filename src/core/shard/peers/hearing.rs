@@ -40,15 +40,16 @@ pub enum PeerEvent {
     Where { group: RaftGroupId, reply: ReplyTo },
     /// Another member of a group can't write to its disk now.
     Unfit { node: NodeId, group: RaftGroupId, is_full: bool },
-    /// Another node stops in order, and needn't linger.
+    /// Another node shuts down in order, so it can leave the list of brokers at once.
     Leaves { node: NodeId },
     /// A node tells its time of day.
     Clock { node: NodeId, says: Wallclock },
-    /// News of a node.
+    /// A node's description of its catalog, its links and the groups that it leads.
     News(Box<News>),
-    /// How far another node's catalog is.
+    /// The version of another node's catalog.
     Catalog(CatalogMark),
-    /// A node's answer in a round of confirmation.
+    /// A voter tells where its journal of group 0 ends, in a round that confirms this node's
+    /// catalog.
     CatalogEnd { from: NodeId, round: u64, standing: Standing },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
     Stands { from: NodeId, group: RaftGroupId, standing: Standing, unasked: bool },
@@ -78,14 +79,14 @@ pub enum PeerEvent {
     /// A node that hasn't opened its journals asks which entries of a group are damaged here and
     /// can't be repaired.
     AsksDamaged { group: RaftGroupId, reply: ReplyTo },
-    /// A node sends the entry that it holds at such a place.
+    /// A node sends the entry that it holds at a place that is damaged here.
     Given { from: NodeId, place: JournalPlace, entry: Bytes },
     /// The answer to a request for the journal entry that follows position `at`. `bytes` is `None`
     /// if the other node doesn't have it.
     Entry { from: NodeId, group: RaftGroupId, at: Position, bytes: Option<Bytes> },
     /// Another member asks about a group's settled records.
     AsksSettled { from: NodeId, group: RaftGroupId, question: SettledQuestion, reply: ReplyTo },
-    /// The answer to such a question.
+    /// Another member's answer to a question about a group's records in dense files.
     Settled { from: NodeId, group: RaftGroupId, number: u64, answer: SettledAnswer },
     /// Messages about transactions, for the leader of a group.
     Transact { group: RaftGroupId, messages: Bytes },
@@ -158,7 +159,7 @@ impl Peers {
         if self.denies(&request, reply, now) {
             return Ok(());
         }
-        // Somebody who sends the first request of a connection isn't known yet.
+        // The sender of a connection's first request isn't known yet.
         let mut from = VISITOR;
         if let Some(kind) = request.kind() {
             from = self.sender(connection, kind)?;
@@ -263,7 +264,8 @@ impl Peers {
         Ok(())
     }
 
-    /// A request to this node will get no answer. Tells those who don't repeat it by themselves.
+    /// Reports that a request to the node `from` will get no answer, if its sender doesn't repeat
+    /// it by itself.
     pub(super) fn on_unanswered(&mut self, from: NodeId, asked: Asked) {
         match asked {
             Asked::Propose { proposal } => {

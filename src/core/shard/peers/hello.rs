@@ -25,10 +25,11 @@ const RACKS_FROM: u16 = 9;
 /// ones.
 pub const VISITOR: NodeId = NodeId(u32::MAX);
 
-/// Who one side of a connection is, and the settings that must be equal in the whole cluster.
+/// The identity of one side of a connection, and the settings that must be equal in the whole
+/// cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The newest protocol version that it speaks.
+    /// The newest protocol version that the sender speaks.
     pub version: u16,
     pub cluster_id: String,
     pub node: NodeId,
@@ -48,12 +49,12 @@ pub struct Hello {
     pub endpoints: Endpoints,
     /// The nodes that formed the cluster, ascending.
     pub formed: Vec<NodeId>,
-    /// The oldest protocol version that it speaks.
+    /// The oldest protocol version that the sender speaks.
     pub oldest: u16,
-    /// The name of its release, for log lines and messages.
+    /// The name of the sender's release, for log lines and messages.
     pub release: String,
     pub levels: FeatureLevels,
-    /// Empty if the node has none.
+    /// The node's rack. It is empty if the node has none.
     pub rack: String,
     /// The random number of the backup that the node was restored from, or 0.
     pub origin: u64,
@@ -62,14 +63,14 @@ pub struct Hello {
 /// The cluster levels that a node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureLevels {
-    /// The newest level that its program supports.
+    /// The newest cluster level that the node's program supports.
     pub known: FeatureLevel,
     /// The level that the cluster was formed at.
     pub formed: FeatureLevel,
-    /// The level that its data directory is marked for. Programs that don't support this level
-    /// refuse to open the directory.
+    /// The level that the node's data directory is marked for. Programs that don't support this
+    /// level refuse to open the directory.
     pub marked: FeatureLevel,
-    /// The level of its catalog. Its journals have no data of a later level.
+    /// The level of the node's catalog. Its journals have no data of a later level.
     pub current: FeatureLevel,
 }
 
@@ -106,7 +107,7 @@ impl Hello {
         }
     }
 
-    /// The same hello in a version that the other side can read.
+    /// A copy of this hello in a protocol version that the other side can read.
     pub fn spoken_in(&self, version: u16) -> Hello {
         Hello { version: version.min(self.version), ..self.clone() }
     }
@@ -184,9 +185,11 @@ impl Hello {
             hello.endpoints = endpoints(&mut reader)?;
         }
         if version >= RACKS_FROM {
-            (hello.rack, hello.origin) = (reader.text()?, reader.u64()?);
+            hello.rack = reader.text()?;
+            hello.origin = reader.u64()?;
         }
-        // Other shards calculate with these numbers, and the layout stores the rack.
+        // The shard numbers and the rack are checked, since other shards calculate with the
+        // numbers, and the layout stores the rack.
         if !(1..=SHARDS_MAX).contains(&hello.shards)
             || hello.shard.0 >= hello.shards
             || hello.rack.len() > RACK_BYTES_MAX
@@ -338,7 +341,7 @@ impl Refusal {
         }
     }
 
-    /// In other versions, everything after the reason may be missing.
+    /// Reads a refusal. Nodes of other protocol versions may send nothing after the reason.
     pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Refusal, NotUnderstood> {
         Ok(Refusal {
             why: reader.text()?,

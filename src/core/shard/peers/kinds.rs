@@ -15,23 +15,23 @@
 #[cfg(test)]
 mod tests;
 
-/// Who may send a request, after a hello.
+/// The kinds of senders that may send a request, after a hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Senders {
     /// Only nodes of the cluster.
     Nodes,
-    /// Tools, and nodes that aren't open yet, as well.
+    /// Nodes of the cluster, tools, and nodes that haven't opened their journals yet.
     All,
 }
 
 /// The answer that a request gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// What it asks for.
+    /// The answer has the data that the request asks for.
     Full,
     /// No bytes, because the request only tells something.
     Empty,
-    /// None, because the sender closes the connection.
+    /// No answer is sent, because the sender closes the connection.
     Missing,
 }
 
@@ -47,7 +47,7 @@ macro_rules! requests {
         }
 
         impl RequestKind {
-            /// The whole list.
+            /// All kinds of requests between nodes.
             pub const ALL: &[RequestKind] = &[$(RequestKind::$kind,)*];
 
             /// The kind with this number.
@@ -65,14 +65,14 @@ macro_rules! requests {
                 }
             }
 
-            /// Who may send it.
+            /// The kinds of senders that may send this request.
             pub(crate) fn senders(self) -> Senders {
                 match self {
                     $(RequestKind::$kind => Senders::$senders,)*
                 }
             }
 
-            /// How it is answered.
+            /// The kind of answer that this request gets.
             pub fn answer(self) -> Answer {
                 match self {
                     $(RequestKind::$kind => Answer::$answer,)*

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::{Asked, Link, Place};
+use crate::shard::peers::link::{Asked, Link, RemoteShard};
 use crate::shard::peers::wire::Request;
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
@@ -24,10 +24,11 @@ impl Peers {
     /// which matters when another process connects with the same id.
     pub(crate) fn compare_layouts(&mut self, now: Time) {
         let own = self.epoch;
-        let places: Vec<Place> = self.up.keys().copied().collect();
+        let places: Vec<RemoteShard> = self.up.keys().copied().collect();
         let mut newest = None;
         for place in places {
-            let Some(link) = self.up.get(&place).and_then(|it| self.links.get(it)) else {
+            let Some(link) = self.up.get(&place).and_then(|connection| self.links.get(connection))
+            else {
                 continue;
             };
             newest = newest.max((link.epoch > own).then_some((link.epoch, place)));
@@ -54,7 +55,7 @@ impl Peers {
         }
     }
 
-    fn link_to(&mut self, place: Place) -> &mut Link {
+    fn link_to(&mut self, place: RemoteShard) -> &mut Link {
         let link = self.up.get(&place).and_then(|connection| self.links.get_mut(connection));
         link.expect("something was just sent there")
     }

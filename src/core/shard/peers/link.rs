@@ -13,7 +13,8 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// Most frames fit into this. They are written field by field, and would grow several times.
+/// The bytes that are reserved for a frame. Most frames fit into this. They are written field by
+/// field, so their buffer would otherwise grow several times.
 const SMALL_FRAME_BYTES: usize = 256;
 
 /// A connection is closed if the other side owes an answer and has sent nothing for this long. It
@@ -23,7 +24,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// A link that has been silent for this long is taken to be down, though it is closed only later.
 const DOWN_AFTER: Duration = Duration::from_millis(1500);
 
-/// What a request asked for. It is kept until the answer comes.
+/// The purpose of a request to another node. It is kept until the answer comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
     /// The protocol version of the hello that was sent.
@@ -40,7 +41,8 @@ pub enum Asked {
     Where {
         group: RaftGroupId,
     },
-    /// Where the journal of group 0 ends, for the round of confirmation with this number.
+    /// Asks where the journal of group 0 ends, for the round with this number that confirms the
+    /// catalog.
     CatalogEnd {
         round: u64,
     },
@@ -56,7 +58,7 @@ pub enum Asked {
         group: RaftGroupId,
         at: Position,
     },
-    /// `proposal` identifies whoever waits for the result.
+    /// A command for the catalog. `proposal` identifies the request that waits for the result.
     Propose {
         proposal: u64,
     },
@@ -80,7 +82,7 @@ pub enum Asked {
 
 /// A shard of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct RemoteShard {
     pub node: NodeId,
     pub shard: ShardId,
 }
@@ -88,7 +90,7 @@ pub struct Place {
 /// The shard at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
-    pub place: Place,
+    pub place: RemoteShard,
     /// See [`Hello`](super::hello::Hello).
     pub incarnation: u64,
     pub directory: u128,
@@ -100,7 +102,7 @@ pub struct Peer {
 #[derive(Debug)]
 pub struct Link {
     /// The shard that was dialed. `None` if the other side dialed.
-    pub dialed: Option<Place>,
+    pub dialed: Option<RemoteShard>,
     /// The shard at the other end, once the handshake is done.
     pub peer: Option<Peer>,
     /// The other side has sent more than its hello, so it has accepted this node.
@@ -112,14 +114,14 @@ pub struct Link {
     /// The newest protocol version of the other side, if that is a tool. A tool may ask about
     /// journals.
     pub visitor: Option<u16>,
-    /// What the other side may do as long as it is no `peer`.
+    /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
     pub outstanding: Outstanding<Asked>,
     pub incoming: Incoming,
     /// Frames that have arrived but weren't handled yet.
     pub received: Vec<Bytes>,
     pub last_heard: Time,
-    /// Whether its probe has no answer yet.
+    /// Whether the large request that tests this link for a wrong MTU has no answer yet.
     pub is_probing: bool,
     /// When to close the connection, if its node was removed from the cluster.
     pub leaves_at: Option<Time>,
@@ -127,7 +129,8 @@ pub struct Link {
     waits_since: Option<Time>,
     /// Since when no further request has fitted because an answer is missing.
     full_since: Option<Time>,
-    /// What is sent at the end of the turn. `tail` collects small frames, which follow the `parts`.
+    /// The bytes that are sent at the end of the turn. `tail` collects small frames, which follow
+    /// the `parts`.
     parts: Vec<ResponseSlice>,
     tail: Vec<u8>,
     answers: usize,
@@ -137,7 +140,7 @@ pub struct Link {
 
 impl Link {
     /// A new connection.
-    pub fn new(dialed: Option<Place>, unsent_bytes_max: usize, now: Time) -> Link {
+    pub fn new(dialed: Option<RemoteShard>, unsent_bytes_max: usize, now: Time) -> Link {
         Link {
             dialed,
             peer: None,
@@ -205,7 +208,7 @@ impl Link {
         })
     }
 
-    /// Whether it passes large packets, and something has come lately.
+    /// Whether this link has passed a large packet, and something has arrived on it lately.
     pub(crate) fn works(&self, now: Time) -> bool {
         !self.is_probing && now.since(self.last_heard) < DOWN_AFTER
     }

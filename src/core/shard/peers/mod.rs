@@ -21,7 +21,7 @@
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
 //! - `backup_wire`: the bytes of a backup's questions about files and committed entries
 //! - `cut`: the order of the questions by which a backup finds the ends of its journals
-//! - `pulse`: a shard's traffic and latencies for the page, and their bytes
+//! - `pulse`: a shard's traffic and latencies for the web UI, and their bytes
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
 //! - `greetings`: dials nodes that should have dialed this one
@@ -44,7 +44,7 @@ use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
-use crate::shard::peers::link::{Asked, Link, Peer, Place};
+use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard};
 use crate::shard::peers::refusal::Refused;
 use crate::shard::peers::relay::Detours;
 use crate::shard::peers::trust::Trust;
@@ -99,11 +99,11 @@ pub struct Peers {
     /// The random number of each node's data directory, as far as the cluster knows it.
     directories: BTreeMap<NodeId, u128>,
     /// The number of shards and the rack of each node, from its hello.
-    facts: BTreeMap<NodeId, (u16, String)>,
+    facts: BTreeMap<NodeId, NodeFacts>,
     /// The release of each node, from its latest hello.
     programs: BTreeMap<NodeId, Release>,
     /// Shards that get the next hello in the oldest version of the protocol.
-    of_oldest: BTreeSet<Place>,
+    of_oldest: BTreeSet<RemoteShard>,
     /// The groups that run on this shard.
     groups: Vec<RaftGroupId>,
     /// The epoch of the layout that this node follows. 0 if it has none yet.
@@ -112,8 +112,8 @@ pub struct Peers {
     /// How many bytes may wait for the socket of each link.
     unsent_bytes_max: usize,
     /// The connection to each shard that has passed the handshake.
-    up: BTreeMap<Place, ConnectionId>,
-    /// The nodes of which the log has said that they can't be reached.
+    up: BTreeMap<RemoteShard, ConnectionId>,
+    /// The nodes that were logged as unreachable.
     absent: BTreeSet<NodeId>,
     detours: Detours,
     dials: Dials,
@@ -130,6 +130,14 @@ pub struct Peers {
     /// Connections that must be closed, with the data to send first.
     closing: Vec<(ConnectionId, Vec<ResponseSlice>)>,
     pub metrics: PeerMetrics,
+}
+
+/// The settings that another node has told in its hello.
+#[derive(Debug)]
+struct NodeFacts {
+    shards: u16,
+    /// Empty if the node has none.
+    rack: String,
 }
 
 /// Bytes on all connections to other nodes.
@@ -160,7 +168,7 @@ impl Peers {
             members: config
                 .formed
                 .iter()
-                .chain(config.nodes.iter().map(|it| &it.node))
+                .chain(config.nodes.iter().map(|address| &address.node))
                 .copied()
                 .collect(),
             addresses: by_node(others),
@@ -246,7 +254,7 @@ impl Peers {
         self.links.contains_key(&connection)
     }
 
-    /// Whether there is any such connection.
+    /// Whether there is any connection to another node or a tool.
     pub(crate) fn has_links(&self) -> bool {
         !self.links.is_empty()
     }
@@ -258,7 +266,8 @@ impl Peers {
             return self.closing.push((connection, Vec::new()));
         };
         let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
-        // Only once: the other node may run another release when it is dialed again.
+        // The oldest protocol version is used for one dial only, since the other node may run
+        // another release when it is dialed again.
         let newest = match self.of_oldest.remove(&place) {
             true => PEER_PROTOCOL_OLDEST,
             false => self.hello.version,
@@ -274,7 +283,7 @@ impl Peers {
     /// A dial has failed.
     pub(crate) fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
         if let Some(place) = self.dials.failed(connection, now) {
-            // It may come back with another release.
+            // The other node may come back with another release.
             self.of_oldest.remove(&place);
             self.note_absence(place, reason);
             // The node may have fewer shards than before, but its shard 0 always exists.
@@ -346,13 +355,13 @@ impl Peers {
 
     /// The release of a node, if it is connected.
     pub(crate) fn program_of(&self, node: NodeId) -> Option<&Release> {
-        self.programs.get(&node).filter(|_| self.is_up(node))
+        if self.is_up(node) { self.programs.get(&node) } else { None }
     }
 
     /// A node's number of shards and its rack, if it is connected.
     pub(crate) fn facts_of(&self, node: NodeId) -> Option<(u16, &str)> {
-        let facts = self.facts.get(&node).filter(|_| self.is_up(node));
-        facts.map(|(shards, rack)| (*shards, rack.as_str()))
+        let facts = self.facts.get(&node)?;
+        self.is_up(node).then_some((facts.shards, facts.rack.as_str()))
     }
 
     /// Whether a connection is that of a tool which doesn't speak this version of the protocol.
@@ -376,7 +385,8 @@ impl Peers {
     /// The cluster is at this level, so all data directories are marked for it.
     pub(crate) fn at_level(&mut self, level: FeatureLevel) {
         let levels = &mut self.hello.levels;
-        (levels.marked, levels.current) = (level.max(levels.marked), level);
+        levels.marked = level.max(levels.marked);
+        levels.current = level;
     }
 
     /// Whether a node has at least one connection.
@@ -432,7 +442,8 @@ impl Peers {
         link.is_some_and(|link| link.works(now))
     }
 
-    /// Whether a node speaks a version of the protocol that has no news.
+    /// Whether a node speaks a version of the protocol in which nodes don't send news about their
+    /// catalogs and links.
     pub(crate) fn sends_no_news(&self, node: NodeId) -> bool {
         let theirs = self.programs.get(&node).map_or(u16::MAX, |program| program.protocol);
         theirs.min(self.hello.version) < kinds::RequestKind::News.since()
@@ -462,7 +473,8 @@ impl Peers {
             Some((*connection, why))
         });
         for (connection, why) in given_up.collect::<Vec<_>>() {
-            match self.place_of_link(connection).filter(|it| self.members.contains(&it.node)) {
+            match self.place_of_link(connection).filter(|place| self.members.contains(&place.node))
+            {
                 Some(place) => self.note_absence(place, &format!("it {why}")),
                 None => self.note(format!("{} {why}", self.who(connection))),
             }
@@ -486,9 +498,9 @@ impl Peers {
     }
 
     /// The address to dial. If a node has two, they are tried in turn.
-    fn address_of(&self, place: Place) -> Option<&NodeAddress> {
+    fn address_of(&self, place: RemoteShard) -> Option<&NodeAddress> {
         let is_second = self.dials.failures(place) % 2 == 1;
-        let elsewhere = self.elsewhere.get(&place.node).filter(|_| is_second);
+        let elsewhere = if is_second { self.elsewhere.get(&place.node) } else { None };
         elsewhere.or(self.addresses.get(&place.node))
     }
 
@@ -520,7 +532,7 @@ impl Peers {
     }
 
     /// The connected shards of a node.
-    pub(crate) fn places_of(&self, node: NodeId) -> impl Iterator<Item = Place> {
+    pub(crate) fn places_of(&self, node: NodeId) -> impl Iterator<Item = RemoteShard> {
         self.up.keys().copied().filter(move |place| place.node == node)
     }
 
@@ -543,13 +555,13 @@ impl Peers {
         self.forget(connection, now);
     }
 
-    fn place_of_link(&self, connection: ConnectionId) -> Option<Place> {
+    fn place_of_link(&self, connection: ConnectionId) -> Option<RemoteShard> {
         let link = self.links.get(&connection)?;
         link.peer.map(|peer| peer.place).or(link.dialed)
     }
 
     /// Logs that a node is gone, once until its next handshake.
-    fn note_absence(&mut self, Place { node, shard }: Place, reason: &str) {
+    fn note_absence(&mut self, RemoteShard { node, shard }: RemoteShard, reason: &str) {
         if self.absent.insert(node) {
             self.note(format!("can't reach node {node}, shard {shard}: {reason}"));
         }
@@ -557,7 +569,7 @@ impl Peers {
 
     fn who(&self, connection: ConnectionId) -> String {
         match self.place_of_link(connection) {
-            Some(Place { node, shard }) => format!("node {node}, shard {shard}"),
+            Some(RemoteShard { node, shard }) => format!("node {node}, shard {shard}"),
             None => "somebody who hasn't said who it is".into(),
         }
     }

@@ -12,16 +12,17 @@ use hutong_protocol::model::ids::NodeId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
     pub node: NodeId,
-    /// How long third nodes have held it.
+    /// For how many milliseconds third nodes have held this news.
     pub age_ms: u32,
-    /// `None` while the node starts.
+    /// The version of the node's catalog. `None` while the node starts.
     pub catalog: Option<CatalogMark>,
     pub is_out_of_date: bool,
-    /// The nodes that it has heard lately.
+    /// The nodes that this node has heard lately.
     pub hears: Vec<NodeId>,
-    /// The groups that it leads.
+    /// The groups that this node leads, with their replicas that are in sync.
     pub leads: Vec<InSync>,
-    /// These three are as in its hello, which the receiver may never have seen.
+    /// The node's shards, rack and endpoints, as in its hello, which the receiver may never have
+    /// seen.
     pub shards: u16,
     pub rack: String,
     pub endpoints: Endpoints,

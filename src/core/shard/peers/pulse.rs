@@ -1,10 +1,12 @@
-//! The few numbers of a shard that the page of any node shows, and their bytes.
+//! A shard's *pulse*: the few numbers of it that the web UI of any node shows, and their bytes.
 
 use crate::shard::peers::fields::{NotUnderstood, PeerFields};
 
-/// The stages of a produce request that a pulse has. The first three add up to the last.
+/// The stages of a produce request whose durations the web UI shows. The first three add up to the
+/// last.
 pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
-/// How many buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one at over a minute.
+/// How many histogram buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one ends at
+/// over a minute.
 pub(crate) const BUCKETS: usize = 105;
 
 /// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
@@ -25,7 +27,7 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// The pulse of no shard.
+    /// All numbers at zero, to which those of shards can be added.
     pub const ZERO: Pulse = Pulse {
         connections: 0,
         produced_bytes: 0,
@@ -37,7 +39,7 @@ impl Pulse {
         bucket_problems: 0,
     };
 
-    /// The bucket of a duration.
+    /// The index of the histogram bucket for a duration.
     pub fn bucket(nanos: u64) -> usize {
         // The cast turns the negative logarithms of short durations into 0.
         (((nanos as f64 / 1000.0).log2() * 4.0).ceil() as usize).min(BUCKETS - 1)
@@ -58,7 +60,7 @@ impl Pulse {
         self.bucket_problems = self.bucket_problems.saturating_add(other.bucket_problems);
     }
 
-    /// Its bytes.
+    /// Encodes the numbers for another node.
     pub fn encode(mut self) -> Vec<u8> {
         let last = self.bucket_problems.to_le_bytes();
         self.numbers().flat_map(|number| number.to_le_bytes()).chain(last).collect()

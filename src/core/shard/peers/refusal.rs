@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::shard::peers::hello::Hello;
-use crate::shard::peers::link::Place;
+use crate::shard::peers::link::RemoteShard;
 use crate::shard::peers::{ALIVE, PeerEvent, Peers};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::NodeId;
@@ -121,8 +121,9 @@ fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
             listed(&other.formed)
         ));
     }
-    // Nodes that join later get all their groups from the others.
-    let have_formed = [one, other].iter().all(|it| it.formed.contains(&it.node));
+    // Only the founders of a cluster must come from the same backup. Nodes that join later get all
+    // their groups from the others.
+    let have_formed = [one, other].iter().all(|hello| hello.formed.contains(&hello.node));
     if have_formed && one.origin != other.origin {
         return Some(format!(
             "nodes {} and {} weren't restored from the same backup: run the same 'hutong cluster \
@@ -201,7 +202,8 @@ impl Peers {
         let exists = is_alone || self.has_cluster();
         // A node that was left alone still names the founders that it has given up.
         let is_new_founder = is_alone || !self.hello.formed.contains(&hello.node);
-        let names_both = [hello.node, self.hello.node].iter().all(|it| hello.formed.contains(it));
+        let names_both =
+            [hello.node, self.hello.node].iter().all(|node| hello.formed.contains(node));
         exists && is_new_founder && names_both
     }
 
@@ -217,7 +219,7 @@ impl Peers {
     }
 
     fn is_there_twice(&self, hello: &Hello, now: Time) -> bool {
-        let place = Place { node: hello.node, shard: hello.shard };
+        let place = RemoteShard { node: hello.node, shard: hello.shard };
         let mut others = self.links.values().filter_map(|link| Some((link.peer?, link.last_heard)));
         others.any(|(peer, heard)| {
             peer.place == place && peer.incarnation != hello.incarnation && now.since(heard) < ALIVE

@@ -22,17 +22,19 @@ use crate::shard::peers::wire::{NotUnderstood, Request, Route};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
-/// A link is missing for less time than this when the other node has just started or died.
+/// A request only takes a detour once the link has been missing for this long. A link is missing
+/// for less time when the other node has just started or died.
 const DETOUR_AFTER: Duration = Duration::from_secs(2);
 
-/// Comes before an answer that a node passes back. Without it, the request or its answer is lost.
+/// The byte that a relaying node puts in front of an answer that it passes back. An answer without
+/// it means that the request or its answer is lost.
 pub(super) const ANSWERED: u8 = 1;
 
 /// The running nodes to which this shard has no link.
 #[derive(Debug, Default)]
 pub(super) struct Detours {
     missed_since: BTreeMap<NodeId, Time>,
-    /// The way to each of them: a neighbour first, and the node itself last.
+    /// The way to each node without a direct link: a neighbour first, and the node itself last.
     ways: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
@@ -67,7 +69,7 @@ impl Peers {
         self.is_up(node) || self.detours.leads_to(node)
     }
 
-    /// All such nodes.
+    /// All nodes to which requests can be sent, directly or by a detour.
     pub(crate) fn nodes_reached(&self) -> BTreeSet<NodeId> {
         self.nodes_up().chain(self.detours.ways.keys().copied()).collect()
     }
@@ -108,9 +110,10 @@ impl Peers {
         }
         let (next, group) = (route.onward.remove(0), route.group);
         let asked = Asked::Relayed { reply, is_last: route.onward.is_empty() };
-        let (wrapper, pages) =
-            (Request::Relay { route, request: &[] }, vec![ResponseSlice::Bytes(request.clone())]);
-        // A request that hangs in a silent link would hold up the sound one by which it has come.
+        let wrapper = Request::Relay { route, request: &[] };
+        let pages = vec![ResponseSlice::Bytes(request.clone())];
+        // A request is only passed on over a link that works. One that hangs in a silent link would
+        // hold up the working link by which it has come.
         if !self.hears(next, group, now)
             || !self.ask_with(self.place_of(next, group), asked, &wrapper, |_| {}, pages)
         {
@@ -120,7 +123,8 @@ impl Peers {
     }
 }
 
-/// Some requests are about the connection on which they come.
+/// Whether a request of this kind may be relayed. Those that are about their own connection may
+/// not.
 fn may_be_relayed(kind: RequestKind) -> bool {
     !matches!(kind, RequestKind::Relay | RequestKind::Refuse | RequestKind::Epoch)
 }

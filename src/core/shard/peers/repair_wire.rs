@@ -57,7 +57,7 @@ pub struct Sums {
 }
 
 impl JournalPlace {
-    /// Appends its bytes.
+    /// Appends the place to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
         out.extend(self.at.0.to_le_bytes());
@@ -88,7 +88,7 @@ pub(super) fn last_place(fields: &mut PeerFields<'_>) -> Result<JournalPlace, No
 }
 
 impl JournalQuestion {
-    /// The kind of the request that asks it.
+    /// The kind of the request that asks this question.
     pub fn kind(&self) -> RequestKind {
         match self {
             JournalQuestion::Entry(_) => RequestKind::Entry,

@@ -29,7 +29,7 @@ pub enum SettledQuestion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanedAsked {
     pub key: PartitionKey,
-    /// How far the sender had compacted it, `age_ms` ago.
+    /// The offset up to which the sender had compacted the partition, `age_ms` ago.
     pub until: Offset,
     pub age_ms: i64,
 }
@@ -39,7 +39,8 @@ pub struct CleanedAsked {
 pub enum SettledAnswer {
     /// The receiver doesn't hold the group, or is too busy.
     Nothing,
-    /// What it has of the first `done` ranges, and of the next one before `next`.
+    /// The batches that the answering member has of the first `done` ranges that were asked for,
+    /// and of the next range before `next`.
     Records {
         parcels: Vec<Parcel>,
         done: u32,
@@ -59,10 +60,12 @@ impl SettledQuestion {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             SettledQuestion::Records(wanted) => {
-                wanted.iter().for_each(|(key, it)| put(out, *key, &[it.start.0, it.end.0]));
+                wanted
+                    .iter()
+                    .for_each(|(key, offsets)| put(out, *key, &[offsets.start.0, offsets.end.0]));
             }
             SettledQuestion::Cleaned(asked) => {
-                asked.iter().for_each(|it| put(out, it.key, &[it.until.0, it.age_ms]));
+                asked.iter().for_each(|asked| put(out, asked.key, &[asked.until.0, asked.age_ms]));
             }
         }
     }
@@ -113,7 +116,7 @@ impl SettledAnswer {
             return Ok(SettledAnswer::Nothing);
         }
         let intact =
-            payload.split_last_chunk().filter(|(it, crc)| checksum(it).to_le_bytes() == **crc);
+            payload.split_last_chunk().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc);
         let mut reader = PeerFields::new(intact.ok_or(NotUnderstood)?.0);
         match RequestKind::from_number(reader.u8()?) {
             Some(RequestKind::Records) => {
@@ -121,7 +124,8 @@ impl SettledAnswer {
                 Ok(SettledAnswer::Records { parcels: items(reader, parcel)?, done, next })
             }
             Some(RequestKind::Cleaned) => {
-                items(reader, |key, it| Ok((key, Offset(it.i64()?)))).map(SettledAnswer::Cleaned)
+                items(reader, |key, fields| Ok((key, Offset(fields.i64()?))))
+                    .map(SettledAnswer::Cleaned)
             }
             _ => Err(NotUnderstood),
         }
@@ -130,7 +134,9 @@ impl SettledAnswer {
 
 fn parcel(key: PartitionKey, reader: &mut PeerFields<'_>) -> Result<Parcel, NotUnderstood> {
     let (offsets, max_timestamp) = (offsets(reader)?, reader.i64()?);
-    let (purged, dropped, bytes) = (Offset(reader.i64()?), Offset(reader.i64()?), reader.u32()?);
+    let purged = Offset(reader.i64()?);
+    let dropped = Offset(reader.i64()?);
+    let bytes = reader.u32()?;
     let batches = Bytes::copy_from_slice(reader.take(bytes as usize)?);
     let (mut end, mut next) = (0, 0);
     for (range, batch) in record_batch::batches(&batches) {
@@ -138,7 +144,8 @@ fn parcel(key: PartitionKey, reader: &mut PeerFields<'_>) -> Result<Parcel, NotU
         if !(next..=last).contains(&batch.base_offset) || !offsets.contains(&Offset(last)) {
             return Err(NotUnderstood);
         }
-        (end, next) = (range.end, last + 1);
+        end = range.end;
+        next = last + 1;
     }
     let is_whole = end == batches.len();
     let parcel = Parcel { key, offsets, max_timestamp, purged, dropped, batches };

@@ -46,11 +46,11 @@ pub struct PartHead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Filled {
     pub offer: Offer,
-    /// The number of bytes of the checkpoint that it has.
+    /// How many bytes of the snapshot's checkpoint the member has.
     pub checkpoint: u64,
-    /// The last entry that it has. The index is 0 if it has none.
+    /// The last entry of the snapshot that the member has. The index is 0 if it has none.
     pub last: Chain,
-    /// Everything before this is on its disk.
+    /// The member has the snapshot's journal on disk up to this position.
     pub flushed: Position,
 }
 
@@ -68,18 +68,18 @@ pub struct Reach {
 pub enum Standing {
     /// The member doesn't have the group.
     Absent,
-    /// It has a journal, and takes part in the group.
+    /// The member has a journal, and takes part in the group.
     Reaches(Reach),
-    /// It has discarded its journal, or is about to, and waits for a snapshot. It has acknowledged
-    /// nothing in a later term than `term`. `given_up` is the last discarded entry that anyone may
-    /// rely on, if it is known.
+    /// The member has discarded its journal, or is about to, and waits for a snapshot. It has
+    /// acknowledged nothing in a later term than `term`. `given_up` is the last discarded entry
+    /// that anyone may rely on, if it is known.
     Empty { term: Term, given_up: Option<LogIndex> },
-    /// It is receiving a snapshot.
+    /// The member is receiving a snapshot.
     Filling(Filled),
 }
 
 impl Standing {
-    /// Appends its bytes.
+    /// Appends the replica's state to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Standing::Absent => {}
@@ -104,7 +104,7 @@ impl Standing {
         }
     }
 
-    /// Reads a standing.
+    /// Reads the state of a member's replica.
     ///
     /// # Errors
     /// If it is invalid.
@@ -131,7 +131,7 @@ impl Standing {
 }
 
 impl Offer {
-    /// Appends its bytes.
+    /// Appends the offer to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.start.0.to_le_bytes());
         put_chain(&self.until, out);
@@ -154,7 +154,7 @@ impl Offer {
 }
 
 impl PartHead {
-    /// Appends its bytes.
+    /// Appends the head of a snapshot's part to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.snapshot.0.to_le_bytes());
         out.push(match self.of {

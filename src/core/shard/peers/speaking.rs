@@ -4,7 +4,7 @@ use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::{Asked, Place};
+use crate::shard::peers::link::{Asked, RemoteShard};
 use crate::shard::peers::news_wire::News;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::SettledQuestion;
@@ -72,13 +72,14 @@ impl Peers {
 
     /// Tells all connected nodes that this one leads a group.
     pub(crate) fn tell_leads(&mut self, group: RaftGroupId, term: Term) {
-        let places: Vec<Place> = self.up.keys().copied().collect();
+        let places: Vec<RemoteShard> = self.up.keys().copied().collect();
         for place in places {
             self.tell_leads_to(place, group, term);
         }
     }
 
-    /// Tells all connected nodes that this one stops, and needn't linger.
+    /// Tells all connected nodes that this one shuts down in order, so that it can leave the list
+    /// of brokers at once.
     pub(crate) fn tell_leaves(&mut self) {
         self.tell_all(&Request::Leaves);
     }
@@ -105,13 +106,13 @@ impl Peers {
     }
 
     fn tell_all(&mut self, request: &Request<'_>) {
-        for place in self.up.keys().copied().collect::<Vec<Place>>() {
+        for place in self.up.keys().copied().collect::<Vec<RemoteShard>>() {
             self.ask(place, Asked::Nothing, request);
         }
     }
 
     /// Tells one shard of another node that this one leads a group.
-    pub(crate) fn tell_leads_to(&mut self, place: Place, group: RaftGroupId, term: Term) {
+    pub(crate) fn tell_leads_to(&mut self, place: RemoteShard, group: RaftGroupId, term: Term) {
         self.ask(place, Asked::Nothing, &Request::Leads { group, term });
     }
 
@@ -134,11 +135,12 @@ impl Peers {
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
-        let place = Place { node: to, shard: ShardId(0) };
+        let place = RemoteShard { node: to, shard: ShardId(0) };
         self.ask(place, Asked::Mark, &Request::Mark { level })
     }
 
-    /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
+    /// Asks another member about a group's records in dense files. The answer comes with `number`.
+    /// Returns whether the request was sent.
     pub(crate) fn ask_settled(
         &mut self,
         to: NodeId,
@@ -229,15 +231,15 @@ impl Peers {
 
     /// Sends a request. Returns whether it was sent: the shard must be connected, have room for the
     /// request, and speak a version of the protocol that has it.
-    pub(super) fn ask(&mut self, place: Place, asked: Asked, request: &Request<'_>) -> bool {
+    pub(super) fn ask(&mut self, place: RemoteShard, asked: Asked, request: &Request<'_>) -> bool {
         self.ask_with(place, asked, request, |_| {}, Vec::new())
     }
 
-    /// The same, with the end of the request outside of it. `rest` appends bytes, and `pages`
-    /// follow without being copied.
+    /// Sends a request whose last bytes are given separately: `rest` appends bytes, and `pages`
+    /// follow without being copied. Returns whether the request was sent.
     pub(super) fn ask_with(
         &mut self,
-        place: Place,
+        place: RemoteShard,
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
@@ -258,11 +260,11 @@ impl Peers {
 
     /// The shard of a node that runs a group, or would run it.
     pub(super) fn shard_of(&self, node: NodeId, group: RaftGroupId) -> ShardId {
-        let shards = self.facts.get(&node).map_or(self.hello.shards, |(shards, _)| *shards);
+        let shards = self.facts.get(&node).map_or(self.hello.shards, |facts| facts.shards);
         shard_of_group(group, shards)
     }
 
-    pub(super) fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
-        Place { node, shard: self.shard_of(node, group) }
+    pub(super) fn place_of(&self, node: NodeId, group: RaftGroupId) -> RemoteShard {
+        RemoteShard { node, shard: self.shard_of(node, group) }
     }
 }

@@ -10,21 +10,21 @@ use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::Operation;
 
-/// What the other end of a connection may do.
+/// The rights of the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trust {
-    /// Whether it may say that it is a node. A node may send every request.
+    /// Whether the other end may say that it is a node. A node may send every request.
     pub as_node: bool,
-    /// The bits of the operations on the cluster that it may do as a visitor.
+    /// The bits of the operations on the cluster that the other end may do as a tool.
     pub operations: u16,
-    /// Whether it has no rights only because this node may not know them.
+    /// Whether the other end has no rights only because this node's catalog is out of date.
     pub is_unknown: bool,
 }
 
 impl Trust {
-    /// Hasn't logged in.
+    /// The rights of a connection that hasn't logged in.
     pub const NONE: Trust = Trust { as_node: false, operations: 0, is_unknown: false };
-    /// A node.
+    /// The rights of a node of the cluster.
     pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX, is_unknown: false };
 
     /// Whether this allows everything that `other` does.

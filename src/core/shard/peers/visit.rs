@@ -46,7 +46,7 @@ const PACKS: u8 = 14;
 const PIN: u8 = 15;
 const LOST: u8 = 16;
 
-/// The first version of the protocol with the requests about a bucket.
+/// The first version of the protocol with the requests for tiered storage.
 const BUCKET_FROM: u16 = 10;
 
 /// The first version of the protocol with [`Change::Balance`], with the requests of a backup, and
@@ -347,8 +347,8 @@ pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
 }
 
 impl Joining {
-    /// Its bytes, for a node that can follow this level. At the first level, the node may not know
-    /// levels yet, so none is sent.
+    /// Encodes the answer for a node that can follow this level. At the first level, the node may
+    /// not know levels yet, so none is sent.
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -394,7 +394,8 @@ impl EndsPart {
     /// The first level of a cluster at which log starts are sent.
     const STARTS_FROM: FeatureLevel = FeatureLevel(4);
 
-    /// Its bytes. A log start above 0 follows its partition's end, under the same key.
+    /// Encodes the ends of the partitions. A log start above 0 follows its partition's end, under
+    /// the same key.
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
         for (key, ends) in &self.ends {
@@ -475,7 +476,8 @@ mod tests {
 
     #[test]
     fn visits_come_back_as_they_were_and_cuts_are_errors() {
-        let (node, file) = (NodeId(4), crate::shard::boundary::files::GroupFile::Checkpoint);
+        let node = NodeId(4);
+        let file = crate::shard::boundary::files::GroupFile::Checkpoint;
         for visit in [
             Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(1) },
             Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
@@ -512,7 +514,9 @@ mod tests {
     fn what_earlier_releases_know_is_asked_in_their_words() {
         let remove = Visit::Change(Change::Remove { node: NodeId(4) }).encode();
         assert_eq!(remove, b"HUTONG\x7f\xfe\x07\0\x03\x04\0\0\0");
-        let (cluster_id, node, level) = ("c".into(), NodeId(4), FeatureLevel::FIRST);
+        let cluster_id = "c".into();
+        let node = NodeId(4);
+        let level = FeatureLevel::FIRST;
         let join = Visit::Join { cluster_id, node, level }.encode();
         assert_eq!(join, b"HUTONG\x7f\xfe\x07\0\x01\x04\0\0\0\x01\0c");
     }
@@ -528,7 +532,9 @@ mod tests {
     #[test]
     fn answers_come_back_as_they_were() {
         let nodes = vec![NodeId(1), NodeId(2)];
-        let (groups, segment_bytes, level) = (6, 1 << 27, FeatureLevel(2));
+        let groups = 6;
+        let segment_bytes = 1 << 27;
+        let level = FeatureLevel(2);
         let formation = Formation { nodes, groups, segment_bytes, level };
         let address =
             NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };

@@ -129,7 +129,7 @@ pub enum Request<'a> {
     Damaged {
         group: RaftGroupId,
     },
-    /// The entry that a node holds after one of those places, committed or not.
+    /// The entry that a node holds at a place that is damaged at the receiver, committed or not.
     Give {
         node: NodeId,
         place: JournalPlace,
@@ -167,7 +167,7 @@ pub fn is_hello(frame: &[u8]) -> bool {
 }
 
 impl Request<'_> {
-    /// Its kind. `None` for a hello or a visit.
+    /// The kind of the request. `None` for a hello or a tool's request.
     pub fn kind(&self) -> Option<RequestKind> {
         Some(match self {
             Request::Hello(_) | Request::Visit(_) => return None,
@@ -316,7 +316,8 @@ impl Request<'_> {
             },
             RequestKind::Unfit => {
                 let group = reader.group()?;
-                // Release 0.1.0 ends here, and ignores the byte that others send.
+                // Release 0.1.0 sends no byte for `is_full`, and ignores the one that other
+                // releases send. A missing byte means a full disk.
                 Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
             }
             RequestKind::Leaves => Request::Leaves,
@@ -348,7 +349,8 @@ impl Request<'_> {
             }
             RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {
-                let (node, place) = (NodeId(reader.u32()?), JournalPlace::decode(&mut reader)?);
+                let node = NodeId(reader.u32()?);
+                let place = JournalPlace::decode(&mut reader)?;
                 Request::Give { node, place, entry: reader.rest }
             }
         })
@@ -409,7 +411,7 @@ pub fn marked(payload: &[u8]) -> Result<Result<FeatureLevel, String>, NotUnderst
 pub struct MembersTold {
     /// The epoch of the layout that the leader follows.
     pub epoch: u64,
-    /// The term in which it leads.
+    /// The term in which the sender leads the group.
     pub term: Term,
     pub members: Members,
 }
