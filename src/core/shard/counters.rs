@@ -14,21 +14,23 @@ use hutong_protocol::kafka::response_errors::ErrorCodes;
 pub struct GroupMetrics {
     /// How many journal entries were appended.
     pub entries: u64,
-    /// The size of these entries, including padding.
+    /// The size of the appended entries in bytes, including padding.
     pub entry_bytes: u64,
-    /// How many batches from producers they have.
+    /// How many batches from producers were appended.
     pub batches: u64,
-    /// How many records these batches have.
+    /// How many records were appended.
     pub records: u64,
-    /// The size of these batches.
+    /// The size of the appended batches in bytes.
     pub record_bytes: u64,
     /// How many requests weren't done before their deadline.
     pub expired: u64,
     /// How long batches spent in each stage, in nanoseconds.
     pub stages: Stages,
-    /// Batches of the current entry that waited equally long in the queue: how many there are, and
-    /// how many nanoseconds they waited.
-    alike: (u64, u64),
+    /// How many batches of the current entry have waited equally long in the queue, and aren't in
+    /// the histogram yet.
+    alike_batches: u64,
+    /// How many nanoseconds each of those batches has waited in the queue.
+    alike_nanos: u64,
 }
 
 /// How long each stage took, with one histogram in nanoseconds for each.
@@ -95,15 +97,17 @@ impl GroupMetrics {
     /// long, and are recorded at once.
     #[inline]
     pub(crate) fn queue_stage(&mut self, nanos: u64) {
-        if self.alike.0 > 0 && self.alike.1 != nanos {
+        if self.alike_batches > 0 && self.alike_nanos != nanos {
             self.end_of_entry();
         }
-        self.alike = (self.alike.0 + 1, nanos);
+        self.alike_batches += 1;
+        self.alike_nanos = nanos;
     }
 
     /// Records the last batches of an entry.
     pub(crate) fn end_of_entry(&mut self) {
-        let (count, nanos) = std::mem::take(&mut self.alike);
+        let count = std::mem::take(&mut self.alike_batches);
+        let nanos = std::mem::take(&mut self.alike_nanos);
         if count > 0 {
             self.stages.queue.saturating_record_n(nanos, count);
         }
@@ -161,13 +165,14 @@ pub struct AccessMetrics {
     pub denials: u64,
     /// How many connections were closed because their address was over a limit.
     pub connections_refused: u64,
-    /// How often a quota made a client wait. Only reports have this and the next value.
+    /// How often a quota made a client wait. This field and `authorizer` are only filled in for
+    /// reports.
     pub throttled: u64,
-    /// Whether ACLs count.
+    /// Whether ACLs are enforced.
     pub authorizer: bool,
 }
 
-/// What consumers have received, and where it came from.
+/// The counters of fetches and fetch sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchMetrics {
     pub records: u64,
@@ -180,7 +185,7 @@ pub struct FetchMetrics {
     pub incremental: u64,
     /// How many fetch sessions there are now.
     pub sessions: usize,
-    /// How many partitions these have together.
+    /// How many partitions the fetch sessions have together.
     pub session_partitions: usize,
     /// How many fetch sessions have lost their place.
     pub session_evictions: u64,

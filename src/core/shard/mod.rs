@@ -4,21 +4,7 @@
 //! [`Shard::poll_output`] returns the actions, and [`Shard::next_deadline`] says when to come back.
 //! The driver and the simulator use these four functions and nothing else.
 //!
-//! These rules hold between the core and its driver:
-//!
-//! 1. A turn is any number of `handle`, one `advance`, and then `poll_output` until it returns
-//!    `None`.
-//! 2. The time never goes back. The core stores deadlines, never elapsed durations.
-//! 3. Each `WriteJournal`, `ReadJournal`, `ReadDense`, `RunJob`, `WriteVote`, `CreateSegment` and
-//!    `WriteCheckpoint` gets exactly one completion, successful or not.
-//! 4. The core alone decides about order. The outputs of a turn may be carried out in any order and
-//!    at the same time. Only outputs for the same connection or the same shard must stay in order.
-//! 5. A failed write is `Fatal`, because the contents of the disk are unknown after it.
-//! 6. `handle` can't fail. A client's mistakes become error responses or a closed connection.
-//!    Broken invariants are assertions.
-//! 7. Every queue has a bound in `limits`. A full queue leads to `PauseReading` or an error. Only
-//!    messages to other nodes and shards are dropped, and only those that may be lost.
-//! 8. Payload bytes are passed across the boundary by handle, and never copied there.
+//! The rules between the core and its driver are in `docs/ARCHITECTURE.md`, under "The boundary".
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -102,7 +88,7 @@ pub struct Shard {
     upkeep: Upkeep,
     gate: Gate,
     clocks: Clocks,
-    /// Only shard 0 uses these three.
+    /// Only shard 0 uses `confirmations`, `catalog_lag` and `links`.
     confirmations: Confirmations,
     catalog_lag: CatalogLag,
     links: Links,

@@ -1,4 +1,5 @@
-//! What a shard is told about security: the node's settings, and the result of a TLS handshake.
+//! The security facts that a shard is given: the node's settings, and the result of a TLS
+//! handshake.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use hutong_protocol::security::secret::Secret;
 /// The node's security settings. The default is a node that is open to everybody.
 #[derive(Clone, Debug, Default)]
 pub struct AccessConfig {
-    /// In the order of `ShardConfig::endpoints`. A listener without an entry is plain text.
+    /// The login settings of each listener, in the order of `ShardConfig::endpoints`. A listener
+    /// without an entry is plain text.
     pub listeners: Vec<ListenerAccess>,
     /// Principals that may do everything on this node, such as `User:admin`.
     pub super_users: Vec<String>,
@@ -41,6 +43,6 @@ pub struct ListenerAccess {
 #[derive(Clone, Debug)]
 pub struct FirstUser {
     pub name: String,
-    /// One for each hash.
+    /// The user's SCRAM credentials, one for each hash function.
     pub credentials: Vec<Credential>,
 }

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use crate::packs::Name;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
-/// A request. Each gets exactly one event with its result. One that hangs fails within minutes.
+/// A request to the bucket. Each gets exactly one event with its result. A request that hangs fails
+/// within minutes.
 #[derive(Debug)]
 pub enum BucketRequest {
     /// Upload an object, in one attempt.
@@ -24,7 +25,7 @@ pub enum BucketRequest {
 /// The result of a request, or news from the node's thread that looks after the bucket.
 #[derive(Debug)]
 pub enum BucketEvent {
-    /// After a failure, the object may exist all the same, now or later.
+    /// An upload is done. After a failure, the object may exist all the same, now or later.
     Put {
         name: Name,
         result: Result<(), ObjectFailure>,
@@ -45,9 +46,11 @@ pub enum BucketEvent {
     Health(BucketHealth),
     /// The disk is 80 % full. This is repeated every few seconds while it is.
     DiskIsShort,
-    /// The bucket has a first claim of this owner. The leader of group 0 makes it the cluster's.
+    /// The bucket has the first claim object of this owner id. The leader of group 0 makes that id
+    /// the cluster's owner.
     NewOwner(u64),
-    /// The bytes of a visit from the node's own backup, which needs no connection and no login.
+    /// An encoded request (`Visit`) from the node's automatic backup, which needs no connection and
+    /// no login.
     Visit(Vec<u8>),
 }
 
@@ -63,13 +66,14 @@ pub enum ObjectFailure {
 /// The state of the node's bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BucketState {
-    /// It has none.
+    /// The node has no bucket.
     #[default]
     None,
-    /// It is refused, or sees no claim of its cluster. It packs nothing, and keeps its blocks.
+    /// The bucket refuses the node, or has no claim object of its cluster. The node uploads
+    /// nothing, and keeps its records on disk.
     Unproven,
-    /// The bucket has a claim of the cluster's owner.
+    /// The bucket has a claim object of the cluster's owner id, so the node may use it.
     Ready { owner: u64 },
-    /// It had one, and doesn't answer now.
+    /// The bucket was ready, and doesn't answer now.
     Away,
 }

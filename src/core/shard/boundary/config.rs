@@ -20,7 +20,7 @@ pub struct NodeAddress {
     pub directory: u128,
 }
 
-/// What a shard must know from the start.
+/// The settings that a shard must know from the start.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
     pub node: NodeId,
@@ -51,7 +51,7 @@ pub struct ShardConfig {
     pub segment_bytes: u64,
     /// The memory for journal caches. The shard's groups share it evenly.
     pub journal_cache_bytes: usize,
-    /// The sizes of its other caches, and of its queues and jobs.
+    /// The sizes of the shard's other caches, and of its queues and jobs.
     pub memory: MemorySizes,
     /// How many bytes the shard's journals keep together before their records are settled.
     pub journal_bytes: u64,
@@ -59,7 +59,7 @@ pub struct ShardConfig {
     pub compaction_keys: usize,
     /// How many items one step of upkeep goes through. Only tests have fewer than `STEP_ITEMS`.
     pub step_items: usize,
-    /// It changes while the shard runs.
+    /// The state of the node's bucket. Unlike the other fields, it changes while the shard runs.
     pub bucket: BucketState,
     /// How many journal bytes are read per second to look for damage. 0 turns that off.
     pub scrub_bytes_per_second: u64,
@@ -76,7 +76,8 @@ pub struct ShardConfig {
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
-    /// Settings for a cluster that has no values for them. One shard of a node has them.
+    /// The settings of `--set`, which the cluster takes if it has no values for them. Only one
+    /// shard of a node has them.
     pub first_settings: BTreeMap<String, String>,
     /// The epoch after which a transactional producer gets a new producer id.
     pub producer_epoch_max: i16,

@@ -33,12 +33,12 @@ impl Endpoints {
         Endpoints(vec![Endpoint { listener: String::new(), host: host.into(), port }])
     }
 
-    /// All of them.
+    /// The endpoints of all listeners.
     pub fn all(&self) -> &[Endpoint] {
         &self.0
     }
 
-    /// The first one.
+    /// The endpoint of the first listener.
     pub fn first(&self) -> &Endpoint {
         &self.0[0]
     }

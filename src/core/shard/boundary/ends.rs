@@ -5,10 +5,12 @@ use hutong_protocol::model::ids::PartitionKey;
 /// Where a partition begins and ends, as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionEnds {
-    /// The first offset that still exists. Below level 4, it is 0 if another node has told it.
+    /// The partition's first offset that still exists. Below cluster level 4, it is 0 if another
+    /// node has told it.
     pub log_start: i64,
-    /// The markers at the very end don't count. Many consumers commit the offset behind their last
-    /// record, and their lag would never come to 0.
+    /// The end of the partition's records, without the transaction markers at the very end. Many
+    /// consumers commit the offset behind their last record, and their lag would otherwise never
+    /// come to 0.
     pub high_watermark: i64,
 }
 

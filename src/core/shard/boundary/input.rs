@@ -17,7 +17,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::Verdict;
 use hutong_protocol::security::names::TlsPeer;
 
-/// One event.
+/// An event that the driver gives to a shard.
 #[derive(Debug)]
 pub enum Input {
     /// A client has connected from this address, to this listener. Or this node has connected to
@@ -82,6 +82,6 @@ pub enum Input {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     pub total: u64,
-    /// How much of it this process may still use.
+    /// How many bytes of the disk this process may still use.
     pub free: u64,
 }

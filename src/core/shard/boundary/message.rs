@@ -36,17 +36,20 @@ pub enum ShardMessage {
     Node { id: NodeId, node: Node },
     /// A client asks about the state of these groups, which run on the receiver.
     AskQuorum { request: u64, groups: Vec<RaftGroupId> },
-    /// What the sender knows about these groups, in the form of the client's response.
+    /// The sender's knowledge of these groups, in the form of the client's response.
     Quorum { request: u64, told: Vec<PartitionData> },
-    /// What the sender's clients have spent of each budget of a quota, since the last such message.
+    /// The time that the sender's clients have spent of each quota's budget, since the last such
+    /// message.
     QuotasSpent { spent: Vec<(u64, Duration)> },
     /// The sender has had to do with transactions, for the first time.
     HasTransactions,
-    /// The sender has got a request for which this node must linger, for the first time.
+    /// The sender has coordinated offsets for a producer that may be librdkafka's, for the first
+    /// time. So this node must stay in the list of brokers for a while after it stops.
     MustLinger,
-    /// Another node stops in order, and needn't linger.
+    /// Another node shuts down in order, so it can leave the list of brokers at once.
     Leaves { id: NodeId },
-    /// To shard 0: the sender has noted the ends of its partitions, and wants evidence.
+    /// To shard 0: the sender wants a majority to confirm that the catalog is current, so that it
+    /// may delete records.
     WantsConfirmation,
     /// From shard 0: a majority has confirmed the catalog, and perhaps this time of day.
     Confirmed { agreed: Option<Wallclock> },
@@ -58,7 +61,7 @@ pub enum ShardMessage {
     InSync(InSync),
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: RaftGroupId, messages: Bytes },
-    /// The same for one message about queues.
+    /// An encoded message about queues, for the leader of a group that runs on the receiver.
     Queues { group: RaftGroupId, message: Bytes },
 }
 
@@ -90,7 +93,7 @@ impl ShardMessage {
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
             ShardMessage::Queues { message, .. } => message.len(),
-            // These answer the receiver's own requests, so its limits bound them.
+            // These messages answer the receiver's own requests, so its limits bound them.
             ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,
             ShardMessage::Acknowledged { .. }
             | ShardMessage::Leads { .. }
@@ -116,13 +119,13 @@ pub struct Leader {
     pub term: Term,
 }
 
-/// What a node has told about itself.
+/// The settings that a node has told about itself, and whether it is connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub endpoints: Endpoints,
     pub shards: u16,
-    /// Empty if it has none.
+    /// The node's rack. It is empty if the node has none.
     pub rack: String,
-    /// Whether any shard of this node is connected to it.
+    /// Whether any shard of this node is connected to the described node.
     pub is_up: bool,
 }

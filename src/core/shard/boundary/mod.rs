@@ -1,4 +1,4 @@
-//! What goes into a shard and what comes out of it, and small types that the other folders share.
+//! The inputs and outputs of a shard, and small types that the other folders share.
 //!
 //! - `input`: every event that can happen to a shard
 //! - `output`: every action that a shard can ask for

@@ -1,16 +1,16 @@
-//! What nodes tell each other about themselves, and what shard 0 concludes from that for the other
-//! shards.
+//! The facts that nodes tell each other about their catalogs, links and replicas, and the overview
+//! that shard 0 makes of them for the other shards.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
-/// How far a node's catalog is.
+/// The version of a node's catalog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CatalogMark {
     pub version: u64,
-    /// The version of its users, ACLs and quotas.
+    /// The version of the catalog's users, ACLs and quotas.
     pub access_version: u64,
 }
 
@@ -40,7 +40,8 @@ pub struct Overview {
     pub running: BTreeSet<NodeId>,
     /// Each node that lacks a link, with the running nodes that it doesn't reach.
     pub unreached: BTreeMap<NodeId, Vec<NodeId>>,
-    /// The nodes that have stepped back. This node may be one of them.
+    /// The nodes that serve no clients because their catalogs are out of date. This node may be one
+    /// of them.
     pub out_of_date: BTreeSet<NodeId>,
     pub own: Staleness,
 }

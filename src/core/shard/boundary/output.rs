@@ -20,8 +20,9 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::audit::AuditEvent;
 use hutong_protocol::security::check::LoginCheck;
 
-/// One action. The runtime may carry out the actions of a turn in any order, and at the same time.
-/// Only actions for the same connection or the same shard must stay in order.
+/// An action that a shard asks of its driver. The runtime may carry out the actions of a turn in
+/// any order, and at the same time. Only actions for the same connection or the same shard must
+/// stay in order.
 #[derive(Debug)]
 pub enum Output {
     /// Send these bytes to a client. They are already in the order of its requests.
@@ -138,7 +139,7 @@ pub enum LogLevel {
 }
 
 impl ResponseSlice {
-    /// How many bytes it has.
+    /// The size of this part in bytes.
     pub fn len(&self) -> usize {
         match self {
             ResponseSlice::Bytes(bytes) => bytes.len(),
@@ -146,7 +147,7 @@ impl ResponseSlice {
         }
     }
 
-    /// Whether it has no bytes.
+    /// Whether this part has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -39,14 +39,15 @@ impl Ticket {
 pub struct ReplyTo {
     pub connection: ConnectionId,
     pub serial: Serial,
-    /// Somebody waits for the answer. Otherwise it leaves with whatever is sent next.
+    /// Whether the sender waits for the answer. Otherwise the answer leaves with the next data that
+    /// is sent.
     pub at_once: bool,
 }
 
-/// Who asked for a command.
+/// The shard or node that has asked for a catalog command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandId {
-    /// A shard of this node, with its number for it.
+    /// A shard of this node, with that shard's number for the request.
     Shard { from: ShardId, request: u64 },
     /// Another node.
     Peer(ReplyTo),

@@ -19,9 +19,11 @@ pub struct BucketFacts {
 }
 
 impl Shard {
-    /// `None` until the shard knows its cluster.
+    /// The cluster's facts for the threads that look after the bucket. `None` until the shard knows
+    /// its cluster.
     pub fn bucket_facts(&self) -> Option<BucketFacts> {
-        let (catalog, first) = (&self.control.catalog, self.groups.get(CATALOG_GROUP));
+        let catalog = &self.control.catalog;
+        let first = self.groups.get(CATALOG_GROUP);
         self.control.has_catalog().then(|| BucketFacts {
             hello: self.peers.hello.clone(),
             layout: catalog.layout().clone(),

@@ -56,7 +56,7 @@ pub struct CommittedAt {
     pub key: PartitionKey,
     /// The group whose journal has the partition.
     pub group: RaftGroupId,
-    /// The index of its topic in the part's `topics`.
+    /// The index of the partition's topic in the part's `topics`.
     pub topic: usize,
     pub partition: i32,
     pub offset: i64,

@@ -1,8 +1,8 @@
-//! What a shard tells about itself.
+//! The reports of a shard about itself.
 //!
 //! `numbers` has the values for the metrics, `topics` the sizes of topics, `lag` the data for the
-//! lag of consumer groups, `queues` that of share groups, `pulse` the numbers for the page,
-//! `readiness` those for `/ready`, and `bucket` what the upkeep of the bucket needs.
+//! lag of consumer groups, `queues` that of share groups, `pulse` the numbers for the web UI,
+//! `readiness` those for `/ready`, and `bucket` the facts that the maintenance of the bucket needs.
 
 pub mod bucket;
 pub mod lag;

@@ -21,11 +21,11 @@ use hutong_protocol::model::time::Wallclock;
 /// All numbers of a shard at one moment. Counters begin at the start of the process.
 #[derive(Clone, Debug)]
 pub struct ShardNumbers {
-    /// Whether it accepts requests from clients.
+    /// Whether the shard accepts requests from clients.
     pub serving: bool,
-    /// Whether its node has stepped back.
+    /// Whether the node serves no clients because its catalog is out of date.
     pub is_out_of_date: bool,
-    /// For how long deletions have waited for their evidence.
+    /// For how long deletions have waited for a majority to confirm the shard's catalog and clock.
     pub evidence_wait: Duration,
     /// How many clients are connected.
     pub connections: usize,
@@ -40,8 +40,8 @@ pub struct ShardNumbers {
     pub access: AccessMetrics,
     /// The requests and responses of each API, by its name.
     pub apis: Vec<(&'static str, ApiTraffic)>,
-    /// The name of an API, the name of an error, and how often the API's responses had it.
-    pub errors: Vec<(&'static str, &'static str, u64)>,
+    /// How often each API has answered with each error.
+    pub errors: Vec<ErrorCount>,
     pub fetch: FetchMetrics,
     /// How many damaged entries were found, and how many of them were repaired.
     pub repairs: RepairMetrics,
@@ -53,9 +53,9 @@ pub struct ShardNumbers {
     pub others: Vec<(NodeId, bool)>,
     /// How many shards of other nodes this shard is connected to.
     pub peers: usize,
-    /// How many requests to these shards are waiting for a response.
+    /// How many requests to shards of other nodes are waiting for a response.
     pub peer_requests: usize,
-    /// How many bytes these connections have sent and received.
+    /// How many bytes the connections to other nodes have sent and received.
     pub peer_bytes: PeerMetrics,
     /// How many nanoseconds produce batches spent in each stage, for all groups together. The key
     /// is the stage's name.
@@ -63,8 +63,24 @@ pub struct ShardNumbers {
     pub groups: Vec<GroupNumbers>,
     /// Each rack, with the number of groups that its loss would stop. Only shard 0 has them.
     pub racks: Vec<(String, usize)>,
-    /// How many problems with the bucket it knows of.
+    /// How many problems with the bucket the shard knows of.
     pub bucket_problems: usize,
+}
+
+/// How often the responses of an API have had an error. Both are given by their names.
+#[derive(Clone, Copy, Debug)]
+pub struct ErrorCount {
+    pub api: &'static str,
+    pub error: &'static str,
+    pub count: u64,
+}
+
+/// How far a member of a group is behind its leader.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaLag {
+    pub node: u32,
+    /// The number of the leader's entries that aren't on the member's disk yet.
+    pub entries: u64,
 }
 
 /// The numbers of one group.
@@ -79,12 +95,12 @@ pub struct GroupNumbers {
     pub lost: u64,
     /// Only for the leader: each node of the group, with the number of entries that aren't on its
     /// disk yet.
-    pub replica_lags: Vec<(u32, u64)>,
+    pub replica_lags: Vec<ReplicaLag>,
     /// How many bytes were read from disk and sent to members, because they lacked entries that are
     /// no longer in the cache.
     pub catch_up_bytes: u64,
-    /// What was sent and received of snapshots. Members need these if they lack entries that have
-    /// been deleted.
+    /// The counters of sent and received snapshots. Members need a snapshot if they lack entries
+    /// that have been deleted.
     pub snapshots: SnapshotMetrics,
     /// Whether this member is being filled from a snapshot.
     pub filling: bool,
@@ -120,12 +136,12 @@ pub struct GroupNumbers {
     pub batches: u64,
     pub records: u64,
     pub record_bytes: u64,
-    /// How many dense files it has. `dense_bytes` is their length together.
+    /// How many dense files the group has. `dense_bytes` is their length together.
     pub dense_files: usize,
     pub dense_bytes: u64,
-    /// What the jobs on them have done.
+    /// The counters of the jobs on the group's dense files.
     pub settled: SettledMetrics,
-    /// How many of its objects in the bucket were found missing or damaged.
+    /// How many of the group's objects in the bucket were found missing or damaged.
     pub lost_objects: usize,
 }
 
@@ -137,7 +153,7 @@ impl Shard {
             stages.add(&group.log.metrics.stages);
         }
         let traffic = &self.connections.traffic;
-        let layout = self.control.layout().filter(|_| self.config.shard.0 == 0);
+        let layout = if self.config.shard.0 == 0 { self.control.layout() } else { None };
         let racks = layout.into_iter().flat_map(|layout| layout.stopped_by_rack());
         let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
         let others = nodes.filter(|node| *node != self.config.node);
@@ -163,7 +179,7 @@ impl Shard {
             apis: traffic.by_api().collect(),
             errors: traffic
                 .errors()
-                .map(|(api, error, count)| (api, error.name(), count))
+                .map(|(api, error, count)| ErrorCount { api, error: error.name(), count })
                 .collect(),
             fetch: self.fetches.metrics(),
             repairs: self.repairs.metrics,
@@ -179,13 +195,13 @@ impl Shard {
                 ("order", self.connections.order_stage().clone()),
                 ("total", stages.total),
             ],
-            groups: self.groups.iter().map(|it| it.numbers(&self.repairs.scrub)).collect(),
+            groups: self.groups.iter().map(|group| group.numbers(&self.repairs.scrub)).collect(),
         }
     }
 
     /// The numbers of each group's transactions.
     pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(RaftGroupId, TransactionNumbers)> {
-        self.groups.iter().map(|it| (it.log.id, it.log.transaction_numbers(now))).collect()
+        self.groups.iter().map(|group| (group.log.id, group.log.transaction_numbers(now))).collect()
     }
 }
 
@@ -234,10 +250,13 @@ impl RaftGroup {
         }
     }
 
-    fn replica_lags(&self) -> Vec<(u32, u64)> {
+    fn replica_lags(&self) -> Vec<ReplicaLag> {
         let last = self.log.replica.last_index().0;
         let members = self.log.replica.members().into_iter();
-        let lag = |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |it| it.0));
-        members.map(|member| (member.node.0, lag(member.matched))).collect()
+        let lag =
+            |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |index| index.0));
+        members
+            .map(|member| ReplicaLag { node: member.node.0, entries: lag(member.matched) })
+            .collect()
     }
 }

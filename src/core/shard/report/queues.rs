@@ -12,12 +12,17 @@ use hutong_protocol::model::time::{Now, Wallclock};
 
 /// The queue with which a part begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueuesFrom(RaftGroupId, QueueId);
+pub struct QueuesFrom {
+    raft_group: RaftGroupId,
+    queue: QueueId,
+}
 
 impl QueuesFrom {
     /// The place before all queues.
-    pub const START: QueuesFrom =
-        QueuesFrom(RaftGroupId(0), QueueId { partition: PartitionKey(0), subscription: 0 });
+    pub const START: QueuesFrom = QueuesFrom {
+        raft_group: RaftGroupId(0),
+        queue: QueueId { partition: PartitionKey(0), subscription: 0 },
+    };
 }
 
 /// Some queues. A share group's topic may be in several parts.
@@ -33,7 +38,7 @@ pub struct QueuesPart {
 #[derive(Clone, Debug, Default)]
 pub struct QueueSum {
     pub state: QueueState,
-    /// How many records have met each fate, by its name.
+    /// How many records have ended in each way, by the name of that outcome.
     pub fates: BTreeMap<&'static str, u64>,
 }
 
@@ -53,21 +58,26 @@ impl Shard {
     /// The queues that this shard leads, from one on, at this time of day.
     pub fn queues(&self, from: QueuesFrom, wallclock: Wallclock) -> QueuesPart {
         let logs = self.groups.iter().map(|group| &group.log);
-        let mut logs: Vec<_> = logs.filter(|it| it.id >= from.0 && it.is_serving()).collect();
+        let mut logs: Vec<_> =
+            logs.filter(|log| log.id >= from.raft_group && log.is_serving()).collect();
         logs.sort_unstable_by_key(|log| log.id);
         let mut places = logs.into_iter().flat_map(|log| {
-            let first = if log.id == from.0 { from } else { QueuesFrom::START };
-            log.stores.queues.ids_from(first.1).map(move |id| (log, id))
+            let first = if log.id == from.raft_group { from } else { QueuesFrom::START };
+            log.stores.queues.ids_from(first.queue).map(move |id| (log, id))
         });
-        let (now, mut part) =
-            (Now { time: self.connections.now(), wallclock }, QueuesPart::default());
+        let now = Now { time: self.connections.now(), wallclock };
+        let mut part = QueuesPart::default();
         for (log, id) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(spot) = Spot::of_queue(&self.control.catalog, id) else { continue };
             let Some(state) = spot.state(log, now) else { continue };
             let live = log.leaders.queues.leader.as_ref().and_then(|leader| leader.live(id));
             let sum = part.sums.entry((spot.group.to_owned(), spot.topic.name.to_string()));
-            sum.or_default().add(&state, live.map(|it| it.counts).unwrap_or_default().by_name());
+            sum.or_default()
+                .add(&state, live.map(|queue| queue.counts).unwrap_or_default().by_name());
         }
-        QueuesPart { next: places.next().map(|(log, id)| QueuesFrom(log.id, id)), ..part }
+        QueuesPart {
+            next: places.next().map(|(log, id)| QueuesFrom { raft_group: log.id, queue: id }),
+            ..part
+        }
     }
 }

@@ -7,16 +7,17 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
 /// Everything that can keep a shard from being ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// Whether it accepts requests from clients.
+    /// Whether the shard accepts requests from clients.
     pub serving: bool,
     /// How many groups refuse records because the disk is full.
     pub groups_full: usize,
-    /// The groups that this node should hold, and whose replicas don't count.
+    /// The groups that this node should hold, and whose replicas here don't count for a majority,
+    /// with the reason.
     pub uncounted: Vec<(RaftGroupId, Uncounted)>,
 }
 
 impl Shard {
-    /// Whether this node has stepped back, because its catalog stays behind that of another.
+    /// Whether this node serves no clients, because its catalog stays behind that of another node.
     pub fn is_out_of_date(&self) -> bool {
         self.cluster.overview.out_of_date.contains(&self.config.node)
     }
@@ -36,7 +37,7 @@ impl Shard {
         group.uncounted().or(reasons.into_iter().find_map(|(holds, why)| holds.then_some(why)))
     }
 
-    /// Whether this shard serves, and whether its replicas count.
+    /// Whether this shard serves, and whether its replicas count for their groups' majorities.
     pub fn readiness(&self) -> Readiness {
         let config = &self.config;
         let mut uncounted = Vec::new();
@@ -52,7 +53,11 @@ impl Shard {
         }
         Readiness {
             serving: self.state == State::Serving,
-            groups_full: self.groups.iter().filter(|it| it.log.suffers_from_full_disk()).count(),
+            groups_full: self
+                .groups
+                .iter()
+                .filter(|group| group.log.suffers_from_full_disk())
+                .count(),
             uncounted,
         }
     }

@@ -1,5 +1,5 @@
-//! What a shard keeps of each topic. It is returned in parts, with a turn between any two, since a
-//! shard may have very many partitions.
+//! The size of each topic on a shard. The sizes are returned in parts, with a turn between any two,
+//! since a shard may have very many partitions.
 
 use std::collections::BTreeMap;
 
@@ -30,18 +30,19 @@ pub struct TopicsPart {
     pub next: Option<TopicsFrom>,
 }
 
-/// The sum of partitions of one topic.
+/// The sizes of some partitions of one topic, added up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicSize {
-    /// Their batches in journals and in dense files.
+    /// The bytes of the partitions' batches in journals and in dense files.
     pub bytes: u64,
-    /// Those in dense files.
+    /// The bytes of the partitions' batches in dense files.
     pub settled_bytes: u64,
     /// The settled bytes that no compaction has reached.
     pub dirty_bytes: u64,
-    /// Their batches in the bucket, as far as this node leads them.
+    /// The bytes of the batches in the bucket, for the partitions that this node leads.
     pub packed_bytes: u64,
-    /// How many partitions wait for each thing. It is empty unless the topic is compacted.
+    /// How many partitions aren't compacted further, by the reason. It is empty unless the topic is
+    /// compacted.
     pub waiting: BTreeMap<&'static str, u64>,
 }
 
@@ -61,7 +62,8 @@ impl TopicSize {
 impl Shard {
     /// The sizes of the replicas on this shard, from a partition on.
     pub fn topic_sizes(&self, from: TopicsFrom) -> TopicsPart {
-        let mut groups: Vec<_> = self.groups.iter().filter(|it| it.log.id >= from.group).collect();
+        let mut groups: Vec<_> =
+            self.groups.iter().filter(|group| group.log.id >= from.group).collect();
         groups.sort_unstable_by_key(|group| group.log.id);
         let mut places = groups.into_iter().flat_map(|group| {
             let first = if group.log.id == from.group { from.slot } else { 0 };
@@ -71,7 +73,8 @@ impl Shard {
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
             let Some((topic, _)) = self.control.catalog.partition(partition.key) else { continue };
-            let (kept, sum) = (group.log.kept(partition), topics.entry(&topic.name).or_default());
+            let kept = group.log.kept(partition);
+            let sum = topics.entry(&topic.name).or_default();
             sum.bytes += kept.bytes;
             sum.settled_bytes += kept.settled_bytes;
             sum.dirty_bytes += kept.dirty_bytes;
