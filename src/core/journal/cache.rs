@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 use crate::journal::page::Page;
 use hutong_protocol::model::position::{LogIndex, Position};
 
-/// Writes, commits and consumers at the tail want one of the last few entries. So many are looked
-/// at before all are searched.
+/// How many of the newest entries are tried before the whole cache is searched. Writes, commits and
+/// consumers at the tail want one of those.
 const NEWEST: usize = 4;
 
 /// An entry with its page.
 #[derive(Clone, Debug)]
 pub struct CachedEntry {
     pub position: Position,
-    /// The first position after it.
+    /// The first position after the entry.
     pub end: Position,
     pub index: LogIndex,
     pub page: Page,
@@ -36,7 +36,7 @@ impl Cache {
         Cache { entries: VecDeque::new(), bytes: 0, bytes_max }
     }
 
-    /// The size that it was made for.
+    /// The size in bytes that the cache was made for.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }

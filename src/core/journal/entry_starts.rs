@@ -13,10 +13,11 @@ use hutong_protocol::model::position::Position;
 /// How large a chunk may get so that it ends where an entry is known to begin.
 const CHUNK_BYTES_MAX: u64 = READ_CHUNK_BYTES as u64 / 4 * 5;
 
-/// Where some of the entries begin. See the module.
+/// The positions of about one entry in each MiB of a journal, at which reads of large chunks can
+/// begin and end.
 #[derive(Debug, Default)]
 pub(crate) struct EntryStarts {
-    /// In ascending order, at least a chunk apart.
+    /// The known beginnings of entries in ascending order, at least a chunk apart.
     starts: VecDeque<Position>,
 }
 
@@ -62,7 +63,7 @@ mod tests {
             starts.note(Position(4096 + n * entry));
         }
         // Five entries are a little more than a chunk.
-        let end = |n| Some(Position(4096 + n * entry));
+        let end = |count| Some(Position(4096 + count * entry));
         assert_eq!(starts.chunk_end(Position(4096)), end(5));
         assert_eq!(starts.chunk_end(Position(4096 + 3 * entry)), end(5));
         assert_eq!(starts.chunk_end(Position(4096 + 5 * entry)), end(10));

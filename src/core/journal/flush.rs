@@ -73,7 +73,7 @@ impl Flush {
         first >= write.number
     }
 
-    /// Everything before this is on disk.
+    /// The position up to which the journal is on disk.
     pub fn flushed(&self) -> Position {
         self.flushed
     }
@@ -83,7 +83,7 @@ impl Flush {
         self.writes.len()
     }
 
-    /// How many entries these writes hold.
+    /// How many entries are in the writes that the flush position hasn't passed yet.
     pub(crate) fn entries_in_flight(&self) -> usize {
         self.entries
     }

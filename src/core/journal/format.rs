@@ -57,7 +57,7 @@ impl SegmentHeader {
     /// Reads the header in `block`.
     ///
     /// # Errors
-    /// What is wrong with the header, as the end of a sentence.
+    /// The defect of the header, as the end of a sentence.
     pub fn decode(block: &[u8]) -> Result<SegmentHeader, String> {
         if block.len() < SEGMENT_HEADER_BYTES as usize || block[0..4] != SEGMENT_MAGIC {
             return Err("its first block is not a segment header".into());
@@ -90,8 +90,8 @@ pub struct EntryHeader {
     pub leader: NodeId,
     /// The checksum of the entry before this one.
     pub previous_crc: u32,
-    /// How much of its journal that node had on disk when it made the entry. If it is this node,
-    /// everything before that position was on this disk. See `recovery`.
+    /// How much of its journal the entry's leader had on disk when it made the entry. If that is
+    /// this node, everything before that position was on this disk. See `recovery`.
     pub flushed: Position,
     pub appended_at: Wallclock,
     pub run_count: u32,
@@ -99,7 +99,7 @@ pub struct EntryHeader {
     pub body_bytes: u32,
 }
 
-/// What a run holds.
+/// The kind of data in a run, which is one part of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunKind {
     /// Record batches of one partition.
@@ -158,30 +158,32 @@ impl RunKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     pub kind: RunKind,
-    /// 0 for commands, and for records about consumer groups.
+    /// The partition of the run. It is 0 for runs that belong to no partition, such as commands.
     pub partition: PartitionKey,
     /// The size of the run's data.
     pub bytes: u32,
-    /// How many record batches it holds, and the bit [`Run::HAS_GAPS`].
+    /// How many record batches the run holds, and the bit [`Run::HAS_GAPS`].
     pub batches: u32,
-    /// The base offset of its first batch, or where the gap in front of that begins.
+    /// The base offset of the run's first batch, or where the gap in front of that batch begins.
     pub base_offset: Offset,
-    /// The offset of its last record.
+    /// The offset of the run's last record.
     pub last_offset: Offset,
-    /// The largest timestamp of its records, milliseconds since 1970; -1 if none has one.
+    /// The largest timestamp of the run's records, in milliseconds since 1970. It is -1 if none has
+    /// one.
     pub max_timestamp: i64,
 }
 
 impl Run {
-    /// Says that some of its offsets belong to no batch. Only a mirror writes such runs.
+    /// The bit in `batches` that says that some offsets of the run belong to no batch. Only a
+    /// mirror writes such runs.
     pub const HAS_GAPS: u32 = 1 << 31;
 
-    /// Whether it has that bit.
+    /// Whether some offsets of the run belong to no batch.
     pub fn has_gaps(&self) -> bool {
         self.batches & Run::HAS_GAPS != 0
     }
 
-    /// How many record batches it holds.
+    /// How many record batches the run holds.
     pub fn batch_count(&self) -> u32 {
         self.batches & !Run::HAS_GAPS
     }

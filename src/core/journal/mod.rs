@@ -57,7 +57,7 @@ pub struct Journal {
     cache: Cache,
     entry_starts: EntryStarts,
     flush: Flush,
-    /// Where the next entry begins, if it fits into that segment.
+    /// The position at which the next entry begins, if it fits into the current segment.
     append: Position,
     /// The end of the last segment that was closed before it was full.
     closed: Position,
@@ -75,8 +75,15 @@ pub struct Journal {
     writes_held: bool,
     /// Damaged entries that are being rewritten. Their segments stay until that is done, since the
     /// file of a removed segment may be used for another one.
-    repairs: Vec<(WriteId, Position)>,
+    repairs: Vec<RepairWrite>,
     next_repair: u64,
+}
+
+/// A write under way that replaces a damaged entry.
+#[derive(Debug)]
+struct RepairWrite {
+    write: WriteId,
+    position: Position,
 }
 
 /// The end of an existing journal, as recovery found it.
@@ -88,7 +95,7 @@ pub struct JournalTail {
     pub last_crc: u32,
 }
 
-/// What a journal asks its shard to do.
+/// An action that a journal asks of its shard.
 #[derive(Debug)]
 pub enum JournalOutput {
     Write {
@@ -122,7 +129,7 @@ pub enum Blocked {
     NoSegment,
 }
 
-/// What identifies an entry, and when it was made.
+/// The term, index and leader of a new entry, and when it was made.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryStamp {
     pub term: Term,
@@ -135,7 +142,7 @@ pub struct EntryStamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub position: Position,
-    /// The first position after it.
+    /// The first position after the entry.
     pub end: Position,
     pub crc: u32,
 }
@@ -169,7 +176,7 @@ impl Journal {
         }
     }
 
-    /// The same journal with another limit for the entries that wait in memory for their writes.
+    /// Sets the limit in bytes for the entries that wait in memory for their writes.
     pub(crate) fn with_unwritten_max(self, bytes: usize) -> Journal {
         Journal { unwritten_bytes_max: bytes as u64, ..self }
     }
@@ -177,7 +184,7 @@ impl Journal {
     /// Whether an entry of `bytes` bytes (aligned) can be appended now.
     ///
     /// # Errors
-    /// What the entry has to wait for.
+    /// The reason why the entry has to wait.
     pub fn room(&self, bytes: usize) -> Result<(), Blocked> {
         if self.append.0 - self.written.0 >= self.unwritten_bytes_max {
             return Err(Blocked::Disk);
@@ -185,10 +192,11 @@ impl Journal {
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
     }
 
-    /// Like `room`, for an entry that waits if there is none. A young journal then grows for it.
+    /// Whether an entry of `bytes` bytes can be appended now, for an entry that waits if it can't.
+    /// A journal whose first segment isn't whole yet then grows for it.
     ///
     /// # Errors
-    /// What the entry has to wait for.
+    /// The reason why the entry has to wait.
     pub fn make_room(&mut self, bytes: usize) -> Result<(), Blocked> {
         let room = self.room(bytes);
         if room == Err(Blocked::NoSegment) {
@@ -197,7 +205,8 @@ impl Journal {
         room
     }
 
-    /// Lets a young journal grow until it has room for this many more bytes.
+    /// Lets a journal whose first segment isn't whole yet grow until it has room for this many more
+    /// bytes.
     pub(crate) fn grow_for(&mut self, bytes: u64) {
         if self.segments.want_space(self.free_from(), bytes) {
             self.prepare_segments();
@@ -214,7 +223,7 @@ impl Journal {
         self.closed = Position(self.append.0.next_multiple_of(self.segment_bytes()));
     }
 
-    /// Takes that back.
+    /// Lets the next entry go into the current segment again, after `close_segment`.
     pub(crate) fn reopen_segment(&mut self) {
         self.closed = Position(0);
     }
@@ -238,7 +247,7 @@ impl Journal {
     /// Whether `copy` may be called for entries that have `bytes` bytes together.
     ///
     /// # Errors
-    /// What the entries have to wait for.
+    /// The reason why the entries have to wait.
     pub(crate) fn room_for_copy(&mut self, bytes: usize) -> Result<(), Blocked> {
         if self.flush.in_flight() >= JOURNAL_WRITES_IN_FLIGHT_MAX {
             return Err(Blocked::Disk);
@@ -346,7 +355,8 @@ impl Journal {
         self.cache.truncate(Position(0));
         self.entry_starts = EntryStarts::default();
         self.flush = Flush::new(self.append);
-        (self.after_cut, self.writes_held) = (None, false);
+        self.after_cut = None;
+        self.writes_held = false;
         self.prepare_segments();
     }
 
@@ -391,7 +401,7 @@ impl Journal {
         assert!(self.start() <= position && end <= self.flush.flushed().0, "it was on disk");
         let write = WriteId { purpose: WriteFor::Repair, number: self.next_repair };
         self.next_repair += 1;
-        self.repairs.push((write, position));
+        self.repairs.push(RepairWrite { write, position });
         let (segment, at) = self.segments.locate(position);
         self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
         write
@@ -399,7 +409,7 @@ impl Journal {
 
     /// The write of a damaged entry is done.
     pub(crate) fn on_repaired(&mut self, write: WriteId) {
-        self.repairs.retain(|(out, _)| *out != write);
+        self.repairs.retain(|repair| repair.write != write);
     }
 
     /// A write is on disk. Returns the new flush position if it has moved.
@@ -450,7 +460,7 @@ impl Journal {
 
     /// Removes the segments that end before `position`. Returns how many.
     pub fn trim(&mut self, position: Position) -> usize {
-        let repairs = self.repairs.iter().map(|(_, position)| *position);
+        let repairs = self.repairs.iter().map(|repair| repair.position);
         let kept = repairs.min().unwrap_or(Position(u64::MAX)).min(self.flush.flushed());
         let removed = self.segments.trim(position.min(kept));
         let count = removed.len();
@@ -496,7 +506,7 @@ impl Journal {
         self.cache.first()
     }
 
-    /// The size that the cache was made for.
+    /// The size in bytes that the journal's cache was made for.
     pub(crate) fn cache_bytes_max(&self) -> usize {
         self.cache.bytes_max()
     }
@@ -511,12 +521,12 @@ impl Journal {
         self.segments.start()
     }
 
-    /// Everything before this is in the cache or on disk.
+    /// The position up to which the journal is in the cache or on disk.
     pub fn append_position(&self) -> Position {
         self.append
     }
 
-    /// Everything before this is on disk.
+    /// The position up to which the journal is on disk.
     pub fn flush_position(&self) -> Position {
         self.flush.flushed()
     }

@@ -10,7 +10,7 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
-/// What lies behind the entries that a scan has accepted.
+/// The reason why a scan of a journal's bytes has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behind {
     /// The bytes end. At least this many are needed for the next entry.
@@ -61,7 +61,7 @@ pub(crate) struct Unreadable {
 pub(crate) struct Window {
     group: RaftGroupId,
     segment_bytes: u64,
-    /// Nothing is read from here on.
+    /// The position from which on nothing is read.
     pub end: Position,
     from: u64,
     bytes: Vec<u8>,
@@ -76,7 +76,7 @@ impl Window {
     /// The intact entry that follows one which ends at `end`, and that `accepts` takes.
     ///
     /// # Errors
-    /// If the disk fails. The same is true for the other calls.
+    /// If the disk fails.
     pub(crate) fn entry_behind(
         &mut self,
         source: &mut dyn SegmentSource,

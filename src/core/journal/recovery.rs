@@ -70,25 +70,26 @@ pub struct Chain {
 pub struct Recovered {
     pub segments: Segments,
     pub tail: JournalTail,
-    /// The last entry that is believed.
+    /// The last entry of the journal that is intact and continues the chain of checksums.
     pub last: Chain,
     /// The torn tail that was cut off, if any.
     pub cut: Option<Cut>,
 }
 
-/// A torn tail.
+/// The torn tail of a journal: the entries behind its last intact one, which a crash has left
+/// unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     pub position: Position,
-    /// How many entries in it have a readable header.
+    /// How many entries in the torn tail have a readable header.
     pub entries: u64,
-    /// The size from the cut to the end of the last of them.
+    /// The size in bytes from the cut to the end of the tail's last entry.
     pub bytes: u64,
-    /// The first of them that is intact.
+    /// The first intact entry in the torn tail.
     pub first_intact: Option<Later>,
 }
 
-/// An intact entry behind the bad place.
+/// An intact entry behind the place where the journal's chain of checksums breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Later {
     pub position: Position,
@@ -304,8 +305,9 @@ impl From<Unreadable> for RecoverError {
 /// beginnings of segments. A journal that continues has entries much closer together. So a start
 /// doesn't read all the space that was prepared ahead.
 const QUIET_BYTES_MAX: u64 = 3 * ENTRY_BYTES_MAX as u64;
-/// How much is searched at the beginning of each segment behind that.
-const SEGMENT_LOOK_BYTES: u64 = 8 << 20;
+/// How many bytes are searched at the beginning of each segment, once the search for entries has
+/// gone far without finding one.
+const SEGMENT_SEARCH_BYTES: u64 = 8 << 20;
 
 impl Walk<'_> {
     /// The first place at or after `position` where something looks like an entry.
@@ -320,7 +322,7 @@ impl Walk<'_> {
             }
             position = Position(position.0 + ENTRY_ALIGN_BYTES as u64);
             let at = position.0 % self.segments.segment_bytes();
-            if position.0 >= quiet_end && at >= SEGMENT_LOOK_BYTES {
+            if position.0 >= quiet_end && at >= SEGMENT_SEARCH_BYTES {
                 position = Position(position.0 - at + self.segments.segment_bytes());
             }
         }

@@ -19,7 +19,7 @@ pub struct Salvage<'a> {
 }
 
 impl Salvage<'_> {
-    /// Reads from `source`.
+    /// Wraps a source of segments, so that its unreadable blocks read as zeros.
     pub fn new(source: &mut dyn SegmentSource, segment_bytes: u64) -> Salvage<'_> {
         Salvage { source, segment_bytes, unreadable: BTreeSet::new() }
     }
@@ -49,7 +49,8 @@ impl SegmentSource for Salvage<'_> {
             let position = Position(base + at);
             if !self.unreadable.contains(&position) {
                 if at == 0 || self.unreadable.len() == UNREADABLE_BLOCKS_MAX {
-                    // Without its header, the file would pass for one that was never written.
+                    // A failed read of a segment's header, or of too many blocks, stays an error.
+                    // Without its header, the file would look like one that was never written.
                     self.source.read(group, segment, at, block)?;
                     continue;
                 }

@@ -29,7 +29,7 @@ use hutong_protocol::model::position::Position;
 pub struct Segments {
     segment_bytes: u64,
     first: u64,
-    /// One past the last existing segment.
+    /// The id behind that of the last existing segment.
     end: u64,
     /// How much of the last segment has space on disk.
     last_bytes: u64,
@@ -43,14 +43,16 @@ impl Segments {
     /// The segments from `first` up to, but not including, `end`.
     pub fn new(segment_bytes: u64, first: SegmentId, end: SegmentId) -> Segments {
         assert!(first <= end, "segments are a range");
-        let (first, end, last_bytes) = (first.0, end.0, segment_bytes);
+        let first = first.0;
+        let end = end.0;
+        let last_bytes = segment_bytes;
         Segments { segment_bytes, first, end, last_bytes, creating: None, needed: 0 }
     }
 
     /// Limits the disk space of the last segment, in a journal that ends at `append`.
     pub(crate) fn with_last(self, last_bytes: u64, append: Position) -> Segments {
-        // A file system that compresses reports less space than the entries have. They must never
-        // be taken for a part that is still to be made.
+        // A file system that compresses reports less space than the entries take. The entries must
+        // never be taken for a part of the segment that is still to be made.
         let used = append.0.saturating_sub(self.end.saturating_sub(1) * self.segment_bytes);
         let blocks = last_bytes - last_bytes % ENTRY_ALIGN_BYTES as u64;
         let last_bytes = blocks.max(used).max(SEGMENT_HEADER_BYTES).min(self.segment_bytes);
@@ -123,8 +125,8 @@ impl Segments {
         Some(if is_nearly_whole { self.segment_bytes } else { bytes })
     }
 
-    /// Like `begin_next`, for a small part of the next segment or, if the last one is incomplete,
-    /// for more of that.
+    /// The bytes of a segment to make now on a full disk: a small part of the next segment or, if
+    /// the last one is incomplete, more of that.
     pub(crate) fn begin_part(&mut self) -> Option<(SegmentId, Range<u64>)> {
         self.begin_up_to(self.part_bytes() + SEGMENT_PART_BYTES_MAX.min(self.segment_bytes / 16))
     }
@@ -177,8 +179,10 @@ impl Segments {
     pub fn restart(&mut self, first: SegmentId) -> Vec<SegmentId> {
         assert!(self.creating.is_none(), "what is being made would come too late");
         let removed = (self.first..self.end).map(SegmentId).collect();
-        (self.first, self.end) = (first.0, first.0);
-        (self.last_bytes, self.needed) = (self.segment_bytes, 0);
+        self.first = first.0;
+        self.end = first.0;
+        self.last_bytes = self.segment_bytes;
+        self.needed = 0;
         removed
     }
 
@@ -239,7 +243,7 @@ mod tests {
         assert_eq!(segments.place(full, 4096), Some(first));
         assert_eq!(segments.place(full, BYTES / 16), None);
         assert_eq!(segments.left_behind(full), BYTES / 16);
-        // Request more of it, which first fails and then succeeds.
+        // More space for the segment is requested, which first fails and then succeeds.
         assert_eq!(segments.begin_part(), Some((SegmentId(1), BYTES / 16..BYTES / 8)));
         segments.create_failed(SegmentId(1));
         assert_eq!(segments.left_behind(full), BYTES / 16);

@@ -21,25 +21,26 @@ use hutong_protocol::model::position::Position;
 /// The smallest unit that any disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-/// So many zeros behind the last entry show that the segment had no entries before.
+/// This many bytes of zeros behind the last entry show that the segment had no entries before.
 const FRESH_BYTES: u64 = 4 << 20;
 
-/// Up to this size, any change of one byte is a sign. In larger entries only a single bit is, since
-/// some byte would explain the checksum of over one in a thousand unfinished writes by chance.
+/// In a bad entry of up to this size, a change of any one byte that makes the checksum right proves
+/// damage. In larger entries only a single bit does, since some byte would explain the checksum of
+/// over one in a thousand unfinished writes by chance.
 const BYTE_SEARCH_BYTES_MAX: usize = 16 << 10;
 
 /// The polynomial of CRC-32C, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// Why a bad entry is no unfinished write.
+/// The evidence that a bad entry is damaged, and not an unfinished write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
     Unreadable,
-    /// Its first sector was written, and isn't what it must have been.
+    /// The entry's first sector was written, and isn't what it must have been.
     Header,
-    /// Its checksum is right again after a change of one bit or byte.
+    /// The entry's checksum is right again after a change of one bit or byte.
     Flipped,
-    /// It has only one sector, or it was written over zeros and has no sector of zeros.
+    /// The entry has only one sector, or it was written over zeros and has no sector of zeros.
     AllWritten,
 }
 
@@ -54,12 +55,12 @@ impl fmt::Display for Sign {
     }
 }
 
-/// A damaged entry right behind the last one that is believed.
+/// A damaged entry right behind the last intact one of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedTail {
     pub position: Position,
     pub sign: Sign,
-    /// The checksum in its header, if it has a header. It may be damaged, too.
+    /// The checksum in the entry's header, if it has a header. The checksum may be damaged, too.
     pub crc: Option<u32>,
 }
 
@@ -72,10 +73,12 @@ pub fn damaged_tail(
     recovered: &Recovered,
     source: &mut Salvage<'_>,
 ) -> Result<Option<DamagedTail>, RecoverError> {
-    let (segments, mut tail) = (&recovered.segments, Tail { files, recovered, source });
+    let segments = &recovered.segments;
+    let mut tail = Tail { files, recovered, source };
     let mut position = segments.entry_start(recovered.tail.append);
     let mut block = tail.read(position, ENTRY_ALIGN_BYTES)?;
-    // An entry in the next segment only counts as flushed once these zeros are on disk.
+    // A block of zeros may mean that the journal continues in the next segment. An entry there only
+    // counts as flushed once these zeros are on disk.
     let may_be_closed = is_zeros(&block) && !tail.source.has_failed(position, block.len());
     if may_be_closed && segments.locate(position).1 > SEGMENT_HEADER_BYTES {
         position = segments.next_segment_start(position);
@@ -158,9 +161,11 @@ impl Tail<'_, '_> {
         Ok(Entry::read(&bytes, position).is_some())
     }
 
-    /// Whether the entries from `position` on were written over zeros. Those behind them tell.
+    /// Whether the entries from `position` on were written over zeros, judging by the bytes behind
+    /// them.
     fn was_zeros(&mut self, position: Position) -> Result<bool, RecoverError> {
-        // Bytes without any header may well be the middle of an entry that was cut off long ago.
+        // Without any entry header behind the journal's end, nothing is proven: such bytes may well
+        // be the middle of an entry that was cut off long ago.
         let Some(cut) = self.recovered.cut else { return Ok(false) };
         let size = self.files.segment_bytes;
         let (end, bytes) = (cut.position.0 + cut.bytes, FRESH_BYTES.min(size / 4));
@@ -170,7 +175,8 @@ impl Tail<'_, '_> {
         Ok(!has_leftovers && is_within && is_zeros(&self.read(Position(end), bytes as usize)?))
     }
 
-    /// At least so many bytes. Those that the position's segment doesn't have are zeros.
+    /// Reads at least this many bytes from a position. Bytes beyond the position's segment are
+    /// zeros.
     fn read(&mut self, position: Position, bytes: usize) -> Result<Vec<u8>, RecoverError> {
         let (group, (segment, at)) = (self.files.group, self.recovered.segments.locate(position));
         let mut found = vec![0; bytes.next_multiple_of(ENTRY_ALIGN_BYTES)];

@@ -176,7 +176,7 @@ fn lost_segments_in_the_middle_are_refused_and_named() {
     // Removes everything but the headers from three segments. That is more than recovery searches
     // block by block.
     for segment in 1..=3 {
-        rig.disk.0.get_mut(&segment).unwrap().retain(|block, _| *block == 0);
+        rig.disk.files.get_mut(&segment).unwrap().retain(|block, _| *block == 0);
     }
     match rig.disk.recover() {
         Err(RecoverError::Damaged { later, .. }) => assert_eq!(later.0 / SEGMENT_BYTES, 4),
@@ -189,13 +189,15 @@ fn space_made_ahead_is_not_read_through() {
     let mut rig = Rig::new();
     rig.append_flushed(100);
     for segment in (rig.disk.segments().len() as u64..40).map(SegmentId) {
-        let (group, segment_bytes, node) = (GROUP, SEGMENT_BYTES, NODE);
+        let group = GROUP;
+        let segment_bytes = SEGMENT_BYTES;
+        let node = NODE;
         let header = SegmentHeader { group, segment, segment_bytes, node };
         rig.disk.write(segment, 0, &header.encode());
     }
     rig.disk.recover().unwrap();
-    // It reads some of the first of 40 segments of 32 MiB, and the beginnings of the others.
-    let read = rig.disk.1 >> 20;
+    // Recovery reads some of the first of 40 segments of 32 MiB, and the beginnings of the others.
+    let read = rig.disk.bytes_read >> 20;
     assert!((64..64 + 40 * 9).contains(&read), "{read} MiB");
 }
 
@@ -232,7 +234,8 @@ fn what_was_cut_off_at_a_segments_end_does_not_come_back() {
     assert_eq!(cut, end);
     rig.journal.truncate(end, crc);
     rig.journal.release_writes();
-    (rig.index, rig.term) = (last, Term(2));
+    rig.index = last;
+    rig.term = Term(2);
     let position = rig.append(9000);
     assert_eq!(position, rig.journal.next_segment_start(end));
     // Nothing counts as flushed while the old entry may still be on disk.
@@ -273,7 +276,7 @@ fn a_missing_segment_is_named() {
     for _ in 0..9 {
         rig.append_flushed(9 << 20);
     }
-    rig.disk.0.remove(&1);
+    rig.disk.files.remove(&1);
     let error = rig.disk.recover().unwrap_err();
     assert_eq!(error, RecoverError::Missing { group: GROUP, segment: SegmentId(1) });
 }
@@ -306,7 +309,8 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     ours.complete(0);
     assert!(ours.journal.is_at_rest());
     // Copy their journal from the second segment on.
-    let from = positions.iter().position(|it| it.0 > SEGMENT_BYTES).expect("there are more");
+    let from =
+        positions.iter().position(|position| position.0 > SEGMENT_BYTES).expect("there are more");
     ours.journal.restart(SegmentId(1), 0, &[SegmentId(40)]);
     ours.carry();
     assert_eq!(ours.disk.segments(), [1, 2, 3].map(SegmentId), "the old ones are gone");

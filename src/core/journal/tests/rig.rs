@@ -19,17 +19,20 @@ pub const START: Position = Position(4096);
 
 /// Segment files as sparse maps of blocks, and how many bytes were read from them.
 #[derive(Default, Clone)]
-pub struct Disk(pub BTreeMap<u64, BTreeMap<u64, Vec<u8>>>, pub u64);
+pub struct Disk {
+    pub files: BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
+    pub bytes_read: u64,
+}
 
 impl Disk {
     pub fn write(&mut self, segment: SegmentId, at: u64, bytes: &[u8]) {
         for (block, bytes) in (at / 4096..).zip(bytes.chunks(4096)) {
-            self.0.entry(segment.0).or_default().insert(block, bytes.to_vec());
+            self.files.entry(segment.0).or_default().insert(block, bytes.to_vec());
         }
     }
 
     pub fn segments(&self) -> Vec<SegmentId> {
-        self.0.keys().copied().map(SegmentId).collect()
+        self.files.keys().copied().map(SegmentId).collect()
     }
 }
 
@@ -41,8 +44,8 @@ impl SegmentSource for Disk {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), String> {
-        self.1 += into.len() as u64;
-        let blocks = self.0.get(&segment.0).ok_or("no such segment")?;
+        self.bytes_read += into.len() as u64;
+        let blocks = self.files.get(&segment.0).ok_or("no such segment")?;
         for (block, into) in (at / 4096..).zip(into.chunks_mut(4096)) {
             match blocks.get(&block) {
                 Some(bytes) => into.copy_from_slice(&bytes[..into.len()]),
@@ -88,7 +91,7 @@ impl Rig {
                     self.journal.on_segment_created(segment);
                 }
                 JournalOutput::RemoveSegment { segment } => {
-                    self.disk.0.remove(&segment.0);
+                    self.disk.files.remove(&segment.0);
                     self.removed.push(segment);
                 }
             }
@@ -145,11 +148,11 @@ impl Rig {
     /// Flips these bits of a byte on disk.
     pub fn flip(&mut self, position: Position, bits: u8) {
         let (segment, at) = self.journal.locate(position);
-        let block = self.disk.0.get_mut(&segment.0).unwrap().get_mut(&(at / 4096)).unwrap();
+        let block = self.disk.files.get_mut(&segment.0).unwrap().get_mut(&(at / 4096)).unwrap();
         block[(at % 4096) as usize] ^= bits;
     }
 
-    /// What the disk has in one segment, from the start of a block on.
+    /// The bytes that the disk has in one segment, from the start of a block on.
     pub fn read(&mut self, from: Position, bytes: u64) -> Page {
         let (segment, at) = self.journal.locate(from);
         Page::build(bytes as usize, |into| self.disk.read(GROUP, segment, at, into).unwrap())

@@ -33,7 +33,7 @@ fn written_over(old: u8, last_bytes: u32) -> (Rig, Position) {
 }
 
 fn fill_sector(disk: &mut Disk, entry: Position, sector: usize, byte: u8) {
-    let block = disk.0.get_mut(&0).unwrap().get_mut(&(entry.0 / 4096)).unwrap();
+    let block = disk.files.get_mut(&0).unwrap().get_mut(&(entry.0 / 4096)).unwrap();
     block[sector * 512..][..512].fill(byte);
 }
 
