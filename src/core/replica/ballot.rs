@@ -18,11 +18,12 @@ use hutong_protocol::model::position::{Chain, LogIndex, Term};
 /// the entries that were acknowledged from memory.
 const LEADERLESS_TICKS: usize = 10 * ELECTION_TICKS;
 
-/// A committed entry. The member has discarded no later one that anyone may rely on.
+/// The last entry of the snapshot for which a member has given up its journal. The member has
+/// discarded no later entry that anyone may rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GivenUp {
     pub index: LogIndex,
-    /// `None` after a start from a marker without it.
+    /// The entry's term. `None` after a start from a marker file without it.
     pub term: Option<Term>,
 }
 
@@ -32,12 +33,20 @@ impl GivenUp {
     }
 }
 
-/// The leader as such a member knows it.
+/// The knowledge that a member without Raft has of its group's leader, which decides whether it
+/// votes.
 #[derive(Debug, Default)]
 pub(crate) struct Ballot {
     /// The latest leader that was heard. It may not serve yet.
-    pub leader: Option<(Term, NodeId)>,
+    pub leader: Option<HeardLeader>,
     leaderless_ticks: usize,
+}
+
+/// A leader and its term. Of two, the one with the later term is the greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HeardLeader {
+    pub term: Term,
+    pub node: NodeId,
 }
 
 impl Ballot {
@@ -51,7 +60,8 @@ impl Ballot {
         if msg_type != MessageType::MsgHeartbeat || !has_valid_numbers(&incoming.message) {
             return false;
         }
-        self.leader = self.leader.max(node_of(from).map(|node| (Term(term), node)));
+        self.leader =
+            self.leader.max(node_of(from).map(|node| HeardLeader { term: Term(term), node }));
         std::mem::take(&mut self.leaderless_ticks) >= LEADERLESS_TICKS
     }
 
@@ -77,14 +87,18 @@ impl Ballot {
         let (to, mut message) =
             (node_of(from)?, Message { msg_type, to: from, term, ..Message::default() });
         if commit < given_up.index.0 {
-            // Raft commits this entry if its log has it. It only reads a refusal of its own term,
-            // and a pre-vote names the next one.
-            (message.commit, message.commit_term) = (given_up.index.0, given_up.term?.0);
-            (message.reject, message.term) = (true, term - u64::from(!binds));
+            // The refusal names the snapshot's last entry, which the candidate's Raft commits if
+            // its log has it. Raft only reads a refusal of its own term, and a request for a
+            // pre-vote names the next term.
+            message.commit = given_up.index.0;
+            message.commit_term = given_up.term?.0;
+            message.reject = true;
+            message.term = term - u64::from(!binds);
         }
         if message.term <= known.0 {
-            // This tells the candidate which term it must get past.
-            (message.reject, message.term) = (true, known.0);
+            // The refusal tells the candidate which term it must get past.
+            message.reject = true;
+            message.term = known.0;
         }
         let vote = Vote { term: Term(term), voted_for: Some(to) };
         let vote = (binds && !message.reject).then_some(vote);
@@ -108,7 +122,7 @@ mod tests {
         let ask = |ballot: &Ballot, kind, term, commit, known| {
             let given_up = GivenUp { index: LogIndex(20), term: None };
             let answer = ballot.answer(&message(kind, term, commit), Term(known), given_up);
-            answer.map(|(it, vote)| (it.message.term, it.message.reject, vote))
+            answer.map(|(sent, vote)| (sent.message.term, sent.message.reject, vote))
         };
         (0..LEADERLESS_TICKS).for_each(|_| ballot.tick());
         let vote = Vote { term: Term(6), voted_for: Some(NodeId(2)) };
@@ -121,7 +135,7 @@ mod tests {
         assert_eq!(ask(&ballot, MsgRequestVote, u64::MAX, 20, 5), None);
         assert!(!ballot.hear(&message(MsgHeartbeat, u64::MAX, 0)));
         assert!(ballot.hear(&message(MsgHeartbeat, 5, 0)));
-        assert_eq!(ballot.leader, Some((Term(5), NodeId(2))));
+        assert_eq!(ballot.leader, Some(HeardLeader { term: Term(5), node: NodeId(2) }));
         assert_eq!(ask(&ballot, MsgRequestVote, 6, 20, 5), None, "there is a leader");
     }
 
@@ -132,8 +146,8 @@ mod tests {
         for (kind, asked, told) in
             [(MsgRequestVote, 8, 8), (MsgRequestPreVote, 8, 7), (MsgRequestPreVote, 1, 5)]
         {
-            let (it, vote) = ballot.answer(&message(kind, asked, 19), Term(5), given_up).unwrap();
-            let Message { reject, term, commit, commit_term, .. } = it.message;
+            let (sent, vote) = ballot.answer(&message(kind, asked, 19), Term(5), given_up).unwrap();
+            let Message { reject, term, commit, commit_term, .. } = sent.message;
             assert_eq!((reject, term, commit, commit_term, vote), (true, told, 20, 4, None));
         }
     }

@@ -4,18 +4,18 @@
 //! that is committed, and that messages are valid. If that isn't so, it ends the process or relies
 //! on entries that don't exist. A data directory that was replaced by an older copy of itself
 //! breaks the first two assumptions. So they are checked here, and a violation becomes a
-//! [`Trouble`].
+//! [`LostEntries`].
 
 use raft::eraftpb::{EntryType, Message, MessageType};
 
-use crate::replica::{Replica, node_of};
+use crate::replica::{Replica, TermAndIndex, node_of};
 use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{LogIndex, Term};
 
 /// Proof that one of two members lacks entries that it should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum LostEntries {
     /// This member has told its leader that it has all entries up to `acknowledged`, but its log
     /// ends with `last`, or has other entries behind that.
     Lost { leader: NodeId, acknowledged: LogIndex, last: LogIndex },
@@ -49,9 +49,9 @@ impl Replica {
         }
     }
 
-    /// What a leader's message reveals if one of the two members lacks entries that it should have.
-    /// A message of an earlier term proves nothing, since its sender no longer leads.
-    pub(super) fn trouble_in(&self, message: &Message) -> Option<Trouble> {
+    /// Finds the proof in a leader's message that one of the two members lacks entries that it
+    /// should have. A message of an earlier term proves nothing, since its sender no longer leads.
+    pub(super) fn trouble_in(&self, message: &Message) -> Option<LostEntries> {
         let term = self.term().0;
         if message.term < term || (self.is_leader() && message.term == term) {
             return None;
@@ -61,11 +61,13 @@ impl Replica {
         match message.msg_type {
             // A heartbeat names only entries that are committed and that this member has
             // acknowledged.
-            MessageType::MsgHeartbeat if message.commit > log.last_index() => Some(Trouble::Lost {
-                leader,
-                acknowledged: LogIndex(message.commit),
-                last: LogIndex(log.last_index()),
-            }),
+            MessageType::MsgHeartbeat if message.commit > log.last_index() => {
+                Some(LostEntries::Lost {
+                    leader,
+                    acknowledged: LogIndex(message.commit),
+                    last: LogIndex(log.last_index()),
+                })
+            }
             MessageType::MsgAppend => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
                 let named = [(message.index, message.log_term)].into_iter().chain(entries);
@@ -73,7 +75,7 @@ impl Replica {
                 let store = self.raw.store();
                 let differs =
                     |(index, term): &(u64, u64)| store.contradicts(LogIndex(*index), Term(*term));
-                let older = committed.find(differs).map(|(index, _)| Trouble::Older {
+                let older = committed.find(differs).map(|(index, _)| LostEntries::Older {
                     leader,
                     term: Term(message.term),
                     index: LogIndex(index),
@@ -100,20 +102,24 @@ impl Replica {
         if heartbeat.commit <= log.committed || log.last_term() == term || term < self.term().0 {
             return;
         }
-        self.doubted = (term, std::mem::take(&mut heartbeat.commit));
+        self.doubted = TermAndIndex { term, index: std::mem::take(&mut heartbeat.commit) };
         let (msg_type, to) = (MessageType::MsgRequestPreVote, heartbeat.from);
         self.outbox.push_back(Message { msg_type, to, term, ..Message::default() });
     }
 
-    /// The trouble if this member has acknowledged the entry that a message names, and has another.
-    fn stale_entry(&self, message: &Message, index: u64, term: u64) -> Option<Trouble> {
-        let (doubted_in, acknowledged) = self.doubted;
+    /// Reports lost entries if this member has acknowledged the entry that a message names, and has
+    /// another one in its place.
+    fn stale_entry(&self, message: &Message, index: u64, term: u64) -> Option<LostEntries> {
+        let TermAndIndex { term: doubted_in, index: acknowledged } = self.doubted;
         let committed = self.committed_index();
         let is_stale = message.term == doubted_in
             && (committed.0 + 1..=acknowledged).contains(&index)
             && self.raw.store().contradicts(LogIndex(index), Term(term));
-        let leader = node_of(message.from).filter(|_| is_stale)?;
-        Some(Trouble::Lost { leader, acknowledged: LogIndex(acknowledged), last: committed })
+        if !is_stale {
+            return None;
+        }
+        let leader = node_of(message.from)?;
+        Some(LostEntries::Lost { leader, acknowledged: LogIndex(acknowledged), last: committed })
     }
 
     /// If another member has committed this entry while this log has a different one there, returns
@@ -124,7 +130,10 @@ impl Replica {
         if index > last {
             return Some((last, store.term_had(last)?));
         }
-        store.contradicts(index, term).then(|| Some((index, store.term_had(index)?)))?
+        if !store.contradicts(index, term) {
+            return None;
+        }
+        Some((index, store.term_had(index)?))
     }
 }
 
@@ -222,7 +231,7 @@ mod tests {
         assert_eq!(member.step(incoming(&heartbeat)), Ok(()));
         heartbeat.commit = 4;
         let (leader, last) = (NodeId(1), LogIndex(3));
-        let lost = Trouble::Lost { leader, acknowledged: LogIndex(4), last };
+        let lost = LostEntries::Lost { leader, acknowledged: LogIndex(4), last };
         assert_eq!(member.step(incoming(&heartbeat)), Err(lost));
         heartbeat.term = 1;
         assert_eq!(member.step(incoming(&heartbeat)), Ok(()), "it leads no more");
@@ -230,14 +239,18 @@ mod tests {
 
     #[test]
     fn a_leader_that_lacks_what_is_committed_is_found_by_what_it_has_in_its_place() {
-        let (leader, term, committed) = (NodeId(1), Term(5), LogIndex(4));
-        let older = |index| Err(Trouble::Older { leader, term, index: LogIndex(index), committed });
+        let leader = NodeId(1);
+        let term = Term(5);
+        let committed = LogIndex(4);
+        let older =
+            |index| Err(LostEntries::Older { leader, term, index: LogIndex(index), committed });
         let step = |message| member(3, &[1, 1, 2, 2, 2], 4).step(incoming(&message));
         assert_eq!(step(append(5, (2, 1), &[5])), older(3));
         assert_eq!(step(append(5, (3, 5), &[])), older(3));
         assert_eq!(step(append(5, (3, 2), &[2, 5, 5])), Ok(()), "what isn't committed may go");
         assert_eq!(step(append(5, (1, 1), &[1, 2, 2])), Ok(()), "it sends what is here");
-        // This is what a leader sends to a member that may not know of the contradiction.
+        // A leader sends this message to a member that may not know that their logs contradict each
+        // other.
         let leader = member(3, &[1, 1, 5], 3);
         let (index, term) = leader.contradiction(LogIndex(4), Term(2)).unwrap();
         assert_eq!(step(append(5, (index.0, term.0), &[])), older(3));

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
+use crate::replica::TermAndIndex;
 use hutong_protocol::limits::RAFT_ENTRIES_PER_MESSAGE_MAX;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
@@ -58,9 +59,9 @@ pub(crate) struct LogStore {
     base_index: u64,
     base_term: u64,
     base_end: Position,
-    /// The first index and the number of each term among the compacted entries, as far as they were
-    /// in memory. The first item is the oldest known entry, whose term may have begun earlier.
-    terms: VecDeque<(u64, u64)>,
+    /// The first entry of each term among the compacted entries, as far as they were in memory. The
+    /// first item is the oldest known entry, whose term may have begun earlier.
+    terms: VecDeque<TermAndIndex>,
     entries: VecDeque<Stored>,
 }
 
@@ -89,7 +90,7 @@ impl LogStore {
             base_index: base_index.0,
             base_term: base_term.0,
             base_end,
-            terms: VecDeque::from([(base_index.0, base_term.0)]),
+            terms: VecDeque::from([TermAndIndex { term: base_term.0, index: base_index.0 }]),
             entries,
         }
     }
@@ -129,7 +130,8 @@ impl LogStore {
         while self.base_index < index {
             let Some(first) = self.entries.pop_front() else { return };
             if first.entry.term != self.base_term {
-                self.terms.push_back((first.entry.index, first.entry.term));
+                self.terms
+                    .push_back(TermAndIndex { term: first.entry.term, index: first.entry.index });
             }
             if self.terms.len() > TERMS_MAX {
                 self.terms.pop_front();
@@ -165,9 +167,9 @@ impl LogStore {
         if index.0 > self.base_index {
             return self.term_at(index) == Some(term);
         }
-        let later = self.terms.partition_point(|(first, _)| *first <= index.0);
+        let later = self.terms.partition_point(|first| first.index <= index.0);
         let known = self.terms.get(later.saturating_sub(1));
-        known.is_some_and(|(_, known)| *known == term.0)
+        known.is_some_and(|known| known.term == term.0)
     }
 
     /// The term of the entry that the log has, or has had, at this index, if that is certain.
@@ -175,8 +177,8 @@ impl LogStore {
         if index.0 > self.base_index {
             return self.term_at(index);
         }
-        let later = self.terms.partition_point(|(first, _)| *first <= index.0);
-        self.terms.get(later.checked_sub(1)?).map(|(_, term)| Term(*term))
+        let later = self.terms.partition_point(|first| first.index <= index.0);
+        self.terms.get(later.checked_sub(1)?).map(|first| Term(first.term))
     }
 
     /// Whether the log certainly has, or has had, an entry of another term at this index.
@@ -185,8 +187,8 @@ impl LogStore {
             Some(known) => known != term,
             // Terms never decrease, so an entry older than all known ones has no later term.
             None => {
-                let oldest = self.terms.front().filter(|_| index.0 <= self.base_index);
-                oldest.is_some_and(|(_, oldest)| term.0 > *oldest)
+                let is_compacted = index.0 <= self.base_index;
+                is_compacted && self.terms.front().is_some_and(|oldest| term.0 > oldest.term)
             }
         }
     }

@@ -113,8 +113,8 @@ impl Members {
         self.voters.iter().copied().find(goes).map(Step::Remove)
     }
 
-    /// The members that count at a start, if `found` are the changes behind the checkpoint that
-    /// holds `self`.
+    /// The members with which a group begins at a start, if `found` are the changes behind the
+    /// checkpoint that holds `self`.
     pub fn at_start(self, mut found: Vec<Members>) -> Members {
         found.pop();
         found.pop().filter(|members| members.version > self.version).unwrap_or(self)
@@ -241,7 +241,9 @@ mod tests {
         let mut seen = Vec::new();
         while let Some(step) = members.step_towards(&nodes(wanted), NodeId(own), |_| true) {
             let next = members.after(step);
-            let changed = |a: &[NodeId], b: &[NodeId]| a.iter().filter(|n| !b.contains(n)).count();
+            let changed = |one: &[NodeId], other: &[NodeId]| {
+                one.iter().filter(|node| !other.contains(node)).count()
+            };
             let (old, new) = (&members.voters, &next.voters);
             assert!(changed(old, new) + changed(new, old) <= 1, "one voter at a time");
             members = next;

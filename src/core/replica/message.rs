@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use raft::INVALID_ID;
 use raft::eraftpb::{Message, MessageType};
 
-use crate::replica::guard::Trouble;
+use crate::replica::guard::LostEntries;
 use crate::replica::log_store::{Descriptor, raft_entry};
 use crate::replica::wire::{self, WireError};
-use crate::replica::{ASIDE_TICKS, Replica, node_of, raft_id};
+use crate::replica::{ASIDE_TICKS, Replica, TermAndIndex, node_of, raft_id};
 use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Term};
@@ -17,11 +17,19 @@ use hutong_protocol::model::position::{Chain, LogIndex, Term};
 /// A member that lacks no more entries than this will have them in a moment.
 const NEARLY_ALL: u64 = 64;
 
+/// An entry that was read from the journal on disk, for a member that lacks it.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadEntry {
+    pub term: Term,
+    pub index: LogIndex,
+    pub place: Descriptor,
+}
+
 /// A message for another member.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     pub to: NodeId,
-    /// The places of the entries whose bytes are sent with it.
+    /// The places of the entries whose bytes are sent with the message.
     pub places: Vec<Descriptor>,
     pub(super) message: Message,
 }
@@ -32,7 +40,7 @@ impl Outgoing {
         wire::encode(&self.message, &self.places, out);
     }
 
-    /// The last entry that is sent with it, if any.
+    /// The last entry that is sent with the message, if any.
     pub fn last_index(&self) -> Option<LogIndex> {
         self.message.entries.last().map(|entry| LogIndex(entry.index))
     }
@@ -41,7 +49,7 @@ impl Outgoing {
 /// A message from another member.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    /// The places of the entries whose bytes came with it.
+    /// The places of the entries whose bytes came with the message.
     pub places: Vec<Descriptor>,
     pub(super) message: Message,
 }
@@ -58,25 +66,25 @@ impl Incoming {
         Ok(Incoming { places, message })
     }
 
-    /// Whether it has entries, for which the journal must have room. All other messages can be
-    /// handled at any time.
+    /// Whether the message has entries, for which the journal must have room. All other messages
+    /// can be handled at any time.
     pub(crate) fn brings_entries(&self) -> bool {
         matches!(self.message.msg_type, MessageType::MsgAppend | MessageType::MsgSnapshot)
             && !self.message.entries.is_empty()
     }
 
-    /// Whether it names the entry that the sender expects at the end of the receiver's log. Such a
-    /// message only makes sense after the one with that entry.
+    /// Whether the message names the entry that the sender expects at the end of the receiver's
+    /// log. Such a message only makes sense after the one with that entry.
     pub(crate) fn names_entry(&self) -> bool {
         self.message.msg_type == MessageType::MsgAppend
     }
 
-    /// Whether it tells its receiver to become a candidate at once.
+    /// Whether the message tells its receiver to become a candidate at once.
     pub(crate) fn has_lead_taken(&self) -> bool {
         self.message.msg_type == MessageType::MsgTimeoutNow
     }
 
-    /// Term and index of each entry that came with it.
+    /// The term and index of each entry that came with the message.
     pub fn entries(&self) -> impl Iterator<Item = (Term, LogIndex)> {
         self.message.entries.iter().map(|entry| (Term(entry.term), LogIndex(entry.index)))
     }
@@ -102,7 +110,7 @@ impl Replica {
             let message = self.outbox.pop_front().expect("it was just seen");
             // The entries were cut off or compacted meanwhile. Raft will send a newer message.
             let stale = places.len() < message.entries.len();
-            if let Some(to) = node_of(message.to).filter(|_| !stale) {
+            if !stale && let Some(to) = node_of(message.to) {
                 return Some(Outgoing { to, places, message });
             }
         }
@@ -118,7 +126,7 @@ impl Replica {
     /// # Errors
     /// If the message shows that one of the two members lacks entries that it should have. Then
     /// Raft hasn't seen the message.
-    pub fn step(&mut self, incoming: Incoming) -> Result<(), Trouble> {
+    pub fn step(&mut self, incoming: Incoming) -> Result<(), LostEntries> {
         let mut message = incoming.message;
         if !self.is_sound(&message) {
             return Ok(());
@@ -137,8 +145,9 @@ impl Replica {
             self.doubt_commit(&mut message);
         }
         message.to = raft_id(self.node);
-        // Neither of these is used here.
-        (message.priority, message.request_snapshot) = (0, 0);
+        // Hutong uses neither election priorities nor Raft's own snapshots.
+        message.priority = 0;
+        message.request_snapshot = 0;
         // An error means that the message has no effect now, for example because its sender is no
         // member.
         let _ = self.raw.step(message);
@@ -150,7 +159,7 @@ impl Replica {
     /// After a start it may not vote at first, and then only for a log as long as that of any
     /// earlier candidate.
     fn may_vote_for(&mut self, request: &Message) -> bool {
-        let last = (request.log_term, request.index);
+        let last = TermAndIndex { term: request.log_term, index: request.index };
         if self.silent > 0 {
             self.longest_asked = self.longest_asked.max(last);
         }
@@ -209,7 +218,10 @@ impl Replica {
 
     /// The last entry that a member is known to have, if this replica leads.
     pub(crate) fn matched(&self, member: NodeId) -> LogIndex {
-        let progress = self.raw.raft.prs().get(raft_id(member)).filter(|_| self.is_leader());
+        if !self.is_leader() {
+            return LogIndex(0);
+        }
+        let progress = self.raw.raft.prs().get(raft_id(member));
         LogIndex(progress.map_or(0, |progress| progress.matched))
     }
 
@@ -220,7 +232,7 @@ impl Replica {
         &self,
         to: NodeId,
         previous: Chain,
-        entries: &[(Term, LogIndex, Descriptor)],
+        entries: &[ReadEntry],
     ) -> Option<Outgoing> {
         if !self.is_leader() {
             return None;
@@ -235,10 +247,10 @@ impl Replica {
             commit: self.raw.raft.raft_log.committed,
             ..Message::default()
         };
-        for (term, index, place) in entries {
+        for ReadEntry { term, index, place } in entries {
             message.entries.push(raft_entry(index.0, *term, place));
         }
-        let places = entries.iter().map(|(_, _, place)| *place).collect();
+        let places = entries.iter().map(|entry| entry.place).collect();
         Some(Outgoing { to, places, message })
     }
 
@@ -257,8 +269,8 @@ impl Replica {
         node != self.node
             && self.is_leader()
             // A member that hasn't answered yet may lack everything, even if that is little.
-            && progress.is_some_and(|it| {
-                it.matched > 0 && it.matched + NEARLY_ALL >= last
+            && progress.is_some_and(|progress| {
+                progress.matched > 0 && progress.matched + NEARLY_ALL >= last
             })
     }
 

@@ -47,10 +47,10 @@ pub mod status;
 pub mod vote;
 pub mod wire;
 
-pub use crate::replica::guard::Trouble;
+pub use crate::replica::guard::LostEntries;
 pub use crate::replica::log_store::Descriptor;
 pub use crate::replica::members::Members;
-pub use crate::replica::message::{Incoming, Outgoing};
+pub use crate::replica::message::{Incoming, Outgoing, ReadEntry};
 pub use crate::replica::vote::Vote;
 
 /// How many Raft ticks a follower hears nothing before it becomes a candidate. The actual number is
@@ -66,7 +66,7 @@ const ASIDE_TICKS: usize = 2 * SILENT_TICKS;
 /// `Replica::listening`. Running nodes connect to a node that was away at least once a second.
 const LISTENING_TICKS: usize = 10 * ELECTION_TICKS;
 
-/// What a replica is made from.
+/// The state on disk from which a replica is made.
 #[derive(Clone, Debug)]
 pub struct ReplicaStart {
     pub node: NodeId,
@@ -75,7 +75,7 @@ pub struct ReplicaStart {
     pub vote: Vote,
     /// The last entry that is applied and covered by the checkpoint.
     pub applied: Chain,
-    /// The entries that were recovered behind it, in order.
+    /// The entries that were recovered behind the checkpoint, in order.
     pub entries: Vec<(Term, Descriptor)>,
     /// Whether other members may know this node by a data directory that was lost.
     pub may_be_lost: bool,
@@ -109,7 +109,7 @@ pub struct Replica {
     seed: u64,
     /// The other members must be told at once when this entry, or an earlier one, is committed.
     hurried: LogIndex,
-    /// In this term, that is so for all entries.
+    /// The term in which the other members are told of every commit at once.
     hurried_term: u64,
     /// The term for which `election_ticks` was drawn.
     drawn_for: u64,
@@ -131,24 +131,32 @@ pub struct Replica {
     /// Term and index of the last entry of the longest log among the candidates that asked during
     /// the silent ticks. Candidates with a shorter log get no vote until this replica may become a
     /// candidate itself.
-    longest_asked: (u64, u64),
+    longest_asked: TermAndIndex,
     /// Term and commit index of the last heartbeat that wasn't believed. See `doubt_commit`.
-    doubted: (u64, u64),
+    doubted: TermAndIndex,
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
     leaderships: Leaderships,
 }
 
+/// A term and a log index in Raft's own numbers. They are ordered by term first, as Raft compares
+/// logs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct TermAndIndex {
+    term: u64,
+    index: u64,
+}
+
 /// A `Ready` whose writes are under way.
 struct Persisting {
     number: u64,
-    /// It is persisted once the disk has everything before this position...
+    /// The journal must be on disk up to this position before the `Ready` is persisted.
     position: Option<Position>,
-    /// ... and this many votes have been written.
+    /// This many votes must have been written before the `Ready` is persisted.
     votes: u64,
-    /// An entry of Raft's own in it that the journal hasn't placed yet.
+    /// The index of an entry of Raft's own in the `Ready` that the journal hasn't placed yet.
     unplaced: Option<u64>,
-    /// Messages that may leave once it is persisted.
+    /// The messages that may leave once the `Ready` is persisted.
     held: Vec<Message>,
 }
 
@@ -160,7 +168,7 @@ impl Replica {
         // An entry may reach the disk before the vote of its term. Then the term is known and the
         // vote isn't. The vote can't have gone to another node (raft thesis, 3.8).
         let term = start.vote.term.0.max(last_term.0);
-        let voted_for = start.vote.voted_for.filter(|_| term == start.vote.term.0);
+        let voted_for = if term == start.vote.term.0 { start.vote.voted_for } else { None };
         let vote = voted_for.map_or(0, raft_id);
         let hard_state = HardState { term, vote, commit: applied.0, ..HardState::default() };
         let conf_state = start.members.conf_state();
@@ -202,8 +210,8 @@ impl Replica {
             silent: if is_new { 0 } else { SILENT_TICKS },
             aside: if is_new { 0 } else { ASIDE_TICKS },
             listening: if is_new && start.may_be_lost && !alone { LISTENING_TICKS } else { 0 },
-            longest_asked: (0, 0),
-            doubted: (0, 0),
+            longest_asked: TermAndIndex::default(),
+            doubted: TermAndIndex::default(),
             received: BTreeMap::new(),
             leaderships: Leaderships::default(),
         };
@@ -226,7 +234,8 @@ impl Replica {
         self.alone
     }
 
-    /// Whether it still waits to hear what other nodes know about this node.
+    /// Whether this replica still waits to hear if other nodes know its node by another data
+    /// directory.
     pub(crate) fn is_listening(&self) -> bool {
         self.listening > 0
     }
@@ -278,7 +287,8 @@ impl Replica {
     /// An entry of Raft's own was appended to the journal.
     pub fn placed(&mut self, index: LogIndex, descriptor: Descriptor) {
         self.raw.mut_store().place(index, descriptor);
-        let waiting = self.persisting.iter_mut().find(|it| it.unplaced == Some(index.0));
+        let waiting =
+            self.persisting.iter_mut().find(|persisting| persisting.unplaced == Some(index.0));
         if let Some(waiting) = waiting {
             waiting.unplaced = None;
             waiting.position = waiting.position.max(Some(descriptor.end()));
@@ -461,7 +471,7 @@ impl Replica {
         LogIndex(self.raw.raft.raft_log.committed)
     }
 
-    /// The same, with the first position after it.
+    /// The last entry on the disks of a majority, and the first position after it.
     pub fn committed(&self) -> (LogIndex, Position) {
         let index = self.committed_index();
         (index, self.raw.store().end_of(index))
@@ -470,10 +480,10 @@ impl Replica {
 
 /// Mixes two numbers into a random one, with the finisher of splitmix64.
 fn mix(seed: u64, number: u64) -> u64 {
-    let mut x = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
+    let mut bits = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
 }
 
 fn node_of(raft_id: u64) -> Option<NodeId> {

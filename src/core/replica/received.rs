@@ -23,7 +23,8 @@ impl Replica {
         *known = index.0.max(*known);
         let last = self.raw.raft.raft_log.last_index();
         let progress = self.raw.raft.mut_prs().get_mut(from);
-        let Some(progress) = progress.filter(|it| it.state == ProgressState::Replicate) else {
+        let Some(progress) = progress.filter(|progress| progress.state == ProgressState::Replicate)
+        else {
             return;
         };
         let had_no_room = progress.ins.full();

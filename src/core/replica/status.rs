@@ -1,5 +1,5 @@
-//! What a replica reports about its group: how far each member is, and how often this replica won
-//! and lost the lead.
+//! The facts that a replica reports about its group: how far each member is, and how often this
+//! replica won and lost the lead.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub struct Member {
     /// The last entry that is known to be on the member's disk. `None` if it hasn't reported since
     /// this node began to lead.
     pub matched: Option<LogIndex>,
-    /// Whether it counts for a majority. If not, it is a learner.
+    /// Whether the member counts for a majority. If not, it is a learner.
     pub votes: bool,
 }
 
@@ -23,9 +23,9 @@ pub struct Member {
 pub(crate) struct Leaderships {
     /// Elections won since the process began.
     pub won: u64,
-    /// How many of these terms are over, because another replica leads or nobody does.
+    /// How many of the terms that this replica has led are over.
     pub lost: u64,
-    /// The term in which it leads now, if it does.
+    /// The term in which this replica leads now, if it does.
     term: Option<u64>,
 }
 
@@ -70,7 +70,9 @@ impl Replica {
     /// Raft counts once in each election timeout.
     pub fn hears(&self, member: NodeId) -> bool {
         let progress = self.raw.raft.prs().get(raft_id(member));
-        member != self.node && self.is_leader() && progress.is_some_and(|it| it.recent_active)
+        member != self.node
+            && self.is_leader()
+            && progress.is_some_and(|progress| progress.recent_active)
     }
 
     /// How often this replica has won and lost the lead.

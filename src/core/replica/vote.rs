@@ -20,7 +20,7 @@ const SECOND_MAGIC: [u8; 4] = *b"HTV2";
 /// The magic of slots without `flushed` and `truncation`.
 const FIRST_MAGIC: [u8; 4] = *b"HTVT";
 
-/// What a member has promised: the highest term it knows, and its vote in that term.
+/// A member's promise to the others: the highest term it knows, and its vote in that term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vote {
     pub term: Term,
@@ -59,7 +59,7 @@ impl VoteFile {
         decode_slot(bytes.get(..VOTE_COPY_BYTES)?)
     }
 
-    /// The least that a file has had which was ever written.
+    /// The oldest state that a vote file can have once it was written.
     pub fn first() -> VoteFile {
         let vote = Vote { term: Term(1), voted_for: None };
         VoteFile { vote, sequence: 1, ..VoteFile::default() }
@@ -92,9 +92,10 @@ impl VoteFile {
         slot[16..24].copy_from_slice(&vote.term.0.to_le_bytes());
         slot[24..28].copy_from_slice(&u32::from(vote.voted_for.is_some()).to_le_bytes());
         slot[28..32].copy_from_slice(&vote.voted_for.map_or(0, |node| node.0).to_le_bytes());
-        let truncation = self.truncation.map_or((0, 0), |it| (it.position.0, it.term.0));
-        slot[32..40].copy_from_slice(&truncation.0.to_le_bytes());
-        slot[40..48].copy_from_slice(&truncation.1.to_le_bytes());
+        let truncation =
+            self.truncation.unwrap_or(Truncation { position: Position(0), term: Term(0) });
+        slot[32..40].copy_from_slice(&truncation.position.0.to_le_bytes());
+        slot[40..48].copy_from_slice(&truncation.term.0.to_le_bytes());
         slot[48..56].copy_from_slice(&self.flushed.0.to_le_bytes());
         let crc = checksum(&slot[8..56]);
         slot[4..8].copy_from_slice(&crc.to_le_bytes());

@@ -231,7 +231,9 @@ mod tests {
             index: 41,
             ..Message::default()
         };
-        (message.commit, message.commit_term, message.reject_hint) = (40, 5, 3);
+        message.commit = 40;
+        message.commit_term = 5;
+        message.reject_hint = 3;
         message.priority = -2;
         message.context = Bytes::from_static(b"CampaignTransfer");
         let place = |at: u64| Descriptor { position: Position(at * 4096), bytes: 4096, crc: 9 };
