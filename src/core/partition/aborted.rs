@@ -19,9 +19,9 @@ const PACKED_BYTES_MAX: usize = 30;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Aborted {
     pub producer_id: i64,
-    /// The offset of its first record, which may lie before the log start.
+    /// The offset of the transaction's first record, which may lie before the log start.
     pub first: Offset,
-    /// The offset of its marker.
+    /// The offset of the transaction's abort marker.
     pub marker: Offset,
 }
 
@@ -38,19 +38,20 @@ struct Block {
     packed: Vec<u8>,
     count: usize,
     last: Aborted,
-    /// The smallest first offset of its transactions.
+    /// The smallest first offset of the block's transactions.
     begins: Offset,
     /// No transaction of a later block begins before this offset. That ends a search.
     later_from: Offset,
 }
 
 impl AbortedList {
-    /// How many transactions it has.
+    /// How many aborted transactions the list has.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Adds the newest one. All that follow it will begin at `later_from` or behind it.
+    /// Adds the newest aborted transaction. All that follow it will begin at `later_from` or behind
+    /// it.
     pub fn push(&mut self, aborted: Aborted, later_from: Offset) {
         if self.blocks.back().is_none_or(Block::is_full) {
             self.blocks.push_back(Block::default());
@@ -61,7 +62,7 @@ impl AbortedList {
         self.count += 1;
     }
 
-    /// Those that begin before `to` and whose marker is at `from` or behind it.
+    /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it.
     pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
         let start = self.blocks.partition_point(|block| block.last.marker < from);
         let last = self.blocks.partition_point(|block| block.later_from < to);
@@ -70,7 +71,8 @@ impl AbortedList {
         near.filter(move |aborted| aborted.marker >= from && aborted.first < to)
     }
 
-    /// Drops those whose marker lies before an offset. Returns the last of these markers.
+    /// Drops the aborted transactions whose marker lies before an offset. Returns the last of these
+    /// markers.
     pub fn forget(&mut self, before: Offset) -> Option<Offset> {
         let whole = self.blocks.partition_point(|block| block.last.marker < before);
         let mut last = whole.checked_sub(1).map(|at| self.blocks[at].last.marker);

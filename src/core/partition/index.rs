@@ -10,10 +10,10 @@ use std::ops::Range;
 
 use hutong_protocol::model::position::{Offset, Position};
 
-/// The next landmark is kept after this many bytes of the partition,
+/// The index keeps another landmark after this many bytes of a partition.
 const LANDMARK_BYTES: u64 = 16 << 10;
-/// or after this many bytes of the journal. So the records of a small partition are found without
-/// reading all its neighbours'.
+/// The index also keeps another landmark after this many bytes of the journal. So the records of a
+/// small partition are found without reading all its neighbours'.
 const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
 
 /// How many runs are tried from the end, before all are searched.
@@ -24,12 +24,13 @@ const NEWEST_RUNS: usize = 4;
 pub struct RunPlace {
     pub base_offset: Offset,
     pub last_offset: Offset,
-    /// The position of its entry.
+    /// The position of the run's entry.
     pub entry: Position,
     /// Where the run begins in the entry.
     pub at: u32,
     pub bytes: u32,
-    /// The largest timestamp of its records. If none has one, the time at which they were stored.
+    /// The largest timestamp of the run's records. If none has one, the time at which they were
+    /// stored.
     pub max_timestamp: i64,
 }
 
@@ -39,9 +40,9 @@ pub struct Landmark {
     /// The first offset of the run at this place.
     pub offset: Offset,
     pub entry: Position,
-    /// How many bytes the partition has before it.
+    /// How many bytes the partition has before this place.
     pub bytes_before: u64,
-    /// The largest timestamp before it, or `i64::MIN` if there is none.
+    /// The partition's largest timestamp before this place, or `i64::MIN` if there is none.
     pub max_timestamp_before: i64,
 }
 
@@ -56,12 +57,12 @@ impl Landmark {
     }
 }
 
-/// Where to begin to read.
+/// Where a reader must begin in order to find an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ReadStart {
     /// In the cache, at the run with this index in `recent`.
     Recent(usize),
-    /// On disk, in this entry or behind it.
+    /// The offset is on disk, in the entry at this position or behind it.
     Journal(Position),
 }
 
@@ -186,7 +187,7 @@ impl Index {
 
     /// The place of the batch with this offset, which must be below the log end. `None` if the
     /// offset is older than all that is known. `cached_from` is the beginning of the cache.
-    pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<Place> {
+    pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<ReadStart> {
         if self.recent.front().is_some_and(|run| run.base_offset <= offset) {
             // Most consumers want one of the newest runs. A search of all would miss the CPU's
             // cache at each step.
@@ -197,18 +198,18 @@ impl Index {
             };
             let entry = self.recent.get(at)?.entry;
             let cached = entry >= cached_from;
-            return Some(if cached { Place::Recent(at) } else { Place::Journal(entry) });
+            return Some(if cached { ReadStart::Recent(at) } else { ReadStart::Journal(entry) });
         }
         let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
         let landmark = self.landmarks.get(after.checked_sub(1)?)?;
-        Some(Place::Journal(landmark.entry))
+        Some(ReadStart::Journal(landmark.entry))
     }
 
     /// The journal position from which a reader finds the batch with this offset.
     pub fn position_of(&self, offset: Offset) -> Option<Position> {
         match self.locate(offset, Position(0))? {
-            Place::Recent(at) => Some(self.recent[at].entry),
-            Place::Journal(position) => Some(position),
+            ReadStart::Recent(at) => Some(self.recent[at].entry),
+            ReadStart::Journal(position) => Some(position),
         }
     }
 
@@ -306,7 +307,7 @@ impl Index {
     /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
     /// which is also the result if the offset has left the cache.
     pub(crate) fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
-        let Some(Place::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
+        let Some(ReadStart::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
         let sum = self
             .recent_from(at)
             .try_fold(0, |sum, run| Some(sum + u64::from(run.bytes)).filter(|sum| *sum < enough));
@@ -420,8 +421,8 @@ mod tests {
         let mut index = of_runs(50, 1024);
         index.evict_before(Position(30));
         for offset in 0..=100 {
-            let (counted, real) =
-                (index.bytes_at_least(Offset(offset)), 1024 * (100 - offset as u64));
+            let counted = index.bytes_at_least(Offset(offset));
+            let real = 1024 * (100 - offset as u64);
             assert!((counted..counted + LANDMARK_BYTES).contains(&real), "{counted} from {offset}");
         }
     }

@@ -148,10 +148,10 @@ impl Partition {
         self.position_from(self.log_start)
     }
 
-    /// The same if the log began at this offset.
+    /// The oldest journal position that this partition would need if its log began at this offset.
     pub(crate) fn position_from(&self, start: Offset) -> Option<Position> {
         let from = self.journal_from().max(start);
-        self.index.position_of(from).filter(|_| from < self.log_end)
+        if from < self.log_end { self.index.position_of(from) } else { None }
     }
 
     /// The first offset that is found in the journal. Earlier records are settled.
@@ -174,7 +174,7 @@ impl Partition {
     /// partition is empty. Also `None` if that record was deleted and no later one is known, as
     /// after a restart.
     pub fn largest_timestamp(&self) -> Option<(i64, Offset)> {
-        self.largest_timestamp.filter(|_| self.log_start < self.log_end)
+        if self.log_start < self.log_end { self.largest_timestamp } else { None }
     }
 
     /// The leader epoch of the first record. `None` if there is no record.
@@ -204,7 +204,7 @@ impl Partition {
         }
         let after = self.epochs.partition_point(|epoch| epoch.term <= asked);
         let end = self.epochs.get(after).map_or(self.log_end, |next| next.offset);
-        let known = self.epochs[..after].last().filter(|_| asked < current);
+        let known = if asked < current { self.epochs[..after].last() } else { None };
         Some((known.map_or(asked, |epoch| epoch.term), end))
     }
 }

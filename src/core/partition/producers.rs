@@ -19,7 +19,7 @@ pub struct Sequence {
     pub epoch: i16,
     /// The number of the first record.
     pub first: i32,
-    /// How many records it has, at least 1.
+    /// How many records the batch has, at least 1.
     pub count: i32,
 }
 
@@ -30,13 +30,13 @@ impl Sequence {
     }
 }
 
-/// What to do with a batch.
+/// The result of checking the sequence numbers of an idempotent producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SequenceCheck {
     Append,
     /// The batch already exists, at this offset.
     Duplicate(Offset),
-    /// It doesn't follow the producer's last batch.
+    /// The batch doesn't follow the producer's last batch.
     OutOfOrder,
     /// A newer instance of this producer has already written.
     Fenced,
@@ -60,7 +60,8 @@ pub(crate) const NO_MARKER: i32 = -1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
-    /// The coordinator's epoch in its last marker, or `NO_MARKER`. Checkpoints don't have it.
+    /// The coordinator's epoch in the producer's last marker, or `NO_MARKER`. Checkpoints don't
+    /// have it.
     pub coordinator_epoch: i32,
     pub batches: VecDeque<Remembered>,
 }
@@ -82,29 +83,33 @@ pub struct Remembered {
 impl Producers {
     /// Judges a batch before it is appended. `is_new` says that no producer can have written here
     /// before.
-    pub fn judge(&self, sequence: &Sequence, is_new: bool) -> Verdict {
+    pub fn judge(&self, sequence: &Sequence, is_new: bool) -> SequenceCheck {
         let Some(producer) = self.by_id.get(&sequence.producer_id) else {
             // In a new partition, a later batch may have overtaken the producer's first one. If it
             // were appended, the first one could only be refused. Elsewhere the producer may have
             // been forgotten, and continues where it was.
             let overtakes = is_new && sequence.first != 0;
-            return if overtakes { Verdict::OutOfOrder } else { Verdict::Append };
+            return if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append };
         };
         if sequence.epoch < producer.epoch {
-            return Verdict::Fenced;
+            return SequenceCheck::Fenced;
         }
         if sequence.epoch > producer.epoch {
-            return if sequence.first == 0 { Verdict::Append } else { Verdict::OutOfOrder };
+            return if sequence.first == 0 {
+                SequenceCheck::Append
+            } else {
+                SequenceCheck::OutOfOrder
+            };
         }
         let last = sequence.last();
         for batch in &producer.batches {
             if batch.first == sequence.first && batch.last == last {
-                return Verdict::Duplicate(batch.base_offset);
+                return SequenceCheck::Duplicate(batch.base_offset);
             }
         }
         match producer.batches.back() {
-            Some(batch) if !follows(batch.last, sequence.first) => Verdict::OutOfOrder,
-            _ => Verdict::Append,
+            Some(batch) if !follows(batch.last, sequence.first) => SequenceCheck::OutOfOrder,
+            _ => SequenceCheck::Append,
         }
     }
 
@@ -113,7 +118,7 @@ impl Producers {
         self.appended_beside(None, sequence, base_offset);
     }
 
-    /// The same in a partition that may have open transactions.
+    /// Remembers a batch that was appended, in a partition that may have open transactions.
     pub(super) fn appended_beside(
         &mut self,
         open: Option<&Open>,

@@ -10,15 +10,18 @@ use crate::partition::Partition;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// How many notes are taken within the expiration. A producer stays up to one such part longer.
+/// How many times a partition's high watermark is sampled within `producer.id.expiration.ms`. A
+/// silent producer is remembered for up to one such interval longer.
 const NOTES: u32 = 16;
-/// How long a producer has to show that it lives, if only its records say that it is old. Kafka
-/// looks for expired producers at this interval.
+/// How long a producer is still remembered after a start, if only the age of its records says that
+/// it has expired. Kafka checks for expired producers at this interval.
 const GRACE: Duration = Duration::from_secs(600);
 
-/// The notes of one partition, oldest first.
+/// The samples of one partition's high watermark, oldest first.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Silence(Vec<Note>);
+pub(super) struct Silence {
+    notes: Vec<Note>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Note {
@@ -32,7 +35,7 @@ impl Partition {
     /// Notes that the records before this offset are older than the expiration. A start needs that,
     /// because checkpoints have no notes.
     pub(crate) fn note_old_producers(&mut self, end: Offset, now: Time) {
-        self.silence.0.push(Note { end, at: now, is_old: true });
+        self.silence.notes.push(Note { end, at: now, is_old: true });
     }
 
     /// Forgets the producers that had been silent for this long at the time `as_of`, unless they
@@ -43,7 +46,7 @@ impl Partition {
         as_of: Time,
         now: Time,
     ) -> usize {
-        let notes = &mut self.silence.0;
+        let notes = &mut self.silence.notes;
         let is_due = |note: &mut Note| {
             as_of.since(note.at) >= if note.is_old { expiration.min(GRACE) } else { expiration }
         };
@@ -51,8 +54,9 @@ impl Partition {
         let open = self.transactions.as_ref().map(|all| &all.open);
         let count = before.map_or(0, |before| self.producers.forget(before, open));
         let end = self.high_watermark;
-        let is_covered =
-            |it: &Note| !it.is_old && (it.end == end || now.since(it.at) < expiration / NOTES);
+        let is_covered = |note: &Note| {
+            !note.is_old && (note.end == end || now.since(note.at) < expiration / NOTES)
+        };
         if self.producers.is_empty() {
             *notes = Vec::new();
         } else if !notes.last().is_some_and(is_covered) {
@@ -86,7 +90,7 @@ mod tests {
             partition.expire_producers(HOUR, now, now);
             let oldest = minute - partition.producers.sorted()[0].0;
             assert!((minute.min(59)..=64).contains(&oldest), "{oldest} at {minute}");
-            assert!(partition.silence.0.len() <= NOTES as usize + 1);
+            assert!(partition.silence.notes.len() <= NOTES as usize + 1);
         }
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::index::{Place, Retention, RunPlace};
-use super::producers::{Sequence, Verdict};
+use super::index::{ReadStart, Retention, RunPlace};
+use super::producers::{Sequence, SequenceCheck};
 use super::*;
 use hutong_protocol::limits::PRODUCERS_PER_PARTITION_MAX;
 
@@ -61,11 +61,11 @@ impl Model {
         let cached_from = self.runs.get(self.evicted).map_or(Position(u64::MAX), |run| run.entry);
         match (self.partition.index.locate(offset, cached_from), run) {
             (None, None) => {}
-            (Some(Place::Recent(at)), Some(run)) => {
+            (Some(ReadStart::Recent(at)), Some(run)) => {
                 assert!(run >= self.evicted);
                 assert_eq!(self.partition.index.recent_from(at).next(), Some(&self.runs[run]));
             }
-            (Some(Place::Journal(position)), Some(run)) => {
+            (Some(ReadStart::Journal(position)), Some(run)) => {
                 assert!(run < self.evicted);
                 assert!(position <= self.runs[run].entry, "reading forward finds the run");
             }
@@ -205,26 +205,26 @@ fn a_producer_is_held_to_its_sequence() {
     let mut producers = Producers::default();
     assert_eq!(
         producers.judge(&sequence(0, 5, 1), false),
-        Verdict::Append,
+        SequenceCheck::Append,
         "nothing is known of it"
     );
     for first in 0..7 {
         let batch = sequence(0, first * 2, 2);
-        assert_eq!(producers.judge(&batch, false), Verdict::Append);
+        assert_eq!(producers.judge(&batch, false), SequenceCheck::Append);
         producers.appended(&batch, Offset(i64::from(first) * 100));
     }
-    assert_eq!(producers.judge(&sequence(0, 4, 2), false), Verdict::Duplicate(Offset(200)));
+    assert_eq!(producers.judge(&sequence(0, 4, 2), false), SequenceCheck::Duplicate(Offset(200)));
     assert_eq!(
         producers.judge(&sequence(0, 2, 2), false),
-        Verdict::OutOfOrder,
+        SequenceCheck::OutOfOrder,
         "only five are kept"
     );
-    assert_eq!(producers.judge(&sequence(0, 15, 1), false), Verdict::OutOfOrder);
-    assert_eq!(producers.judge(&sequence(1, 1, 1), false), Verdict::OutOfOrder);
+    assert_eq!(producers.judge(&sequence(0, 15, 1), false), SequenceCheck::OutOfOrder);
+    assert_eq!(producers.judge(&sequence(1, 1, 1), false), SequenceCheck::OutOfOrder);
     let restarted = sequence(1, 0, 1);
-    assert_eq!(producers.judge(&restarted, false), Verdict::Append);
+    assert_eq!(producers.judge(&restarted, false), SequenceCheck::Append);
     producers.appended(&restarted, Offset(900));
-    assert_eq!(producers.judge(&sequence(0, 14, 1), false), Verdict::Fenced);
+    assert_eq!(producers.judge(&sequence(0, 14, 1), false), SequenceCheck::Fenced);
 }
 
 #[test]
@@ -233,9 +233,9 @@ fn sequences_wrap() {
     let batch = sequence(0, i32::MAX - 1, 3);
     assert_eq!(batch.last(), 0);
     producers.appended(&batch, Offset(0));
-    assert_eq!(producers.judge(&sequence(0, 1, 1), false), Verdict::Append);
+    assert_eq!(producers.judge(&sequence(0, 1, 1), false), SequenceCheck::Append);
     producers.appended(&sequence(0, i32::MAX, 1), Offset(3));
-    assert_eq!(producers.judge(&sequence(0, 0, 1), false), Verdict::Append);
+    assert_eq!(producers.judge(&sequence(0, 0, 1), false), SequenceCheck::Append);
 }
 
 #[test]
@@ -243,10 +243,10 @@ fn the_first_batch_of_all_begins_a_producers_sequence() {
     let mut producers = Producers::default();
     // The producer's first batch is still on its way. If this one were appended, the first could
     // only be refused.
-    assert_eq!(producers.judge(&sequence(0, 5, 1), true), Verdict::OutOfOrder);
-    assert_eq!(producers.judge(&sequence(0, 0, 5), true), Verdict::Append);
+    assert_eq!(producers.judge(&sequence(0, 5, 1), true), SequenceCheck::OutOfOrder);
+    assert_eq!(producers.judge(&sequence(0, 0, 5), true), SequenceCheck::Append);
     producers.appended(&sequence(0, 0, 5), Offset(0));
-    assert_eq!(producers.judge(&sequence(0, 5, 1), false), Verdict::Append);
+    assert_eq!(producers.judge(&sequence(0, 5, 1), false), SequenceCheck::Append);
 }
 
 #[test]
@@ -324,7 +324,7 @@ fn the_largest_timestamp_is_that_of_a_record_that_is_left() {
     assert_eq!(model.partition.largest_timestamp(), Some((90, Offset(2))));
     model.partition.trim(Offset(4));
     assert_eq!(model.partition.largest_timestamp(), Some((30, Offset(6))));
-    // It isn't known which part of a run has its largest timestamp.
+    // The index doesn't know which part of a run has its largest timestamp.
     model.partition.trim(Offset(7));
     assert_eq!(model.partition.largest_timestamp(), Some((25, Offset(8))));
     model.partition.index.evict_before(Position(u64::MAX));

@@ -23,7 +23,7 @@ pub(super) type Open = FxHashMap<i64, Offset>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
     pub(super) open: Open,
-    /// The same transactions, oldest first.
+    /// The open transactions, oldest first.
     by_age: BTreeSet<(Offset, i64)>,
     aborted: AbortedList,
     /// The offset behind the last marker that has left `aborted`.
@@ -105,14 +105,15 @@ impl Partition {
         self.transactions.iter().flat_map(move |all| all.aborted.overlapping(from, to))
     }
 
-    /// The same transactions in the order of their first offsets.
+    /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it,
+    /// in the order of their first offsets.
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<Aborted> {
         let mut found: Vec<Aborted> = self.aborted_by_marker(from, to).collect();
         found.sort_unstable_by_key(|aborted| aborted.first);
         found
     }
 
-    /// How many aborted transactions it keeps.
+    /// How many aborted transactions the partition keeps.
     pub fn aborted_count(&self) -> usize {
         self.transactions.as_ref().map_or(0, |all| all.aborted.count())
     }
@@ -134,7 +135,7 @@ impl Partition {
         forgotten.filter(|offset| *offset > self.log_start).unwrap_or_default()
     }
 
-    /// Whether it has an open transaction or an aborted one, even if that is forgotten.
+    /// Whether the partition has an open transaction or an aborted one, even if that is forgotten.
     pub(crate) fn has_transactions(&self) -> bool {
         self.aborted_count() > 0
             || self.forgotten() > Offset(0)
@@ -175,7 +176,8 @@ impl Partition {
         &mut self,
         reader: &mut Reader<'_>,
     ) -> Result<(), DecodeError> {
-        let (records_end, forgotten) = (Offset(reader.i64()?), Offset(reader.i64()?));
+        let records_end = Offset(reader.i64()?);
+        let forgotten = Offset(reader.i64()?);
         let end = self.high_watermark;
         let misfit = || DecodeError::Inconsistent("transactions don't fit their partition".into());
         if records_end.max(forgotten) > end {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::partition::producers::Verdict;
+use crate::partition::producers::SequenceCheck;
 use hutong_protocol::limits::PRODUCERS_PER_PARTITION_MAX;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -53,7 +53,7 @@ fn restarted(partition: &Partition) -> Partition {
 enum Step {
     Send(i64, i64),
     End(i64, bool),
-    /// Both go this many percent of the way from the log start to the end.
+    /// Trims the partition this many percent of the way from the log start to the end.
     Trim(i64),
     Forget(i64),
     Restart,
@@ -97,7 +97,7 @@ impl Model {
                     Step::Trim(_) => _ = partition.trim(to),
                     _ => partition.forget_aborted(to),
                 }
-                for gone in self.aborted.extract_if(.., |it| it.marker < to) {
+                for gone in self.aborted.extract_if(.., |aborted| aborted.marker < to) {
                     self.forgotten = Offset(gone.marker.0 + 1);
                 }
                 if self.forgotten <= partition.log_start {
@@ -116,8 +116,8 @@ impl Model {
         assert_eq!(partition.aborted_count(), self.aborted.len());
         assert_eq!(partition.forgotten(), self.forgotten);
         let mut expected = self.aborted.clone();
-        expected.retain(|it| it.marker >= from && it.first < to);
-        expected.sort_by_key(|it| it.first);
+        expected.retain(|aborted| aborted.marker >= from && aborted.first < to);
+        expected.sort_by_key(|aborted| aborted.first);
         assert_eq!(partition.aborted(from, to), expected);
     }
 }
@@ -194,8 +194,8 @@ fn damaged_transactions_are_refused_or_stay_within_the_partition() {
             let mut damaged = bytes.clone();
             damaged[at] = byte;
             if partition.decode_transactions(&mut Reader::new(&damaged)).is_ok() {
-                for it in partition.aborted(Offset(0), Offset(i64::MAX)) {
-                    assert!(it.first < it.marker && it.marker < partition.log_end);
+                for aborted in partition.aborted(Offset(0), Offset(i64::MAX)) {
+                    assert!(aborted.first < aborted.marker && aborted.marker < partition.log_end);
                 }
             }
         }
@@ -210,6 +210,7 @@ fn only_producers_without_an_open_transaction_make_room() {
         let at = if id <= limit { send(&mut partition, id, 1) } else { grow(&mut partition, 1) };
         partition.remember(&batch(id), at);
     }
-    let is_unknown = |id: &i64| partition.producers.judge(&batch(*id), false) == Verdict::Append;
+    let is_unknown =
+        |id: &i64| partition.producers.judge(&batch(*id), false) == SequenceCheck::Append;
     assert_eq!(Vec::from_iter((0..2 * limit + 2).filter(is_unknown)), [limit + 1]);
 }
