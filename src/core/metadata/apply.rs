@@ -25,7 +25,7 @@ struct NewTopic {
     copies: usize,
     /// The layout with new groups, if no group has the right number of replicas yet.
     layout: Option<Layout>,
-    /// The groups that may get its partitions.
+    /// The groups that may get the new topic's partitions.
     candidates: Vec<RaftGroupId>,
     config: TopicConfig,
 }
@@ -141,7 +141,9 @@ impl Catalog {
     fn allocate(&mut self, count: u32, random: Option<u64>) -> Result<Applied, CatalogError> {
         self.checked_producer_ids(count)?;
         let (own, mut first) = (OWN_PRODUCER_IDS, self.next_producer_id);
-        if let Some(random) = random.filter(|_| first < own.start) {
+        if let Some(random) = random
+            && first < own.start
+        {
             first = own.start + (random % (own.end - own.start) as u64) as i64;
         } else {
             let skipped = i64::from(random.unwrap_or(0) as u32);
@@ -367,8 +369,8 @@ impl Catalog {
         }
         let partitions = &self.checked_topic(id)?.partitions;
         let is_held =
-            self.layout.groups.get(group.0 as usize).is_some_and(|it| !it.nodes.is_empty());
-        if !is_held || partitions.iter().any(|it| it.group == group) {
+            self.layout.groups.get(group.0 as usize).is_some_and(|place| !place.nodes.is_empty());
+        if !is_held || partitions.iter().any(|partition| partition.group == group) {
             let why = format!("Group {group} is gone, or has a partition of the topic already.");
             return Err(CatalogError::InvalidPartitions(why));
         }

@@ -53,7 +53,8 @@ impl Asked {
             asked.leave_compression_to_producers();
             asked.keep_for_ever_without_a_policy(config)?;
         } else if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
-            // The catalog can't refuse this: it has accepted any lags while they had no effect.
+            // The lags of compaction are checked here and not by the catalog, which has accepted
+            // any lags while they had no effect.
             all.check_lags(&config.changed(&asked.changes, false, all)?.raw)?;
         }
         Ok(asked)
@@ -178,9 +179,12 @@ impl Asked {
         Ok(asked)
     }
 
-    /// Replaces the sizes that a level can't store.
+    /// Replaces the sizes that the cluster's level can't store by ones with the same effect.
     fn fit_sizes(&mut self, level: FeatureLevel) {
-        for (name, change) in self.changes.iter_mut().filter(|_| level < FeatureLevel::ALL_SIZES) {
+        if level >= FeatureLevel::ALL_SIZES {
+            return;
+        }
+        for (name, change) in &mut self.changes {
             if let ConfigChange::Set(value) = change
                 && let Some(size) = topic_settings::storable_size(name, value)
             {
@@ -232,8 +236,8 @@ fn for_level(
     name: &str,
     level: FeatureLevel,
 ) -> Result<Vec<(String, ConfigChange)>, ConfigError> {
-    let is_early = |it: &mut (String, _)| it.0 == name && level < FeatureLevel::JOBS;
-    let is_set = changes.extract_if(.., is_early).any(|(_, it)| it != ConfigChange::Delete);
+    let is_early = |(changed, _): &mut (String, _)| changed == name && level < FeatureLevel::JOBS;
+    let is_set = changes.extract_if(.., is_early).any(|(_, change)| change != ConfigChange::Delete);
     if is_set { Err(too_early(name, FeatureLevel::JOBS)) } else { Ok(changes) }
 }
 
@@ -300,7 +304,7 @@ mod tests {
         assert!(asked(&twice).unwrap_err().0.contains("more than once"));
         let append = ConfigChange::Append("1".to_owned());
         assert!(asked(&[("local.retention.ms", append)]).unwrap_err().0.contains("not a list"));
-        // The catalog itself refuses these.
+        // The catalog itself refuses these values, so the translation lets them pass.
         for (name, value) in [("compression.type", "lzma"), ("cleanup.policy", "compact")] {
             let changes = asked(&[(name, set(value))]).unwrap().changes;
             assert!(
@@ -339,7 +343,7 @@ mod tests {
             let config = change(&config, "retention.bytes", set("6"));
             assert_eq!(kept(&config), (None, None));
             let described = config.describe(all);
-            let told = |name| &described.iter().find(|it| it.name == name).unwrap().value;
+            let told = |name| &described.iter().find(|config| config.name == name).unwrap().value;
             assert_eq!((told("cleanup.policy").as_str(), told("retention.ms").as_str()), ("", "5"));
             let appended = ConfigChange::Append("delete".to_owned());
             for policy in [ConfigChange::Delete, set("delete"), appended] {
@@ -395,7 +399,8 @@ mod tests {
         let changes = owned(&[("log.retention.ms", set("5")), ("message.max.bytes", set("100"))]);
         let asked = Asked::of_brokers(changes.clone(), FeatureLevel(2)).unwrap();
         assert_eq!((asked.changes, asked.without_effect), (changes, vec![]));
-        // One topic may have it, and all at once would be emptied.
+        // A retention of 0 is allowed for one topic, but as a default it would empty all topics at
+        // once.
         assert!(
             Asked::of_brokers(owned(&[("log.retention.ms", set(" 0"))]), FeatureLevel(2)).is_err()
         );

@@ -67,12 +67,18 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
             FETCH_SETTINGS,
             OF_BROKERS,
         ],
-        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(2).1,
+        _ if level < FeatureLevel::ALL_SIZES => OF_LEVEL_4_TABLES,
         _ => OF_ALL_TABLES,
     }
 }
 
-/// Only level 5 has the first two of these.
+/// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
+const TABLES_NEW_IN_LEVEL_5: usize = 2;
+
+/// The tables of broker settings in a cluster at level 4.
+const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
+
+/// The tables of broker settings at the newest level. Those of the newest level come first.
 const OF_ALL_TABLES: Tables<'static> = &[
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
@@ -90,27 +96,28 @@ const OF_ALL_TABLES: Tables<'static> = &[
 
 const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
 
-/// Below level 3, these are accepted and not stored, so their defaults hold.
+/// The settings of idempotent producers. Below level 3, they are accepted and not stored, so their
+/// defaults hold.
 const PRODUCER_SETTINGS: &[Setting] =
     &[int(PRODUCER_EXPIRATION, PRODUCER_EXPIRATION_MS_DEFAULT, 1)
         .about("How long a partition remembers an idempotent producer after its last batch.")];
 
-/// Below level 3, these are refused.
+/// The settings of fetch sessions. Below level 3, they are refused.
 const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
     .about("How many fetch sessions each broker keeps.")];
 
-/// Below level 4, these are refused.
+/// The setting that holds retention. Below level 4, it is refused.
 const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
     "Whether records and committed offsets stay although they have passed their retention.",
 )];
 
-/// Below level 4, these are refused.
+/// The settings for slow disks. Below level 4, they are refused.
 const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
     "How many journals of a node take new partitions; 0 means all. A new cluster on a slow disk \
      sets it by itself.",
 )];
 
-/// Below level 5, these are refused.
+/// The settings for the number of replicas. Below level 5, they are refused.
 const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
     "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
      stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
@@ -340,7 +347,7 @@ impl BrokerConfig {
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
                 if !setting.has_effect() {
-                    // Nothing applies in its place.
+                    // A setting without effect has no value that would apply in its place.
                     described.below.clear();
                 }
                 let started_with = facts.value(setting.name);
@@ -357,18 +364,16 @@ impl BrokerConfig {
 impl ConsumerGroupConfig {
     /// Checks combinations that would keep consumers from joining a group or from staying in it.
     fn check(&self) -> Result<(), ConfigError> {
-        let less = |lower: (&str, i64), upper: (&str, i64)| {
-            let ((low, lower), (high, upper)) = (lower, upper);
+        let less = |low: &str, lower: i64, high: &str, upper: i64| {
             Err(ConfigError(format!("{low} ({lower}) must be less than {high} ({upper})")))
         };
-        let heartbeat = (CONSUMER_HEARTBEAT, self.consumer_heartbeat_interval_ms);
-        let session = (CONSUMER_SESSION, self.consumer_session_timeout_ms);
-        if heartbeat.1 >= session.1 {
-            return less(heartbeat, session);
+        let heartbeat = self.consumer_heartbeat_interval_ms;
+        let session = self.consumer_session_timeout_ms;
+        if heartbeat >= session {
+            return less(CONSUMER_HEARTBEAT, heartbeat, CONSUMER_SESSION, session);
         }
-        let min = (GROUP_SESSION_MIN, self.session_timeout_ms_min);
-        let max = (GROUP_SESSION_MAX, self.session_timeout_ms_max);
-        if min.1 > max.1 { less(min, max) } else { Ok(()) }
+        let (min, max) = (self.session_timeout_ms_min, self.session_timeout_ms_max);
+        if min > max { less(GROUP_SESSION_MIN, min, GROUP_SESSION_MAX, max) } else { Ok(()) }
     }
 
     fn set(&mut self, name: &str, number: i64) {

@@ -4,7 +4,7 @@
 use super::setting::{ConfigKind, DescribedConfig, Rule, Setting, find, text};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
-/// What [`BrokerConfig::describe`](super::BrokerConfig::describe) needs to know of a broker.
+/// The facts about a broker that [`BrokerConfig::describe`](super::BrokerConfig::describe) needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerFacts {
     /// The broker's id, as clients know it.
@@ -19,9 +19,10 @@ pub struct BrokerFacts {
     pub auto_create_topics: bool,
     /// How long an empty consumer group waits for more members.
     pub initial_rebalance_delay_ms: u32,
-    /// Whether topics get the number of replicas that they ask for, unless a command has said.
+    /// Whether topics get exactly the number of replicas that they ask for, if the cluster's
+    /// settings don't say.
     pub has_exact_factors: bool,
-    /// The rack of its node. It is empty if there is none.
+    /// The rack of the broker's node. It is empty if there is none.
     pub rack: String,
     /// How long an idle connection stays open, unless that is for ever.
     pub connections_max_idle_ms: Option<u64>,
@@ -29,7 +30,7 @@ pub struct BrokerFacts {
     pub replicas_of_topics: usize,
     /// How many groups keep offsets and transactions.
     pub coordinators: u32,
-    /// The fewest replicas that any of those has.
+    /// The fewest replicas of any group that keeps offsets and transactions.
     pub replicas_of_coordinators: usize,
 }
 
@@ -46,7 +47,7 @@ const RETENTION_HOURS: &str = "log.retention.hours";
 const REQUEST_BYTES: &str = "socket.request.max.bytes";
 const IDLE_MS: &str = "connections.max.idle.ms";
 
-/// No command stores these, so they are the same at each level of a cluster.
+/// The broker settings that no command stores. So they are the same at each level of a cluster.
 const FACTS: &[Setting] = &[
     number(TOPIC_REPLICAS, "How many replicas a topic gets when its creator doesn't say."),
     number(TOPIC_MAJORITY, "A majority of those replicas: so many must run to commit a record."),

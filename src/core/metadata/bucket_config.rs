@@ -1,5 +1,5 @@
-//! The settings of topics and of the cluster that concern a bucket. They take effect from level 4
-//! on, on nodes that have one.
+//! The settings of topics and of the cluster for tiered storage and automatic backups. They take
+//! effect from level 4 on, on nodes that have a bucket.
 
 use crate::metadata::setting::{Rule, Setting, Value, boolean, int, long};
 
@@ -17,7 +17,7 @@ const FETCH_WAIT_MS: &str = "remote.fetch.max.wait.ms";
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The settings of a topic.
+/// The topic settings for tiered storage.
 pub(super) const TIERING_SETTINGS: &[Setting] = &[
     boolean(ENABLE, false).about(
         "Whether settled records are copied to the bucket that --bucket names. A compacted topic \
@@ -39,14 +39,14 @@ pub(super) const TIERING_SETTINGS: &[Setting] = &[
     ),
 ];
 
-/// The cluster's defaults for the first of them, in their order.
+/// The cluster's defaults for the first three of [`TIERING_SETTINGS`], in the same order.
 pub(super) const TIERING_DEFAULTS: &[Setting] = &[
     Setting { name: "hutong.remote.storage.enable", ..TIERING_SETTINGS[0] },
     Setting { name: "log.local.retention.ms", ..TIERING_SETTINGS[1] },
     Setting { name: "log.local.retention.bytes", ..TIERING_SETTINGS[2] },
 ];
 
-/// The other settings of the cluster.
+/// The cluster's settings for the bucket that are no defaults of topic settings.
 pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     int(PACK_MS, BucketConfig::DEFAULT.pack_ms, 1).about(
         "How long settled records wait for a full pack. A partition with less than 256 KiB waits \
@@ -61,7 +61,8 @@ pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     boolean(BACKUP_ENABLE, true).about("Whether the cluster backs itself up into its bucket."),
     int(BACKUP_MS, BucketConfig::DEFAULT.backup_ms, 100)
         .about("How often the cluster backs itself up, and deletes the garbage in its bucket."),
-    // Level 3 has stored any such number.
+    // The range is wider than that of an `int`, because clusters at level 3 may have stored any
+    // such number.
     Setting {
         rule: Rule::Number { min: 1, max: i64::MAX },
         ..int(FETCH_WAIT_MS, BucketConfig::DEFAULT.fetch_wait_ms, 1)
@@ -69,10 +70,10 @@ pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     .about("How long a fetch without any records waits for the bucket, at least."),
 ];
 
-/// How a topic uses the bucket.
+/// A topic's settings for tiered storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tiering {
-    /// It is off for a compacted topic.
+    /// Whether tiered storage is on. It is always off for a compacted topic.
     pub is_on: bool,
     pub is_copy_disabled: bool,
     pub deletes_on_disable: bool,
@@ -81,7 +82,7 @@ pub struct Tiering {
 }
 
 impl Tiering {
-    /// Takes a setting of a topic, if it is one of these.
+    /// Applies a topic setting, if it is one for tiered storage.
     pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (ENABLE, Value::Boolean(is_on)) => self.is_on = is_on,
@@ -99,7 +100,7 @@ impl Tiering {
     }
 }
 
-/// How a cluster uses the bucket.
+/// A cluster's settings for tiered storage and automatic backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketConfig {
     pub pack_ms: i64,
@@ -120,7 +121,7 @@ impl BucketConfig {
         fetch_wait_ms: 500,
     };
 
-    /// Takes a setting of the cluster, if it is one of these.
+    /// Applies a setting of the cluster, if it concerns the bucket.
     pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (PACK_MS, Value::Number(ms)) => self.pack_ms = ms,

@@ -28,16 +28,16 @@ const FIRST_KEY: u32 = 1;
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its unique name.
+    /// The topic's unique name.
     pub name: Rc<str>,
-    /// Its unique id, which is never zero.
+    /// The topic's unique id, which is never zero.
     pub id: TopicId,
-    /// The same id in the form of a name. A response that waits can hold either.
+    /// The topic's id as shared bytes, like its name. A response that waits can hold either.
     pub id_bytes: Rc<[u8]>,
-    /// The places of its partitions, beginning with partition 0. The list is never empty, and never
-    /// shrinks.
+    /// The places of the topic's partitions, beginning with partition 0. The list is never empty,
+    /// and never shrinks.
     pub partitions: Vec<PartitionPlacement>,
-    /// Its settings.
+    /// The topic's settings.
     pub config: TopicConfig,
     /// The number of replicas of each partition.
     pub replication_factor: i16,
@@ -218,7 +218,8 @@ impl Catalog {
 
     /// The topics that have partitions in a group.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
-        self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
+        self.topics()
+            .filter(move |topic| topic.partitions.iter().any(|partition| partition.group == group))
     }
 
     /// How many journals of a node have partitions, if only some of them take any.
@@ -233,7 +234,8 @@ impl Catalog {
         &self.broker_config
     }
 
-    /// What it remembers of mirrors.
+    /// The topics that were promoted from mirrors, and the ACLs and quotas that mirrors have
+    /// copied.
     pub(crate) fn mirrored(&self) -> &Mirrored {
         &self.mirrored
     }
@@ -301,7 +303,7 @@ impl Catalog {
         }
     }
 
-    /// Gives all partitions the bases of their epochs, in the order of `topics`.
+    /// Sets the bases of the leader epochs of all partitions, in the order of `topics`.
     pub(super) fn set_epoch_bases(&mut self, bases: Vec<i32>) {
         let mut bases = bases.into_iter();
         for slot in self.by_name.values() {
@@ -316,7 +318,8 @@ impl Catalog {
     pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
         let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
         if let Some(Some(topic)) = slot {
-            if let Some(mark) = topic.config.mirror_source().filter(|_| !config.is_mirror)
+            if let Some(mark) = topic.config.mirror_source()
+                && !config.is_mirror
                 && self.level >= FeatureLevel::MOVES
             {
                 self.mirrored.promote(&topic.name, mark, self.version);

@@ -29,8 +29,9 @@ const FORMAT_VERSION: u8 = 1;
 /// How many producer ids one command may allocate.
 pub(crate) const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
 
-/// From level 4 on, a cluster's producer ids begin at a random one of these. Kafka and earlier
-/// levels count from 0, and never come that far. JSON's numbers are exact up to twice the end.
+/// From level 4 on, a cluster's producer ids begin at a random number in this range. Kafka and
+/// earlier levels count from 0, and never come that far. JSON's numbers are exact up to twice the
+/// end of the range.
 pub(crate) const OWN_PRODUCER_IDS: std::ops::Range<i64> = 1 << 40..1 << 52;
 
 /// The nodes that were unreachable when the command was made. New partitions avoid groups that need
@@ -47,7 +48,7 @@ pub enum Command {
     CreateTopic {
         /// See [`name::validate`](super::name::validate).
         name: String,
-        /// A random id, chosen by whoever makes the command. It isn't zero.
+        /// The topic's random id, chosen by the shard that makes the command. It isn't zero.
         id: TopicId,
         /// 1 to [`TOPIC_PARTITIONS_MAX`](hutong_protocol::limits::TOPIC_PARTITIONS_MAX).
         partitions: i32,
@@ -62,7 +63,8 @@ pub enum Command {
     DeleteTopic {
         /// The topic.
         id: TopicId,
-        /// The terms that tell how high its leader epochs are. Below level 5 there are none.
+        /// The latest term of each group, which tells how high the topic's leader epochs are. The
+        /// list is empty below level 5.
         terms: Terms,
     },
     /// Gives a topic more partitions.
@@ -104,7 +106,7 @@ pub enum Command {
     ChangeShareGroup {
         /// The group's id.
         id: String,
-        /// What happens to it.
+        /// The change to the share group.
         change: ShareChange,
     },
     /// Gives a topic for dead letters a partition in a group, unless it has one there.
@@ -119,12 +121,13 @@ pub enum Command {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
     },
-    /// The same, from level 4 on.
+    /// Allocates a block of producer ids from a range that other clusters are unlikely to use. It
+    /// exists from level 4 on.
     AllocateOwnProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
-        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin. If they are there, its
-        /// lower 32 bits say how many are skipped.
+        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin. If they have begun there
+        /// already, the lower 32 bits say how many ids are skipped.
         random: u64,
     },
     /// Notes which ACLs or quotas a mirror has copied.
@@ -299,7 +302,8 @@ impl Command {
     }
 }
 
-/// Commands of earlier releases have no such field. They have other tags.
+/// Appends the list of unreachable nodes. Commands of earlier releases have no such list, and have
+/// other tags.
 fn put_down(out: &mut Vec<u8>, down: &Down) {
     if let Some(down) = down {
         put_list(out, down, |out, node| out.extend(node.0.to_le_bytes()));

@@ -17,8 +17,9 @@ use hutong_protocol::model::position::Term;
 const TERMS_AHEAD: u32 = 100;
 /// For a group whose term a deletion doesn't name: how far it may be ahead of all other groups.
 const UNKNOWN_TERMS_AHEAD: u32 = 1000;
-/// The floor stops here, which leaves room for terms in an `i32`. It takes about twenty million
-/// topics to get there, each created after the last one was deleted.
+/// The lowest leader epoch of new partitions never rises above this, which leaves room for terms in
+/// an `i32`. It takes about twenty million topics to get there, each created after the last one was
+/// deleted.
 const FLOOR_MAX: u32 = 2_000_000_000;
 
 /// The leader epoch of a batch that says nothing about its leader.
@@ -46,23 +47,25 @@ impl PartitionPlacement {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EpochFloor {
     floor: u32,
-    /// Terms that the groups have reached. A base only makes up for the rest, so that the floor
-    /// doesn't grow by a whole term with each deletion.
+    /// Terms that the groups are known to have reached. The base of a new partition only makes up
+    /// the difference between such a term and the floor, so that the floor doesn't grow by a whole
+    /// term with each deletion.
     terms: Terms,
 }
 
 impl EpochFloor {
-    /// Whether a deletion has raised it. If not, all bases are 0.
+    /// Whether the deletion of a topic has raised the floor of leader epochs. If not, each
+    /// partition's epochs equal its group's terms.
     pub(super) fn is_raised(&self) -> bool {
         self.floor > 0
     }
 
-    /// The base of a new partition in a group.
+    /// How far the leader epochs of a new partition in this group must be above the group's terms.
     pub(super) fn base_in(&self, group: RaftGroupId) -> i32 {
         self.floor.saturating_sub(term_in(&self.terms, group)) as i32
     }
 
-    /// Whether a partition can have got this base.
+    /// Whether a partition's leader epochs can be this far above its group's terms.
     pub(super) fn allows(&self, base: i32) -> bool {
         u32::try_from(base).is_ok_and(|base| base <= self.floor)
     }

@@ -19,12 +19,12 @@ pub fn exists(name: &str) -> bool {
     find(broker_config::at(FeatureLevel::NEWEST), name).is_ok()
 }
 
-/// What a user should write in place of a name that doesn't exist.
+/// The advice for a user who has written a name of a setting that doesn't exist.
 pub fn cure(name: &str) -> Option<String> {
     other_names::cure(broker_config::at(FeatureLevel::NEWEST), name)
 }
 
-/// Refuses what a new cluster would.
+/// Refuses the settings that a new cluster would refuse.
 pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
     let (config, level) = (BrokerConfig::default(), FeatureLevel::NEWEST);
     config.changed(&missing(settings, &config, level)?.changes, false, level).map(drop)

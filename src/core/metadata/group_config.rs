@@ -89,7 +89,8 @@ impl GroupConfigs {
         self.shares.get(id).unwrap_or(&self.default_share)
     }
 
-    /// The settings of a group with their values. Those without effect only come if they are set.
+    /// The settings of a group with their values. Settings without effect are only listed if they
+    /// are set.
     pub fn describe(
         &self,
         id: &str,
@@ -108,7 +109,8 @@ impl GroupConfigs {
             if let Some(value) = own {
                 let below = std::mem::replace(&mut described.value, value.clone());
                 described.below.insert(0, (described.source, below));
-                (described.source, described.default) = (ConfigSource::OfGroup, false);
+                described.source = ConfigSource::OfGroup;
+                described.default = false;
             }
             Some(DescribedConfig { name: setting.name, read_only: level < LEVEL, ..described })
         });

@@ -1,5 +1,6 @@
-//! What a cluster remembers of mirrors, so that none undoes a deletion: the promoted topics, and a
-//! *receipt* for each ACL and quota that was copied. Only mirrors know what a receipt stands for.
+//! The catalog's memory of mirrors, so that no mirror undoes a deletion: the promoted topics, and a
+//! *receipt* for each ACL and quota that was copied. A receipt is a hash, and only mirrors know
+//! what it stands for.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +15,19 @@ use hutong_protocol::model::release::FeatureLevel;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mirrored {
-    /// By its name, the catalog's version at a topic's promotion, and the topic's origin.
-    promoted: BTreeMap<String, (u64, String)>,
-    /// Each behind the key of its list.
+    /// The topics that were promoted from mirrored copies, by their names.
+    promoted: BTreeMap<String, Promotion>,
+    /// The receipts of all lists, each as the key of its list and the receipt itself.
     receipts: BTreeSet<(u64, u64)>,
+}
+
+/// The moment at which a mirrored copy became a topic of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Promotion {
+    /// The catalog's version at the promotion.
+    version: u64,
+    /// The topic that the promoted one was a copy of.
+    origin: String,
 }
 
 /// A change of one list of receipts.
@@ -35,7 +45,7 @@ impl Mirrored {
 
     /// The name and the origin of each promoted topic, also of deleted ones.
     pub(crate) fn promoted(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.promoted.iter().map(|(name, (_, origin))| (name.as_str(), origin.as_str()))
+        self.promoted.iter().map(|(name, promotion)| (name.as_str(), promotion.origin.as_str()))
     }
 
     /// The receipts of a list.
@@ -46,14 +56,14 @@ impl Mirrored {
     /// Notes that a topic has lost this value of `hutong.mirror.source`.
     pub(super) fn promote(&mut self, name: &str, mark: &str, version: u64) {
         let origin = mark.rsplit_once('@').map_or(mark, |(origin, _)| origin);
-        self.promoted.insert(name.to_owned(), (version, origin.to_owned()));
+        self.promoted.insert(name.to_owned(), Promotion { version, origin: origin.to_owned() });
         if self.promoted.len() > PROMOTED_TOPICS_MAX {
-            let oldest = self.promoted.values().map(|(version, _)| *version).min();
-            self.promoted.retain(|_, (version, _)| Some(*version) != oldest);
+            let oldest = self.promoted.values().map(|promotion| promotion.version).min();
+            self.promoted.retain(|_, promotion| Some(promotion.version) != oldest);
         }
     }
 
-    /// Notes that a name belongs to a new copy.
+    /// Forgets the promotion of a topic, because its name belongs to a new mirrored copy.
     pub(super) fn forget(&mut self, name: &str) {
         self.promoted.remove(name);
     }
@@ -85,7 +95,7 @@ impl Mirrored {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        put_list(out, &self.promoted, |out, (name, (version, origin))| {
+        put_list(out, &self.promoted, |out, (name, Promotion { version, origin })| {
             put_text(out, name);
             out.extend(version.to_le_bytes());
             put_text(out, origin);
@@ -96,11 +106,14 @@ impl Mirrored {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Mirrored, DecodeError> {
-        let promoted = read_list(reader, PROMOTED_TOPICS_MAX, |it| {
-            let name = it.text(TOPIC_NAME_BYTES_MAX)?.to_owned();
-            Ok((name, (it.u64()?, it.text(SETTING_VALUE_BYTES_MAX)?.to_owned())))
+        let promoted = read_list(reader, PROMOTED_TOPICS_MAX, |reader| {
+            let name = reader.text(TOPIC_NAME_BYTES_MAX)?.to_owned();
+            let version = reader.u64()?;
+            let origin = reader.text(SETTING_VALUE_BYTES_MAX)?.to_owned();
+            Ok((name, Promotion { version, origin }))
         })?;
-        let receipts = read_list(reader, MIRROR_RECEIPTS_MAX, |it| Ok((it.u64()?, it.u64()?)))?;
+        let receipts =
+            read_list(reader, MIRROR_RECEIPTS_MAX, |reader| Ok((reader.u64()?, reader.u64()?)))?;
         Ok(Mirrored { promoted, receipts })
     }
 }
@@ -114,10 +127,12 @@ impl ReceiptChange {
         });
     }
 
-    /// Reads it from a command or from a request.
+    /// Reads a change of receipts from a command or from a request.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ReceiptChange, DecodeError> {
         let list = reader.u64()?;
-        let receipts = read_list(reader, ACLS_PER_CHANGE_MAX, |it| Ok((it.u64()?, it.boolean()?)))?;
+        let receipts = read_list(reader, ACLS_PER_CHANGE_MAX, |reader| {
+            Ok((reader.u64()?, reader.boolean()?))
+        })?;
         Ok(ReceiptChange { list, receipts })
     }
 }

@@ -87,7 +87,9 @@ pub use mirrored::ReceiptChange;
 pub use placement::PartitionPlacement;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use share_config::{Reset, ShareConfig};
-pub use share_groups::{NO_QUEUES, ShareChange, ShareGroup, ShareGroups, Subscription};
+pub use share_groups::{
+    AlteredStart, NO_QUEUES, ShareChange, ShareGroup, ShareGroups, StartOffset, Subscription,
+};
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
@@ -95,7 +97,7 @@ pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
 pub use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 
-/// What a command changed.
+/// The change that a command has made in the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
     /// A topic was created. Its placement is in `Catalog::topic_by_id`.
@@ -109,9 +111,9 @@ pub enum Applied {
     TopicDeleted {
         /// The deleted topic.
         id: TopicId,
-        /// Its name.
+        /// The name of the deleted topic.
         name: String,
-        /// The keys of its partitions, from partition 0. They are never used again.
+        /// The keys of the deleted topic's partitions, from partition 0. They are never used again.
         keys: Vec<PartitionKey>,
     },
     /// A topic has got more partitions.
@@ -134,8 +136,8 @@ pub enum Applied {
     GroupConfigAltered,
     /// A share group was created, changed or deleted.
     ShareGroupChanged,
-    /// Whoever asked owns the producer ids `first .. first + count`. They are never allocated
-    /// again.
+    /// The shard that asked owns the producer ids `first .. first + count`. They are never
+    /// allocated again.
     ProducerIds {
         /// The first id.
         first: i64,

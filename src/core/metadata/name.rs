@@ -2,22 +2,22 @@
 
 use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
-/// What is wrong with a topic name.
+/// The reason why a topic name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// It has no characters.
+    /// The name has no characters.
     #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
-    /// It is "." or "..".
+    /// The name is "." or "..".
     #[error("Topic name is invalid: '.' or '..' is not allowed")]
     Dots,
-    /// It is longer than [`TOPIC_NAME_BYTES_MAX`]. The value is its length in bytes.
+    /// The name is longer than [`TOPIC_NAME_BYTES_MAX`]. The value is its length in bytes.
     #[error(
         "Topic name is invalid: its length of {0} is longer than the max allowed length {max}",
         max = TOPIC_NAME_BYTES_MAX
     )]
     TooLong(usize),
-    /// It has characters that aren't allowed. The value is the name.
+    /// The name has characters that aren't allowed. The value is the name.
     #[error(
         "Topic name is invalid: '{0}' contains one or more characters other than ASCII \
          alphanumerics, '.', '_' and '-'"

@@ -1,4 +1,4 @@
-//! What a user may have meant by the name of a setting that Hutong doesn't have.
+//! Suggests what a user may have meant by the name of a setting that Hutong doesn't have.
 
 use super::setting::{Tables, find};
 use super::topic_settings::{default_of_all, stands_for};
@@ -33,19 +33,19 @@ const OF_KAFKA: [(&[&str], &str); 19] = [
     (&["inter.broker."], "secure nodes with peer-certificate, peer-key and peer-ca"),
 ];
 
-/// What stands here for a setting of Kafka's brokers that has another name.
+/// The advice for a setting of Kafka's brokers that has another name in Hutong.
 pub fn instead(name: &str) -> Option<&'static str> {
     // Kafka's names for a single listener end in the general ones.
-    let is_it = |known: &&str| match known.ends_with('.') || known.starts_with("sasl.") {
+    let is_match = |known: &&str| match known.ends_with('.') || known.starts_with("sasl.") {
         true => name.contains(known),
         false => name == *known,
     };
     let of_acls = ["authorizer.class.name", "hutong.authorizer"].contains(&name);
-    let found = OF_KAFKA.iter().find(|(names, _)| names.iter().any(is_it));
+    let found = OF_KAFKA.iter().find(|(names, _)| names.iter().any(is_match));
     found.map(|(_, cure)| *cure).or(of_acls.then_some("turn ACLs on with 'hutong acl enable'"))
 }
 
-/// What a user should write in place of a name that these tables lack.
+/// The advice for a user who has written a name that these tables of settings lack.
 pub(super) fn cure(tables: Tables<'_>, name: &str) -> Option<String> {
     let mut others = [stands_for(name), default_of_all(name)].into_iter().flatten();
     if let Some(other) = others.find(|other| find(tables, other).is_ok()) {

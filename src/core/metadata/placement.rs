@@ -17,7 +17,7 @@ pub struct PartitionPlacement {
     pub key: PartitionKey,
     /// The group whose journal contains the partition.
     pub group: RaftGroupId,
-    /// How far its leader epochs are above the terms of that group.
+    /// How far the partition's leader epochs are above the terms of its group.
     pub epoch_base: i32,
 }
 
@@ -140,7 +140,7 @@ mod tests {
         ] {
             assert_eq!(coordinator_of(id, 1000), RaftGroupId((hash % 1000) as u32));
         }
-        let coordinators = (0..3000).map(|n| coordinator_of(&format!("group-{n}"), 3));
+        let coordinators = (0..3000).map(|number| coordinator_of(&format!("group-{number}"), 3));
         let mut load = [0; 3];
         coordinators.for_each(|coordinator| load[coordinator.0 as usize] += 1);
         assert!(load.iter().all(|count| (800..1200).contains(count)), "{load:?}");

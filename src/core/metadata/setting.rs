@@ -51,32 +51,32 @@ pub enum ConfigSource {
     Default,
     /// The value with which the broker was started.
     Static,
-    /// A command has set it.
+    /// A command has set the value.
     Dynamic,
-    /// A command has set it for all topics at once.
+    /// A command has set the value for all topics at once.
     ForAllTopics,
-    /// A command has set it for one consumer group.
+    /// A command has set the value for one consumer group.
     OfGroup,
 }
 
 /// A setting with its current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
-    /// Its name.
+    /// The setting's name.
     pub name: &'static str,
-    /// Its value, or its default if none was set.
+    /// The setting's value, or its default if none was set.
     pub value: String,
     /// Whether the value is the default.
     pub default: bool,
     /// Where the value comes from.
     pub source: ConfigSource,
-    /// Its type.
+    /// The setting's type.
     pub kind: ConfigKind,
-    /// A sentence or two on what it does.
+    /// A sentence or two on what the setting does.
     pub documentation: &'static str,
-    /// Whether no command can change it.
+    /// Whether no command can change the setting.
     pub read_only: bool,
-    /// Whether its value is a secret. No setting is one.
+    /// Whether the value is a secret. No setting has such a value.
     pub sensitive: bool,
     /// The values that would apply without this one, in order.
     pub below: Vec<(ConfigSource, String)>,
@@ -89,7 +89,8 @@ impl DescribedConfig {
             return self.below.insert(0, (source, value));
         }
         let default = std::mem::replace(&mut self.value, value);
-        (self.default, self.source) = (false, source);
+        self.default = false;
+        self.source = source;
         // A fact about a single broker has no default.
         if !self.read_only {
             self.below.push((ConfigSource::Default, default));
@@ -115,15 +116,15 @@ pub(super) enum Rule {
     Ratio,
     /// Any text.
     Any,
-    /// One of these.
+    /// The value must be one of these texts.
     OneOf(&'static [&'static str]),
     /// Only this value. `why` explains that to users who try another one.
     Only { value: &'static str, why: &'static str },
-    /// A list of any of these, which may be empty.
+    /// The value must be a list of any of these texts. The list may be empty.
     ListOf(&'static [&'static str]),
     /// A Kafka version, such as `3.0-IV1`.
     KafkaVersion,
-    /// No command can change it, for this reason.
+    /// No command can change the setting, for this reason.
     ReadOnly { why: &'static str },
 }
 
@@ -155,7 +156,7 @@ pub(super) struct Setting {
 /// The start of the documentation of settings that are accepted but have no effect.
 const WITHOUT_EFFECT: &str = "Accepted for compatibility, without effect";
 
-/// A setting whose default is a text. Like the next ones, it needs [`Setting::about`].
+/// Makes a setting whose default is a text. [`Setting::about`] must add its documentation.
 pub(super) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
     let default = DefaultValue::Text(default);
     Setting { name, kind: ConfigKind::String, default, rule, documentation: "" }
@@ -174,7 +175,8 @@ pub(super) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
 
 /// A number of 64 bits, from `min` up.
 pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
-    let (default, rule) = (DefaultValue::Number(default), Rule::Number { min, max: i64::MAX });
+    let default = DefaultValue::Number(default);
+    let rule = Rule::Number { min, max: i64::MAX };
     Setting { name, kind: ConfigKind::Long, default, rule, documentation: "" }
 }
 
@@ -370,7 +372,7 @@ pub(super) fn change_one(
             setting.name
         )));
     }
-    // This must be checked before the list is built, which takes quadratic time.
+    // The length of a list is checked before the list is built, which takes quadratic time.
     if items.len() > SETTING_VALUE_BYTES_MAX {
         setting.parse(items)?;
     }

@@ -96,7 +96,7 @@ pub struct ShareConfig {
     pub lock_ms: u32,
     pub deliveries_max: u32,
     pub locks_max: u32,
-    /// `None` if the group doesn't say.
+    /// Where the group begins to read a topic. `None` if its settings don't say.
     pub reset: Option<Reset>,
     pub committed_only: bool,
     pub may_renew: bool,
@@ -123,7 +123,8 @@ impl ShareConfig {
     /// Reads settings whose values have passed the rules of their table, and checks the rest.
     pub(super) fn from_map(own: &BTreeMap<String, String>) -> Result<ShareConfig, ConfigError> {
         let value = |name: &str| {
-            let setting = SHARE_SETTINGS.iter().find(|it| it.name == name).expect("it is listed");
+            let setting =
+                SHARE_SETTINGS.iter().find(|setting| setting.name == name).expect("it is listed");
             own.get(name).cloned().unwrap_or_else(|| setting.default_text().into_owned())
         };
         let number = |name| value(name).parse().unwrap_or(0);
@@ -134,7 +135,8 @@ impl ShareConfig {
                 value(name)
             ))
         };
-        let (session_ms, heartbeat_ms) = (number(SESSION_MS), number(HEARTBEAT_MS));
+        let session_ms = number(SESSION_MS);
+        let heartbeat_ms = number(HEARTBEAT_MS);
         if heartbeat_ms >= session_ms {
             return Err(ConfigError(format!(
                 "{HEARTBEAT_MS} ({heartbeat_ms}) must be less than {SESSION_MS} ({session_ms})"
@@ -175,7 +177,8 @@ impl ShareConfig {
 
 fn filter_of(text: &str) -> Option<(String, Vec<String>)> {
     let (name, values) = text.split_once('=')?;
-    let (name, values) = (name.trim(), Vec::from_iter(list_items(values).map(str::to_owned)));
+    let name = name.trim();
+    let values = Vec::from_iter(list_items(values).map(str::to_owned));
     (!name.is_empty() && !values.is_empty()).then(|| (name.to_owned(), values))
 }
 
@@ -196,7 +199,10 @@ fn duration_ms(text: &str) -> Option<i64> {
         for (unit, unit_ms) in units {
             let Some((number, behind)) = rest.split_once(*unit) else { continue };
             let is_plain = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-            ms += number.parse::<f64>().ok().filter(|_| is_plain)? * unit_ms;
+            if !is_plain {
+                return None;
+            }
+            ms += number.parse::<f64>().ok()? * unit_ms;
             rest = behind;
         }
         rest.is_empty().then_some(ms)

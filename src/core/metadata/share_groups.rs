@@ -24,18 +24,27 @@ pub const NO_QUEUES: &str =
 pub enum ShareChange {
     /// Creates the group if it doesn't exist, and subscribes it to these topics.
     Subscribe(Vec<TopicId>),
-    /// The same, and begins the queues of these partitions again at these offsets.
-    AlterOffsets(Vec<(TopicId, i32, i64)>),
+    /// Creates and subscribes the group like `Subscribe`, and begins the queues of these partitions
+    /// again at these offsets.
+    AlterOffsets(Vec<StartOffset>),
     /// Ends the subscriptions to these topics.
     DeleteOffsets(Vec<TopicId>),
     /// Deletes the group. Its settings stay.
     Delete,
 }
 
+/// The offset at which a share group must begin to read a partition again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StartOffset {
+    pub topic: TopicId,
+    pub partition: i32,
+    pub offset: i64,
+}
+
 /// One share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroup {
-    /// The catalog's version that first had it.
+    /// The version of the catalog in which the group was created.
     pub since: u64,
     pub subscriptions: BTreeMap<TopicId, Subscription>,
 }
@@ -43,12 +52,21 @@ pub struct ShareGroup {
 /// A share group's subscription to one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
-    /// With a partition's key, it identifies a queue.
+    /// The subscription's key. Together with a partition's key, it identifies a queue.
     pub key: u64,
-    /// How many partitions the topic had when it began. Later ones are read from their start.
+    /// How many partitions the topic had when the subscription began. Later partitions are read
+    /// from their start.
     pub partitions: i32,
-    /// The altered start offsets by partition, each behind its number.
-    pub starts: BTreeMap<i32, (u64, i64)>,
+    /// The start offsets that were altered, by partition.
+    pub starts: BTreeMap<i32, AlteredStart>,
+}
+
+/// An offset at which a share group's queue in a partition was made to begin again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AlteredStart {
+    /// The catalog's version after the change. A queue that began with a lower number is outdated.
+    pub number: u64,
+    pub offset: i64,
 }
 
 /// All share groups.
@@ -87,7 +105,7 @@ impl ShareGroups {
         self.owners.get(&(topic, key)).map(String::as_str)
     }
 
-    /// The subscriptions to a topic, each behind the id of its group.
+    /// The subscriptions to a topic, each with the id of its share group.
     pub(crate) fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
@@ -102,7 +120,9 @@ impl ShareGroups {
     }
 
     fn unsubscribe(&mut self, id: &str, topic: TopicId) {
-        if let Some(old) = self.groups.get_mut(id).and_then(|it| it.subscriptions.remove(&topic)) {
+        if let Some(old) =
+            self.groups.get_mut(id).and_then(|group| group.subscriptions.remove(&topic))
+        {
             self.owners.remove(&(topic, old.key));
             self.starts -= old.starts.len();
         }
@@ -116,25 +136,34 @@ impl ShareGroups {
                 out.extend(topic.0);
                 out.extend(subscription.key.to_le_bytes());
                 out.extend(subscription.partitions.to_le_bytes());
-                put_list(out, &subscription.starts, |out, (partition, (number, offset))| {
-                    out.extend(partition.to_le_bytes());
-                    out.extend(number.to_le_bytes());
-                    out.extend(offset.to_le_bytes());
-                });
+                put_list(
+                    out,
+                    &subscription.starts,
+                    |out, (partition, AlteredStart { number, offset })| {
+                        out.extend(partition.to_le_bytes());
+                        out.extend(number.to_le_bytes());
+                        out.extend(offset.to_le_bytes());
+                    },
+                );
             });
         });
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ShareGroups, DecodeError> {
-        let start = |it: &mut Reader<'_>| Ok((it.i32()?, (it.u64()?, it.i64()?)));
-        let subscription = |it: &mut Reader<'_>| {
-            let (topic, key, partitions) = (it.topic_id()?, it.u64()?, it.i32()?);
-            let starts = read_list(it, SHARE_STARTS_MAX, start)?;
+        let start = |reader: &mut Reader<'_>| {
+            Ok((reader.i32()?, AlteredStart { number: reader.u64()?, offset: reader.i64()? }))
+        };
+        let subscription = |reader: &mut Reader<'_>| {
+            let topic = reader.topic_id()?;
+            let key = reader.u64()?;
+            let partitions = reader.i32()?;
+            let starts = read_list(reader, SHARE_STARTS_MAX, start)?;
             Ok((topic, Subscription { key, partitions, starts }))
         };
-        let groups = read_list(reader, SHARE_GROUPS_MAX, |it| {
-            let (id, since) = (it.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(), it.u64()?);
-            let subscriptions = read_list(it, SHARE_SUBSCRIPTIONS_MAX, subscription)?;
+        let groups = read_list(reader, SHARE_GROUPS_MAX, |reader| {
+            let id = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned();
+            let since = reader.u64()?;
+            let subscriptions = read_list(reader, SHARE_SUBSCRIPTIONS_MAX, subscription)?;
             Ok((id, ShareGroup { since, subscriptions }))
         })?;
         let mut all = ShareGroups { groups, ..ShareGroups::default() };
@@ -170,9 +199,10 @@ impl Catalog {
         };
         let all = &self.share_groups;
         let groups = all.groups.len() + usize::from(all.get(id).is_none());
-        let topics = change.topics().into_iter().filter(|it| all.subscription(id, *it).is_none());
-        let starts = starts.iter().filter(|(topic, partition, _)| {
-            all.subscription(id, *topic).is_none_or(|it| !it.starts.contains_key(partition))
+        let topics =
+            change.topics().into_iter().filter(|topic| all.subscription(id, *topic).is_none());
+        let starts = starts.iter().filter(|StartOffset { topic, partition, .. }| {
+            all.subscription(id, *topic).is_none_or(|known| !known.starts.contains_key(partition))
         });
         let counts = [
             ("share groups", groups, SHARE_GROUPS_MAX),
@@ -194,12 +224,18 @@ impl Catalog {
             ShareChange::Subscribe(topics) => self.subscribe(id, topics),
             ShareChange::AlterOffsets(starts) => {
                 self.subscribe(id, &change.topics());
-                for (topic, partition, offset) in starts {
-                    let count = self.topic_by_id(topic).map_or(0, |it| it.partitions.len() as i32);
+                for StartOffset { topic, partition, offset } in starts {
+                    let count =
+                        self.topic_by_id(topic).map_or(0, |found| found.partitions.len() as i32);
                     let all = &mut self.share_groups;
-                    let own = all.groups.get_mut(id).and_then(|it| it.subscriptions.get_mut(topic));
-                    if let Some(own) = own.filter(|_| (0..count).contains(partition)) {
-                        let old = own.starts.insert(*partition, (version, *offset));
+                    let own =
+                        all.groups.get_mut(id).and_then(|group| group.subscriptions.get_mut(topic));
+                    if let Some(own) = own
+                        && (0..count).contains(partition)
+                    {
+                        let old = own
+                            .starts
+                            .insert(*partition, AlteredStart { number: version, offset: *offset });
                         all.starts += usize::from(old.is_none());
                     }
                 }
@@ -209,7 +245,8 @@ impl Catalog {
             }
             ShareChange::Delete => {
                 let all = &mut self.share_groups;
-                let own = all.get(id).into_iter().flat_map(|it| it.subscriptions.keys().copied());
+                let own =
+                    all.get(id).into_iter().flat_map(|group| group.subscriptions.keys().copied());
                 own.collect::<Vec<_>>().into_iter().for_each(|topic| all.unsubscribe(id, topic));
                 all.groups.remove(id);
             }
@@ -232,11 +269,11 @@ impl Catalog {
 }
 
 impl ShareChange {
-    /// The topics that it names, each once.
+    /// The topics that the change names, each once.
     pub(crate) fn topics(&self) -> Vec<TopicId> {
         let mut topics = match self {
             ShareChange::Subscribe(topics) | ShareChange::DeleteOffsets(topics) => topics.clone(),
-            ShareChange::AlterOffsets(starts) => starts.iter().map(|(topic, ..)| *topic).collect(),
+            ShareChange::AlterOffsets(starts) => starts.iter().map(|start| start.topic).collect(),
             ShareChange::Delete => Vec::new(),
         };
         topics.sort_unstable();
@@ -253,7 +290,7 @@ impl ShareChange {
             ShareChange::Subscribe(topics) => put_topics(out, 1, topics),
             ShareChange::AlterOffsets(starts) => {
                 out.push(2);
-                put_list(out, starts, |out, (topic, partition, offset)| {
+                put_list(out, starts, |out, StartOffset { topic, partition, offset }| {
                     out.extend(topic.0);
                     out.extend(partition.to_le_bytes());
                     out.extend(offset.to_le_bytes());
@@ -265,8 +302,15 @@ impl ShareChange {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ShareChange, DecodeError> {
-        let topics = |it: &mut Reader<'_>| read_list(it, SHARE_SUBSCRIPTIONS_MAX, Reader::topic_id);
-        let start = |it: &mut Reader<'_>| Ok((it.topic_id()?, it.i32()?, it.i64()?));
+        let topics =
+            |reader: &mut Reader<'_>| read_list(reader, SHARE_SUBSCRIPTIONS_MAX, Reader::topic_id);
+        let start = |reader: &mut Reader<'_>| {
+            Ok(StartOffset {
+                topic: reader.topic_id()?,
+                partition: reader.i32()?,
+                offset: reader.i64()?,
+            })
+        };
         Ok(match reader.u8()? {
             1 => ShareChange::Subscribe(topics(reader)?),
             2 => ShareChange::AlterOffsets(read_list(reader, SHARE_STARTS_MAX, start)?),

@@ -24,7 +24,7 @@
 //!         each: partition i32 | number u64 | offset i64
 //! ```
 //!
-//! If it remembers anything of mirrors, this comes before that:
+//! If the catalog remembers anything of mirrors, this comes before that:
 //!
 //! ```text
 //! 8 u8 | promoted topics u32, in name order, each: name string | version u64 | origin string
@@ -39,7 +39,7 @@
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
-//! catalogs have equal bytes. Whoever stores the bytes adds a checksum.
+//! catalogs have equal bytes. Code that stores the bytes adds a checksum.
 //!
 //! At the first level of a cluster, the format version is 2. Nodes that don't support a later level
 //! only know that version.
@@ -73,9 +73,9 @@ const WITH_ACCESS: u8 = 4;
 const WITH_FEATURES: u8 = 5;
 /// The settings of consumer groups, and behind them a catalog of another format.
 const WITH_GROUPS: u8 = 6;
-/// Share groups, and behind them a catalog of another format.
+/// The format with share groups, and behind them a catalog of another format.
 const WITH_SHARES: u8 = 7;
-/// What it remembers of mirrors, and behind that a catalog of another format.
+/// The format with the catalog's memory of mirrors, and behind that a catalog of another format.
 const WITH_MIRRORED: u8 = 8;
 /// The floor and the bases of leader epochs, and behind them a catalog of another format.
 const WITH_EPOCHS: u8 = 9;
@@ -155,7 +155,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads what it remembers of mirrors, and all behind that.
+    /// Reads the catalog's memory of mirrors, and the rest of the catalog behind that.
     fn decode_mirrored(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_MIRRORED, bytes @ ..] = bytes else { return Catalog::decode_shares(bytes) };
         let mut reader = Reader::new(bytes);
@@ -168,7 +168,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads the share groups and all behind them.
+    /// Reads the share groups, and the rest of the catalog behind them.
     fn decode_shares(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_SHARES, bytes @ ..] = bytes else { return Catalog::decode_settings(bytes) };
         let mut reader = Reader::new(bytes);
@@ -181,7 +181,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads all but the share groups.
+    /// Reads the settings of groups, and the rest of the catalog behind them.
     fn decode_settings(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_GROUPS, bytes @ ..] = bytes else { return Catalog::decode_rest(bytes) };
         let mut reader = Reader::new(bytes);
@@ -210,7 +210,8 @@ impl Catalog {
             return inconsistent(format!("level {level} needs no place of its own"));
         }
         let mut catalog = Catalog::with_layout(Layout::decode(&mut reader)?);
-        (catalog.version, catalog.level) = (version, level);
+        catalog.version = version;
+        catalog.level = level;
         catalog.next_key = reader.u32()?;
         catalog.next_producer_id = reader.i64()?;
         if catalog.next_producer_id < 0 {
@@ -292,7 +293,8 @@ fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, D
     }
     let mut partitions = Vec::with_capacity(count);
     for _ in 0..count {
-        let (key, group) = (PartitionKey(reader.u32()?), RaftGroupId(reader.u32()?));
+        let key = PartitionKey(reader.u32()?);
+        let group = RaftGroupId(reader.u32()?);
         partitions.push(PartitionPlacement { key, group, epoch_base: 0 });
     }
     Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })

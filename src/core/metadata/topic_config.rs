@@ -116,10 +116,10 @@ pub struct TopicConfig {
     /// Whether records stay until all share groups have finished them, and whether they go then.
     pub keeps_unfinished: bool,
     pub drops_finished: bool,
-    /// How it is compacted, if its cleanup policy has `compact`.
+    /// How the topic is compacted, if its cleanup policy has `compact`.
     pub compaction: Option<Compaction>,
-    /// Whether its policy is `compact` without `delete`. Then not even DeleteRecords may remove the
-    /// last value of a key.
+    /// Whether the topic's policy is `compact` without `delete`. Then not even DeleteRecords may
+    /// remove the last value of a key.
     pub is_only_compacted: bool,
     /// The maximum size of a record batch, in bytes. It is at most
     /// [`RECORD_BATCH_BYTES_MAX`], whatever the setting says.
@@ -140,13 +140,14 @@ pub struct TopicConfig {
     pub delay_ms: i64,
     /// How far ahead a record's own time of delivery may be. With 0, records have none.
     pub delay_max_ms: i64,
-    /// How many priorities its records can have.
+    /// How many priorities the topic's records can have.
     pub priorities: u8,
-    /// Whether the last two give a meaning to headers, which must then be checked.
+    /// Whether the topic has delivery times or priorities in the headers of records, which must
+    /// then be checked.
     pub has_queue_headers: bool,
-    /// Whether it may get dead letters.
+    /// Whether share groups may put dead letters into the topic.
     pub takes_letters: bool,
-    /// Whether it is a copy of a topic elsewhere, to which only a mirror may write.
+    /// Whether the topic is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
     pub tiering: Tiering,
     /// The topic's own settings, with their values as they were written.
@@ -210,9 +211,11 @@ impl TopicConfig {
         config.tiering.is_on &= !has(COMPACT);
         config.tiering.deletes_on_disable &= !has(COMPACT);
         config.is_only_compacted = has(COMPACT) && !has(DELETE);
-        // A source may serve records long after their retention. Its mirror moves the log start.
+        // Retention deletes nothing in a mirrored copy, since its source may serve records long
+        // after their retention. The mirror moves the log start instead.
         if !has(DELETE) || config.is_mirror {
-            (config.retention_ms, config.retention_bytes) = (None, None);
+            config.retention_ms = None;
+            config.retention_bytes = None;
             config.drops_finished = false;
         }
         Ok(config)
@@ -260,17 +263,19 @@ impl TopicConfig {
 
     /// The topic that this one is a copy of.
     pub fn mirror_source(&self) -> Option<&String> {
-        self.raw.get(MIRROR_SOURCE).filter(|_| self.is_mirror)
+        if self.is_mirror { self.raw.get(MIRROR_SOURCE) } else { None }
     }
 
     /// All settings of a topic, with their values.
     pub fn describe(&self, all: ForAllTopics<'_>) -> Vec<DescribedConfig> {
-        let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
+        let known =
+            |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
-        let is_new = |it: &&Setting| all.level >= FeatureLevel::QUEUES && it.name != TAKES_LETTERS;
+        let is_new =
+            |setting: &&Setting| all.level >= FeatureLevel::QUEUES && setting.name != TAKES_LETTERS;
         let more = more.chain(OF_LEVEL_3.iter().filter(is_new));
-        let more = more.chain(OF_LEVEL_4.iter().filter(|_| all.level >= FeatureLevel::JOBS));
-        let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
+        let more = more.chain(if all.level >= FeatureLevel::JOBS { OF_LEVEL_4 } else { &[] });
+        let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
         let at_level = topic_settings::at(all.level);
         let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
         let describe = |setting: &Setting| {
@@ -305,7 +310,8 @@ impl TopicConfig {
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
             (RETENTION_QUEUES, Value::Text(way)) => {
-                (self.keeps_unfinished, self.drops_finished) = (way != "ignore", way == "follow");
+                self.keeps_unfinished = way != "ignore";
+                self.drops_finished = way == "follow";
             }
             (DELAY_MS, Value::Number(ms)) => self.delay_ms = ms,
             (DELAY_MAX_MS, Value::Number(ms)) => self.delay_max_ms = ms,

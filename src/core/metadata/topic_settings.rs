@@ -60,12 +60,18 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
         _ if level < FeatureLevel::JOBS => {
             &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS]
         }
-        _ if level < FeatureLevel::ALL_SIZES => OF_ALL_TABLES.split_at(1).1,
+        _ if level < FeatureLevel::ALL_SIZES => OF_LEVEL_4_TABLES,
         _ => OF_ALL_TABLES,
     }
 }
 
-/// Only level 5 has the first of these.
+/// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
+const TABLES_NEW_IN_LEVEL_5: usize = 1;
+
+/// The tables of topic settings in a cluster at level 4.
+const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
+
+/// The tables of topic settings at the newest level. Those of the newest level come first.
 const OF_ALL_TABLES: Tables<'static> = &[
     ALL_SIZES,
     OF_COMPACTION,
@@ -83,14 +89,14 @@ const ALL_SIZES: &[Setting] = &[
     Setting { rule: Rule::Number { min: 0, max: i32::MAX as i64 }, ..MAX_MESSAGE_BYTES_SETTING },
 ];
 
-/// The same for the defaults of all topics.
+/// The brokers' defaults for the sizes in [`ALL_SIZES`], with the same ranges.
 pub(super) const ALL_DEFAULT_SIZES: &[Setting] = &[
     Setting { name: "log.retention.bytes", ..ALL_SIZES[0] },
     Setting { name: "message.max.bytes", ..ALL_SIZES[1] },
 ];
 
-/// For a size that Kafka accepts and the first levels can't store: one that they can store, and
-/// that has the same effect.
+/// Replaces a size that Kafka accepts and the first cluster levels can't store by one that they can
+/// store, and that has the same effect. `None` if the size needs no replacement.
 pub(super) fn storable_size(name: &str, value: &str) -> Option<i64> {
     let setting = find(&[ALL_SIZES, ALL_DEFAULT_SIZES], name).ok()?;
     let Ok(Value::Number(asked)) = setting.parse(value) else { return None };
@@ -258,7 +264,9 @@ pub(super) fn stands_for(name: &str) -> Option<&'static str> {
         "log.cleaner.max.compaction.lag.ms" => MAX_LAG_MS,
         "log.roll.ms" => SEGMENT_MS,
         "log.segment.bytes" => SEGMENT_BYTES,
-        _ => TIERING_SETTINGS[TIERING_DEFAULTS.iter().position(|it| it.name == name)?].name,
+        _ => {
+            TIERING_SETTINGS[TIERING_DEFAULTS.iter().position(|setting| setting.name == name)?].name
+        }
     })
 }
 

@@ -9,7 +9,7 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level of a cluster that has transactions.
 const TRANSACTIONS_FROM: FeatureLevel = FeatureLevel(2);
-/// The error message for clients below that level.
+/// The error message for clients of a cluster whose level has no transactions.
 pub const NO_TRANSACTIONS: &str = "Transactions need cluster level 2, and this cluster is at level \
      1: run 'hutong cluster upgrade'.";
 

@@ -18,10 +18,10 @@ use hutong_protocol::model::release::FeatureLevel;
 /// Kafka hides this setting when a client asks for all settings.
 pub(super) const HIDDEN: &str = "internal.segment.bytes";
 
-/// The first level of a cluster that stores all of them.
+/// The first level of a cluster that stores all settings without effect.
 pub(super) const ALL_KEPT_FROM: FeatureLevel = FeatureLevel(3);
 
-/// The topic settings among them that level 2 stores.
+/// The topic settings without effect that clusters store from level 2 on.
 pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     COMPRESSION,
     GZIP_LEVEL,
@@ -37,7 +37,7 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     number(HIDDEN, Int, 0, 0..=i32::MAX as i64, ""),
 ];
 
-/// The other topic settings among them.
+/// The topic settings without effect that clusters store from level 3 on.
 pub(super) const KEPT_LATER: &[Setting] = &[
     DECOMPRESSED_MAX,
     number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, PACKED),
@@ -86,7 +86,7 @@ const LOCAL: &str =
     "Accepted for compatibility, without effect: a bucket needs level 4 of the cluster.";
 const PACKED: &str = "Accepted for compatibility, without effect: see hutong.bucket.pack.ms.";
 
-/// The broker settings among them: those that Kafka can change at runtime, and those of its
+/// The broker settings without effect: those that Kafka can change at runtime, and those of its
 /// transaction coordinator. They have no defaults here, so only those that are set are described.
 pub(super) const OF_BROKERS: &[Setting] = &[
     COMPRESSION,

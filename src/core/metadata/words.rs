@@ -4,7 +4,7 @@ use super::{Catalog, Command, ConfigChange};
 use hutong_protocol::model::ids::TopicId;
 
 impl Catalog {
-    /// What a command would do to this catalog. The text has no secret.
+    /// Describes what a command would do to this catalog. The text has no secret.
     pub(crate) fn in_words(&self, command: &Command) -> String {
         let topic = |id: &TopicId| {
             self.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
@@ -30,7 +30,7 @@ impl Catalog {
             }
             Command::ChangeShareGroup { id, change } => {
                 let topics =
-                    change.topics().into_iter().map(|it| format!(", topic {}", topic(&it)));
+                    change.topics().into_iter().map(|id| format!(", topic {}", topic(&id)));
                 format!("{change} {id}{}", String::from_iter(topics))
             }
             Command::AddPartitionIn { id, group } => {

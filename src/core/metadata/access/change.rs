@@ -19,19 +19,20 @@ use hutong_protocol::security::secret::Secret;
 /// The cluster level from which the catalog takes these changes.
 pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(2);
 
-/// One change. It is made wholly or not at all.
+/// A change of users, ACLs or quotas. It is made wholly or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessChange {
     User(UserChange),
     CreateAcls(Vec<Acl>),
-    /// It names the ACLs themselves. A filter might find others by the time it is applied.
+    /// Deletes exactly these ACLs. The command has no filter, since that might match others by the
+    /// time it is applied.
     DeleteAcls(Vec<Acl>),
     /// A rate of `None` removes the quota.
     Quota {
         entity: Entity,
         rates: Vec<(QuotaKey, Option<Rate>)>,
     },
-    /// `None` leaves a setting as it is.
+    /// Changes the settings of ACLs. A field that is `None` leaves its setting as it is.
     Settings {
         authorizer: Option<bool>,
         open_without_acl: Option<bool>,
@@ -108,13 +109,14 @@ impl Access {
             );
             return refused(AccessFault::Credential, why);
         }
-        let hashes = user.set.iter().map(|it| it.hash).chain(user.delete.iter().copied());
+        let hashes =
+            user.set.iter().map(|credential| credential.hash).chain(user.delete.iter().copied());
         if hashes.collect::<BTreeSet<_>>().len() < user.set.len() + user.delete.len() {
             return refused(AccessFault::Duplicate, "A credential is named twice: name it once.");
         }
-        let is_acceptable = |it: &Credential| {
-            (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&it.iterations)
-                && (1..=SALT_BYTES_MAX).contains(&it.salt.len())
+        let is_acceptable = |credential: &Credential| {
+            (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&credential.iterations)
+                && (1..=SALT_BYTES_MAX).contains(&credential.salt.len())
         };
         if !user.set.iter().all(is_acceptable) {
             let why = format!(
@@ -150,7 +152,8 @@ impl Access {
             let why = "The request changes too many ACLs: split it.";
             return refused(AccessFault::Invalid, why);
         }
-        let (count, bytes) = (self.acls.len() + acls.len(), self.acls.bytes() + bytes);
+        let count = self.acls.len() + acls.len();
+        let bytes = self.acls.bytes() + bytes;
         if are_new && (count > ACLS_MAX || bytes > ACLS_BYTES_MAX) {
             let why = "The cluster has no room for more ACLs: remove some, or use prefixes.";
             return refused(AccessFault::Full, why);
@@ -204,7 +207,9 @@ impl Access {
 }
 
 fn check_super_users(principals: &BTreeSet<String>) -> Result<(), CatalogError> {
-    let is_valid = |it: &String| is_principal(it) && it != EVERYONE && !it.contains(';');
+    let is_valid = |principal: &String| {
+        is_principal(principal) && principal != EVERYONE && !principal.contains(';')
+    };
     if principals.iter().all(is_valid)
         && settings::joined(principals).len() <= SUPER_USERS_BYTES_MAX
     {

@@ -65,8 +65,8 @@ impl AccessChange {
             USER => AccessChange::User(UserChange {
                 name: reader.text(USER_NAME_BYTES_MAX)?.to_owned(),
                 set: read_list(reader, Hash::ALL.len(), credential)?,
-                delete: read_list(reader, Hash::ALL.len(), |it| {
-                    coded(it, "hash", Hash::from_code)
+                delete: read_list(reader, Hash::ALL.len(), |reader| {
+                    coded(reader, "hash", Hash::from_code)
                 })?,
                 is_first: reader.boolean()?,
                 random: Secret::new(reader.bytes(SALT_BYTES_MAX)?),
@@ -77,13 +77,17 @@ impl AccessChange {
                 entity: Entity([name(reader)?, name(reader)?, name(reader)?]),
                 rates: read_list(reader, QuotaKey::ALL.len(), |reader| {
                     let key = coded(reader, "quota", |key| QuotaKey::ALL.get(key as usize))?;
-                    Ok((*key, reader.option(|it| Ok(Rate(f64::from_le_bytes(it.array()?))))?))
+                    Ok((
+                        *key,
+                        reader.option(|reader| Ok(Rate(f64::from_le_bytes(reader.array()?))))?,
+                    ))
                 })?,
             },
             SETTINGS => AccessChange::Settings {
                 authorizer: reader.option(Reader::boolean)?,
                 open_without_acl: reader.option(Reader::boolean)?,
-                super_users: reader.option(|it| read_list(it, SUPER_USERS_BYTES_MAX, principal))?,
+                super_users: reader
+                    .option(|reader| read_list(reader, SUPER_USERS_BYTES_MAX, principal))?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "change of access", tag }),
         })

@@ -21,7 +21,7 @@ pub use change::{ACCESS_LEVEL, AccessChange, AccessFault, UserChange};
 pub struct Access {
     /// The number of changes so far.
     pub version: u64,
-    /// Whether ACLs count. If not, every client may do everything.
+    /// Whether ACLs are enforced. If not, every client may do everything.
     pub authorizer: bool,
     /// Whether every client may do everything with a resource that has no ACL.
     pub open_without_acl: bool,
@@ -32,7 +32,8 @@ pub struct Access {
     pub acls: AclSet,
     /// Each entity has at least one rate.
     pub quotas: BTreeMap<quota::Entity, BTreeMap<quota::QuotaKey, quota::Rate>>,
-    /// Random bytes that came with the first user. All nodes make the same decoys from them.
+    /// Random bytes that came with the first user. All nodes make the same false credentials for
+    /// unknown users from them.
     decoy_secret: Secret,
 }
 
@@ -44,7 +45,8 @@ impl Access {
 
     /// A user's credential, or one that looks like it and that no password fits.
     pub(crate) fn credential_or_decoy(&self, user: &str, hash: Hash) -> Credential {
-        // It is made in both cases, so that both take equally long.
+        // The false credential is also made for a user that exists, so that both cases take equally
+        // long.
         let decoy = Credential::decoy(hash, user, &self.decoy_secret);
         self.credential(user, hash).cloned().unwrap_or(decoy)
     }

@@ -10,7 +10,7 @@ use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 /// Kafka's names for the parts of an entity, in the order of [`Entity`].
 pub(crate) const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-/// One part of an entity.
+/// The user, the client id or the address in the owner of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
     /// The entity has no such part. Clients share the quota, whatever their names are.
@@ -42,11 +42,11 @@ pub struct Rate(pub f64);
 impl Eq for Rate {}
 
 impl QuotaKey {
-    /// All of them, in the order of their numbers.
+    /// All kinds of quotas, in the order of their numbers.
     pub const ALL: [QuotaKey; 4] =
         [Self::ProducedBytes, Self::FetchedBytes, Self::Partitions, Self::Connections];
 
-    /// Kafka's name.
+    /// Kafka's name for this kind of quota.
     pub fn name(self) -> &'static str {
         match self {
             QuotaKey::ProducedBytes => "producer_byte_rate",

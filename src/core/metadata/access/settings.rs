@@ -23,9 +23,11 @@ const NODE_SUPER_USERS: Setting = Setting {
     ..SUPER_USERS
 };
 
-/// Whether a broker setting is one of these.
+/// Whether a broker setting is one of the settings of ACLs.
 pub(crate) fn is_access_setting(name: &str) -> bool {
-    [AUTHORIZER, OPEN_WITHOUT_ACL, SUPER_USERS, NODE_SUPER_USERS].iter().any(|it| it.name == name)
+    [AUTHORIZER, OPEN_WITHOUT_ACL, SUPER_USERS, NODE_SUPER_USERS]
+        .iter()
+        .any(|setting| setting.name == name)
 }
 
 /// The change that a client asks for with these settings.
@@ -33,7 +35,9 @@ pub(crate) fn is_access_setting(name: &str) -> bool {
 /// # Errors
 /// A sentence that names the setting.
 pub(crate) fn change_of(changes: &[(String, ConfigChange)]) -> Result<AccessChange, ConfigError> {
-    let (mut authorizer, mut open_without_acl, mut super_users) = (None, None, None);
+    let mut authorizer = None;
+    let mut open_without_acl = None;
+    let mut super_users = None;
     for (name, change) in changes {
         let value = match change {
             ConfigChange::Set(value) => Some(value.as_str()),
@@ -49,10 +53,10 @@ pub(crate) fn change_of(changes: &[(String, ConfigChange)]) -> Result<AccessChan
             open_without_acl.replace(flag(OPEN_WITHOUT_ACL)?).is_some()
         } else if name == SUPER_USERS.name {
             let listed = value.unwrap_or_default().split(';').map(str::trim);
-            let listed = listed.filter(|it| !it.is_empty()).map(str::to_owned);
+            let listed = listed.filter(|principal| !principal.is_empty()).map(str::to_owned);
             super_users.replace(listed.collect()).is_some()
         } else if name == NODE_SUPER_USERS.name {
-            // It is read-only, so this is always an error.
+            // The node's own super users are read-only, so changing them is always an error.
             flag(NODE_SUPER_USERS)?
         } else {
             return Err(ConfigError(format!(

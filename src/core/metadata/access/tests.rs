@@ -25,7 +25,7 @@ fn quota(user: &Name, client_id: &Name, rate: Option<f64>) -> AccessChange {
 }
 
 fn commands() -> [Command; 6] {
-    let set = Hash::ALL.map(|it| Credential::from_salted(it, &Secret::new("x"), vec![1], 4096));
+    let set = Hash::ALL.map(|hash| Credential::from_salted(hash, &Secret::new("x"), vec![1], 4096));
     let user = UserChange { name: "a".into(), random: Secret::new("r"), ..UserChange::default() };
     let super_users = Some(["User:b".to_owned()].into());
     [

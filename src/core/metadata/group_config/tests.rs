@@ -114,7 +114,8 @@ fn only_a_catalog_with_such_settings_has_the_new_format() {
     assert_eq!(without[0], 3);
 
     let too_early = [&head[..], &encoded(&catalog_at(FeatureLevel(2)))].concat();
-    let (twice, none) = ([&head[..], &with].concat(), [&[6, 0, 0, 0, 0][..], &without].concat());
+    let twice = [&head[..], &with].concat();
+    let none = [&[6, 0, 0, 0, 0][..], &without].concat();
     for wrong in [too_early, twice, none] {
         assert!(Catalog::decode(&wrong).is_err());
     }

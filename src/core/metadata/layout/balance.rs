@@ -52,7 +52,9 @@ impl Layout {
         }
         // A node that is alone doesn't record its shards, and has nothing to move.
         let unknown = self.staying().find(|id| self.nodes[id].shards == 0);
-        if let Some(id) = unknown.filter(|_| self.count_members() > 1) {
+        if let Some(id) = unknown
+            && self.count_members() > 1
+        {
             return Err(format!(
                 "node {id} {SHARDS_UNKNOWN}: try again when 'hutong cluster status' shows a leader \
                  for each group"
@@ -91,7 +93,8 @@ impl Layout {
         let mut next = self.next();
         for (id, node) in &mut next.nodes {
             if let Some((shards, rack)) = seen(*id) {
-                (node.shards, node.rack) = (shards, rack.to_owned());
+                node.shards = shards;
+                node.rack = rack.to_owned();
             }
         }
         let was_misjudged = |id: &NodeId| {

@@ -10,7 +10,10 @@ use super::{GroupPlace, Layout};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 /// A group, by its index in the layout, and the node that should lead it from now on.
-type Handover = (usize, NodeId);
+struct Handover {
+    group: usize,
+    to: NodeId,
+}
 
 /// The first rule: a topic may use any groups with the right number of replicas, including group 0.
 impl Layout {
@@ -90,7 +93,7 @@ impl Layout {
     /// as possible get another leader than they had `before`.
     fn spread_leaders(&mut self, before: &Layout) {
         while let Some(handovers) = self.find_handovers(before) {
-            for (group, to) in handovers {
+            for Handover { group, to } in handovers {
                 self.put_first(group, to);
             }
         }
@@ -140,7 +143,7 @@ impl Layout {
                 let mut handovers = Vec::new();
                 let mut to = giver;
                 while let Some((group, giver)) = offers.get(&to) {
-                    handovers.push((*group, to));
+                    handovers.push(Handover { group: *group, to });
                     to = *giver;
                 }
                 return Some(handovers);

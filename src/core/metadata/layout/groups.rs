@@ -70,9 +70,10 @@ impl Layout {
         groups
     }
 
-    /// Those of these groups that give each node about this many `journals`. They are spread over
-    /// nodes and shards, and groups that have partitions by `loads` come first. Groups that were
-    /// added to the cluster always count. The results must never change.
+    /// Chooses as many of these groups as give each node about this many `journals` with
+    /// partitions. The chosen groups are spread over nodes and shards, and groups that have
+    /// partitions according to `loads` come first. Groups that were added to the cluster are always
+    /// chosen. The results must never change.
     pub(crate) fn in_use(
         &self,
         mut groups: Vec<RaftGroupId>,
@@ -95,10 +96,16 @@ impl Layout {
         for _ in 0..wanted {
             let rank = |nth: &usize| {
                 let group = groups[*nth];
-                let (leads, node_leads) = shards(group).next().map_or((0, 0), |it| led.of(it));
-                let holds = shards(group).map(|it| held.of(it));
-                let holds = holds.fold((0, 0), |sum, (shard, node)| (sum.0 + node, sum.1 + shard));
-                (node_leads, loads[group.0 as usize] == 0, leads, holds)
+                let leader = shards(group).next();
+                let (leads, node_leads) = leader.map_or((0, 0), |shard| led.of(shard));
+                let (mut nodes_hold, mut shards_hold) = (0, 0);
+                for shard in shards(group) {
+                    let (of_shard, of_node) = held.of(shard);
+                    shards_hold += of_shard;
+                    nodes_hold += of_node;
+                }
+                let is_unused = loads[group.0 as usize] == 0;
+                (node_leads, is_unused, leads, nodes_hold, shards_hold)
             };
             let group = groups.remove((0..groups.len()).min_by_key(rank).expect("more are left"));
             shards(group).take(1).for_each(|shard| led.add(shard));
@@ -227,7 +234,7 @@ impl Tally {
         *self.nodes.entry(shard.0).or_default() += 1;
     }
 
-    /// The counts of a shard and of its node.
+    /// How many groups a shard has, and how many its node has.
     fn of(&self, shard: (NodeId, ShardId)) -> (u32, u32) {
         (*self.shards.get(&shard).unwrap_or(&0), *self.nodes.get(&shard.0).unwrap_or(&0))
     }
@@ -241,7 +248,7 @@ mod tests {
     /// The leaders of the groups for partitions with this many replicas.
     fn leaders(layout: &Layout, copies: usize) -> Vec<u32> {
         let groups = layout.groups_of(copies, &[], false).into_iter();
-        let mut leaders: Vec<u32> = groups.map(|it| layout.first(it).unwrap().0).collect();
+        let mut leaders: Vec<u32> = groups.map(|group| layout.first(group).unwrap().0).collect();
         leaders.sort_unstable();
         leaders
     }
@@ -277,7 +284,7 @@ mod tests {
         assert_eq!(used(&three.with_groups(2, 3, |_| true).unwrap(), 6, &loads).len(), 8);
         let four = add(&three, 4);
         let groups = used(&four, 6, &loads).into_iter();
-        let mut leaders = Vec::from_iter(groups.map(|it| four.first(it).unwrap().0));
+        let mut leaders = Vec::from_iter(groups.map(|group| four.first(group).unwrap().0));
         leaders.sort_unstable();
         assert_eq!(leaders, [1, 1, 2, 2, 3, 3, 4, 4]);
     }

@@ -29,14 +29,15 @@ mod spread;
 
 /// Part of the refusal to remove a node twice. Commands of all releases look for these words.
 pub const BEING_REMOVED: &str = "is being removed already";
-/// Part of the refusal of a change that another one has overtaken. They look for these, too.
+/// Part of the refusal of a layout change that another change has overtaken. Commands of all
+/// releases look for these words.
 pub const OVERTAKEN: &str = "changed by somebody else";
 
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
 const FORGOTTEN: u8 = 3;
 /// Added to a node's encoded state if its number of shards follows.
 const HAS_SHARDS: u8 = 0x80;
-/// The same for its rack.
+/// Added to a node's encoded state if its rack follows.
 const HAS_RACK: u8 = 0x40;
 
 /// The nodes of a cluster, and the groups that each of them holds.
@@ -60,28 +61,29 @@ pub struct Layout {
 /// A node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LayoutNode {
-    /// The address of its shard 0. `None` for a node that formed the cluster, because the others
-    /// got its address from `--peers`.
+    /// The address of the node's shard 0. `None` for a node that formed the cluster, because the
+    /// others got its address from `--peers`.
     pub address: Option<(String, u16)>,
-    /// The random number of its data directory. 0 until the node was first seen.
+    /// The random number of the node's data directory. 0 until the node was first seen.
     pub directory: u128,
-    /// Its number of shards when it was last seen. 0 until then, and below
+    /// The node's number of shards when it was last seen. It is 0 until then, and below
     /// `SHARDS_FROM`.
     pub shards: u16,
-    /// Its rack when it was last seen. Empty if it has none, and as long as `shards` is 0.
+    /// The node's rack when it was last seen. It is empty if the node has none, and as long as
+    /// `shards` is 0.
     pub rack: String,
     pub state: NodeState,
 }
 
-/// What a node is used for.
+/// The role that a node has in the layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeState {
-    /// It holds groups, and leads some of them.
+    /// The node holds groups, and leads some of them.
     #[default]
     Member,
-    /// It holds groups, but should only lead those that no other node can lead.
+    /// The node holds groups, but should only lead those that no other node can lead.
     Draining,
-    /// It is being removed, and should hold no groups any more.
+    /// The node is being removed, and should hold no groups any more.
     Leaving,
 }
 
@@ -104,8 +106,8 @@ impl Layout {
     pub fn formed(groups: u32, nodes: &[NodeId]) -> Layout {
         let place = |group| {
             let born = placement::replicas(group, nodes);
-            // This also applies if there are fewer nodes now, because these groups keep consumer
-            // groups forever.
+            // The groups of a new cluster want the usual number of replicas even if there are fewer
+            // nodes now, because they keep consumer groups forever.
             let copies =
                 if group == RaftGroupId(0) { 0 } else { placement::REPLICAS_DEFAULT as u16 };
             GroupPlace { nodes: born.clone(), born, copies }
@@ -285,7 +287,8 @@ fn read_known_nodes(
             _ if tag == FORGOTTEN => None,
             _ => return Err(DecodeError::UnknownTag { what: "state of a node", tag }),
         };
-        let (last, last_forgotten) = (nodes.last_key_value().map(|(id, _)| *id), forgotten.last());
+        let last = nodes.last_key_value().map(|(id, _)| *id);
+        let last_forgotten = forgotten.last();
         let is_next = match state {
             Some(_) => last < Some(id) && last_forgotten.is_none(),
             None => last_forgotten < Some(&id) && !nodes.contains_key(&id),
@@ -305,7 +308,8 @@ fn read_known_nodes(
         if shards == Some(0) || rack == Some("") {
             return Err(DecodeError::Inconsistent(format!("node {id} lacks its shards or rack")));
         }
-        let (shards, rack) = (shards.unwrap_or(0), rack.unwrap_or_default().to_owned());
+        let shards = shards.unwrap_or(0);
+        let rack = rack.unwrap_or_default().to_owned();
         nodes.insert(id, LayoutNode { address, directory, shards, rack, state });
     }
     Ok((nodes, forgotten))

@@ -40,7 +40,8 @@ impl Layout {
                 place.nodes.push(id);
             }
         }
-        // Where racks count, the node gets its share once it has told its own.
+        // In a cluster with racks, the new node gets its share of the groups once it has told its
+        // rack.
         if !self.has_racks() {
             next.plan(self, &|_, _, to| to == id);
         }
@@ -151,7 +152,7 @@ impl Layout {
     pub(super) fn put_first(&mut self, group: usize, to: NodeId) {
         let first = self.first(RaftGroupId(group as u32));
         let nodes = &mut self.groups[group].nodes;
-        let place = |node: Option<NodeId>| nodes.iter().position(|it| Some(*it) == node);
+        let place = |node: Option<NodeId>| nodes.iter().position(|holder| Some(*holder) == node);
         if let (Some(at), Some(from)) = (place(first), place(Some(to))) {
             nodes[at..=from].rotate_right(1);
         }
@@ -201,7 +202,8 @@ pub(super) mod tests {
         let layout = add(&three(), 4);
         assert_eq!(layout.epoch, 1);
         assert_eq!(sorted(&layout, 0), nodes(&[1, 2, 3, 4]));
-        let held = |node| layout.groups[1..].iter().filter(|it| it.nodes.contains(node)).count();
+        let held =
+            |node| layout.groups[1..].iter().filter(|place| place.nodes.contains(node)).count();
         let loads: Vec<usize> = layout.nodes.keys().map(held).collect();
         assert_eq!(loads.iter().sum::<usize>(), 6, "as many copies as before");
         assert!(loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1, "{loads:?}");
@@ -243,7 +245,8 @@ pub(super) mod tests {
         assert!(!forgotten.nodes.contains_key(&NodeId(3)));
         assert!(layout.forgetting(NodeId(1)).is_err());
         for used in [3, 5] {
-            // This also works if the catalog is older than the list of forgotten nodes.
+            // A removed node's id is also refused if the catalog is older than the list of
+            // forgotten nodes.
             let mut without = add(&three(), 5).without_node(NodeId(used), |_| true, none).unwrap();
             without = without.forgetting(NodeId(used)).unwrap();
             let refused = without.with_node(NodeId(used), "localhost", 9092).unwrap_err();

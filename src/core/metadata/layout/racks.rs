@@ -24,7 +24,7 @@ impl Layout {
     /// How many of `others` are in the rack of `node`, besides itself.
     pub(super) fn beside(&self, node: NodeId, others: &[NodeId]) -> usize {
         let rack = self.rack_of(node);
-        let is_beside = |it: &&NodeId| **it != node && self.rack_of(**it) == rack;
+        let is_beside = |other: &&NodeId| **other != node && self.rack_of(**other) == rack;
         if rack.is_empty() { 0 } else { others.iter().filter(is_beside).count() }
     }
 
@@ -76,8 +76,9 @@ impl Layout {
         let mut stopped = BTreeMap::from_iter(racks.map(|rack| (rack, Vec::new())));
         for group in self.group_ids() {
             let holders = self.holders(group);
-            for node in
-                holders.iter().filter(|it| 2 * (self.beside(**it, holders) + 1) >= holders.len())
+            for node in holders
+                .iter()
+                .filter(|node| 2 * (self.beside(**node, holders) + 1) >= holders.len())
             {
                 let groups = stopped.get_mut(self.rack_of(*node));
                 if let Some(groups) = groups.filter(|groups| groups.last() != Some(&group)) {
@@ -88,7 +89,8 @@ impl Layout {
         stopped
     }
 
-    /// What the loss of the worst rack would stop, and the cure. `None` if it stops nothing.
+    /// A warning that says how many groups the loss of the worst rack would stop, and the cure.
+    /// `None` if no rack's loss stops any.
     pub fn rack_warning(&self) -> Option<String> {
         let stopped = self.stopped_by_rack();
         let worst = stopped.iter().rev().max_by_key(|(_, groups)| groups.len());
@@ -120,7 +122,8 @@ mod tests {
 
     /// Notes the racks of these nodes. All have two shards.
     fn seen(layout: &Layout, racks: &[(u32, &'static str)]) -> Layout {
-        let told = |node: NodeId| racks.iter().find(|it| it.0 == node.0).map(|it| (2, it.1));
+        let told =
+            |node: NodeId| racks.iter().find(|(id, _)| *id == node.0).map(|(_, rack)| (2, *rack));
         layout.with_facts(told, true).unwrap()
     }
 
@@ -143,7 +146,8 @@ mod tests {
         );
         let six = join(&join(&four, 5, "b"), 6, "c");
         assert_eq!((six.rack_warning(), by_node(&held(&six))), (None, vec![3; 6]));
-        let mut leaders = Vec::from_iter(six.group_ids().skip(1).flat_map(|it| six.first(it)));
+        let mut leaders =
+            Vec::from_iter(six.group_ids().skip(1).flat_map(|group| six.first(group)));
         leaders.sort_unstable();
         assert!(leaders.into_iter().eq((1..=6).map(NodeId)));
         let mut bytes = Vec::new();
@@ -211,8 +215,10 @@ mod tests {
             let (racks, counts) = (once.stopped_by_rack(), by_node(&held(&once)));
             for (rack, stopped) in &racks {
                 prop_assert!(racks.len() < 3 || stopped.iter().all(|group| group.0 == 0));
-                let nodes = once.staying().zip(&counts).filter(|it| once.rack_of(it.0) == *rack);
-                prop_assert!(is_even(&Vec::from_iter(nodes.map(|it| *it.1))), "{:?}", counts);
+                let nodes = once.staying().zip(&counts);
+                let nodes = nodes.filter(|(node, _)| once.rack_of(*node) == *rack);
+                let of_rack = Vec::from_iter(nodes.map(|(_, count)| *count));
+                prop_assert!(is_even(&of_rack), "{:?}", counts);
             }
         }
     }

@@ -89,7 +89,9 @@ impl Layout {
         let other = free.min_by_key(|node| !is_up(*node));
         let place = &mut self.groups[group];
         place.nodes.retain(|node| *node != id);
-        if let Some(other) = other.filter(|_| place.copies > 0) {
+        if let Some(other) = other
+            && place.copies > 0
+        {
             // The new node comes last, because it has no data yet. So the others are preferred as
             // leaders.
             place.nodes.push(other);

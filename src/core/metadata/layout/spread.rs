@@ -25,14 +25,14 @@ pub(super) type MayMove<'a> = &'a dyn Fn(RaftGroupId, NodeId, NodeId) -> bool;
 /// How busy a shard is. An earlier field outweighs the later ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Load {
-    /// Its groups with one number of replicas. A topic only uses groups of one such kind, so each
-    /// kind must be spread by itself.
+    /// How many groups with the current number of replicas the shard has. A topic only uses groups
+    /// of one such kind, so each kind must be spread by itself.
     of_kind: usize,
-    /// All its groups.
+    /// How many groups the shard has in all.
     of_shard: usize,
-    /// Its node's groups of that kind.
+    /// How many groups with the current number of replicas the shard's node has.
     of_node_kind: usize,
-    /// All groups of its node.
+    /// How many groups the shard's node has in all.
     of_node: usize,
 }
 
@@ -63,7 +63,7 @@ impl Node {
 #[derive(Clone)]
 struct Shard {
     node: usize,
-    /// Its groups of the kind that is being spread. The last one is the cheapest to move.
+    /// The shard's groups of the kind that is being spread. The last one is the cheapest to move.
     groups: Vec<RaftGroupId>,
     load: usize,
 }
@@ -75,9 +75,21 @@ struct Move {
     to: usize,
 }
 
-/// A shard that a search has reached, with the last move on the way there. The number says which
-/// of the reached shards makes that move.
-type Reached = (usize, Option<(usize, Move)>);
+/// A shard that the search for a chain of moves has reached.
+#[derive(Clone, Copy)]
+struct Reached {
+    shard: usize,
+    /// The last move on the way to the shard. `None` where the search begins.
+    last: Option<LastMove>,
+}
+
+/// The move by which a search has reached a shard.
+#[derive(Clone, Copy)]
+struct LastMove {
+    /// The index, among the reached shards, of the one that makes the move.
+    giver: usize,
+    step: Move,
+}
 
 /// The shards that share a duty, while the groups of one kind are spread over them.
 struct Spread<'a> {
@@ -141,7 +153,8 @@ impl<'a> Spread<'a> {
     fn count(&mut self, kind: usize, before: &Layout) {
         let mut duties = Vec::new();
         for group in self.layout.group_ids() {
-            let (place, leader) = (&self.layout.groups[group.0 as usize], self.layout.first(group));
+            let place = &self.layout.groups[group.0 as usize];
+            let leader = self.layout.first(group);
             let nodes = match self.duty {
                 // The catalog's group is on all nodes, so there is nothing to spread.
                 Duty::Holds if place.copies == 0 => &[],
@@ -175,7 +188,8 @@ impl<'a> Spread<'a> {
     /// group has moved.
     fn relieve_shards(&mut self) -> bool {
         let givers = (0..self.shards.len()).filter(|shard| !self.shards[*shard].groups.is_empty());
-        let mut busiest: BinaryHeap<_> = givers.map(|it| (self.load(it), Reverse(it))).collect();
+        let mut busiest: BinaryHeap<_> =
+            givers.map(|shard| (self.load(shard), Reverse(shard))).collect();
         // A shard that couldn't help a busier one can't help the next one either, so a search that
         // fails leaves its shards marked. That keeps the planner from stalling its caller's shard.
         let mut is_tried = vec![false; self.shards.len()];
@@ -197,33 +211,33 @@ impl<'a> Spread<'a> {
     /// A shortest chain of moves that takes a group from `source`, and gives one to a shard that is
     /// still less busy with it.
     fn find_chain(&self, source: usize, is_tried: &mut [bool]) -> Option<Vec<Move>> {
-        let mut reached: Vec<Reached> = vec![(source, None)];
+        let mut reached: Vec<Reached> = vec![Reached { shard: source, last: None }];
         is_tried[source] = true;
         let mut giver = 0;
-        while let Some(&(from, _)) = reached.get(giver) {
+        while let Some(&Reached { shard: from, .. }) = reached.get(giver) {
             let known = reached.len();
             // Two moves of one group may each keep its replicas apart, and together not.
-            let chain = std::iter::successors(reached[giver].1, |(giver, _)| reached[*giver].1);
-            let moved = chain.take_while(|_| self.minds_racks).map(|(_, step)| step.group);
+            let chain = std::iter::successors(reached[giver].last, |last| reached[last.giver].last);
+            let moved = chain.take_while(|_| self.minds_racks).map(|last| last.step.group);
             let moved = Vec::from_iter(moved);
             for step in self.moves_from(from).filter(|step| !moved.contains(&step.group)) {
                 if !std::mem::replace(&mut is_tried[step.to], true) {
-                    reached.push((step.to, Some((giver, step))));
+                    reached.push(Reached { shard: step.to, last: Some(LastMove { giver, step }) });
                 }
             }
-            let idlest = reached[known..].iter().min_by_key(|(shard, _)| self.load(*shard));
-            if let Some(&(shard, last)) = idlest
+            let idlest = reached[known..].iter().min_by_key(|found| self.load(found.shard));
+            if let Some(&Reached { shard, last }) = idlest
                 && self.load(shard).with_one_more() < self.load(source)
             {
-                reached.iter().for_each(|(shard, _)| is_tried[*shard] = false);
-                let steps = std::iter::successors(last, |(giver, _)| reached[*giver].1);
-                return Some(steps.map(|(_, step)| step).collect());
+                reached.iter().for_each(|found| is_tried[found.shard] = false);
+                let steps = std::iter::successors(last, |last| reached[last.giver].last);
+                return Some(steps.map(|last| last.step).collect());
             }
             for at in known..reached.len() {
-                let (taker, last) = reached[at];
+                let Reached { shard: taker, last } = reached[at];
                 for shard in self.busier_beside(taker) {
                     if !std::mem::replace(&mut is_tried[shard], true) {
-                        reached.push((shard, last));
+                        reached.push(Reached { shard, last });
                     }
                 }
             }
@@ -258,7 +272,7 @@ impl<'a> Spread<'a> {
 
     fn make(&mut self, Move { group, from, to }: Move) {
         let (giver, taker) = (self.shards[from].node, self.shards[to].node);
-        self.shards[from].groups.retain(|it| *it != group);
+        self.shards[from].groups.retain(|held| *held != group);
         self.shards[from].load -= 1;
         self.nodes[giver].load -= 1;
         self.nodes[giver].load_of_kind -= 1;

@@ -72,7 +72,7 @@ fn replacing_forgets_what_is_not_named() {
 #[test]
 fn impossible_changes_are_refused() {
     let refused = |setting: Setting, names: &[&str], change: ConfigChange| {
-        let changes: Vec<_> = names.iter().map(|n| (n.to_string(), change.clone())).collect();
+        let changes: Vec<_> = names.iter().map(|name| (name.to_string(), change.clone())).collect();
         change_settings(&[&[setting]], &BTreeMap::new(), &changes, false).unwrap_err().0
     };
     assert!(refused(LIST, &["nothing"], ConfigChange::Delete).contains("\"nothing\""));

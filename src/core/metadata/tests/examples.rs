@@ -28,7 +28,10 @@ fn a_topic_lives_and_dies() {
     assert_eq!(created, Applied::TopicCreated { id: id(1), keys: keys.clone() });
     let topic = catalog.topic(b"orders").unwrap();
     assert_eq!(catalog.topic_by_id(&id(1)), Some(topic));
-    assert_eq!(topic.partitions.iter().map(|p| p.group.0).collect::<Vec<_>>(), [0, 1, 0]);
+    assert_eq!(
+        topic.partitions.iter().map(|partition| partition.group.0).collect::<Vec<_>>(),
+        [0, 1, 0]
+    );
     assert_eq!(topic.replication_factor, 1);
     assert_eq!(catalog.partition(PartitionKey(2)), Some((topic, 1)));
     assert_eq!((catalog.partition_count(), catalog.topic_count()), (3, 1));
@@ -50,7 +53,8 @@ fn topics_come_in_name_order_and_spread_over_groups() {
     for (number, name) in (1..).zip(["c", "a", "b"]) {
         apply(&mut catalog, &create(name, number, 1)).unwrap();
     }
-    let seen: Vec<_> = catalog.topics().map(|t| (&*t.name, t.partitions[0].group.0)).collect();
+    let seen: Vec<_> =
+        catalog.topics().map(|topic| (&*topic.name, topic.partitions[0].group.0)).collect();
     assert_eq!(seen, [("a", 1), ("b", 2), ("c", 0)]);
 }
 
@@ -64,7 +68,7 @@ fn partitions_grow_on_the_next_groups() {
     let keys = vec![PartitionKey(3), PartitionKey(4)];
     assert_eq!(grown, Applied::PartitionsCreated { id: id(2), first: 1, keys });
     let topic = catalog.topic(b"t").unwrap();
-    let groups: Vec<_> = topic.partitions.iter().map(|p| p.group).collect();
+    let groups: Vec<_> = topic.partitions.iter().map(|partition| partition.group).collect();
     assert_eq!(groups, [1, 2, 0].map(RaftGroupId));
     assert_eq!(catalog.partition(PartitionKey(4)), Some((topic, 2)));
     for total in [3, 2, 0, i32::MIN, TOPIC_PARTITIONS_MAX + 1] {
@@ -150,7 +154,7 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     assert_eq!(catalog.topics_in(RaftGroupId(5)).count(), 1);
     let is_up = |node| node != NodeId(3);
     let without = |catalog: &Catalog| {
-        // Whoever made the change didn't know about the topic yet.
+        // The layout change was made without knowing about the topic.
         let layout = catalog.layout().without_node(NodeId(3), is_up, |_| Vec::new()).unwrap();
         Command::SetLayout { layout: Box::new(layout) }
     };

@@ -164,5 +164,5 @@ fn compaction_follows_its_settings() {
 #[test]
 fn lags_that_contradict_each_other_keep_records_for_the_longer_time() {
     let config = at_level_two(&[(CLEANUP_POLICY, "compact"), (MIN_LAG_MS, "9"), (MAX_LAG_MS, "3")]);
-    assert_eq!(config.compaction.map(|it| (it.min_lag_ms, it.max_lag_ms)), Some((9, 9)));
+    assert_eq!(config.compaction.map(|rules| (rules.min_lag_ms, rules.max_lag_ms)), Some((9, 9)));
 }

@@ -77,7 +77,8 @@ fn new_leaders(from: &Layout, to: &Layout) -> usize {
 
 /// The nodes that get a replica of an existing group, once for each replica.
 fn takers(from: &Layout, to: &Layout) -> Vec<u32> {
-    let new = |group| to.holders(group).iter().filter(move |it| !from.holders(group).contains(it));
+    let new =
+        |group| to.holders(group).iter().filter(move |node| !from.holders(group).contains(node));
     from.group_ids().flat_map(new).map(|node| node.0).collect()
 }
 
@@ -196,7 +197,7 @@ fn the_groups_of_a_topic_are_where_they_always_were() {
     };
     let by_node = [[1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3]];
     assert_eq!(made(formed(9, 3)), by_node);
-    // That rule also spreads the leaders of the groups that were there.
+    // The second rule for new groups also spreads the leaders of the groups that were there.
     let uneven = formed(3, 3).preferring(RaftGroupId(1), NodeId(1)).unwrap();
     let more = uneven.with_groups_of(1, &[], false).unwrap().unwrap();
     assert_eq!(more.first(RaftGroupId(1)), Some(NodeId(2)));
@@ -235,7 +236,8 @@ fn a_third_node_helps_where_two_hold_nothing_together() {
     // Node 1 leads two groups, and node 3 none.
     let mut layout = formed(3, 3);
     for (place, nodes) in layout.groups.iter_mut().zip([[1, 2], [1, 2], [2, 3]]) {
-        (place.nodes, place.copies) = (nodes.map(NodeId).to_vec(), 2);
+        place.nodes = nodes.map(NodeId).to_vec();
+        place.copies = 2;
     }
     let mut spread = layout.clone();
     spread.plan_leaders(&layout);
@@ -252,7 +254,7 @@ proptest! {
         for (id, (change, number)) in (100..).zip(changes) {
             let node = layout.staying().nth(usize::from(number) % layout.count_members()).unwrap();
             let noted = |layout: &Layout, node| {
-                layout.with_shards(|it| (it == node).then_some(number), true)
+                layout.with_shards(|id| (id == node).then_some(number), true)
             };
             let next = match change {
                 0 => noted(&add(&layout, id), NodeId(id)),
