@@ -15,7 +15,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use hutong_core::journal::format::{Run, RunKind};
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
-use hutong_core::partition::index::{Index, Place, RunPlace};
+use hutong_core::partition::index::{Index, ReadStart, RunPlace};
 use hutong_core::shard::log::pending_responses::{PendingResponses, Progress};
 use hutong_protocol::kafka::crc::crc32c;
 use hutong_protocol::kafka::frame::{LENGTH_BYTES, next_frame, whole_frames};
@@ -250,7 +250,7 @@ fn partition_index(c: &mut Criterion) {
     });
     for (name, offset) in [("recent", 99 * RECENT + 7), ("on_disk", 50 * RECENT)] {
         let place = filled.locate(Offset(offset as i64), Position(0)).expect("it is there");
-        assert_eq!(matches!(place, Place::Recent(_)), name == "recent");
+        assert_eq!(matches!(place, ReadStart::Recent(_)), name == "recent");
         group.bench_function(format!("locate_{name}"), |b| {
             b.iter(|| filled.locate(Offset(black_box(offset as i64)), Position(0)));
         });

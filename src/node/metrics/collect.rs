@@ -12,7 +12,9 @@ use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
 use crate::os::{logging, process};
-use hutong_core::shard::report::numbers::{GroupNumbers, ShardNumbers, TransactionNumbers};
+use hutong_core::shard::report::numbers::{
+    ErrorCount, GroupNumbers, ReplicaLag, ShardNumbers, TransactionNumbers,
+};
 
 /// One value of a metric.
 #[derive(Clone, Debug)]
@@ -246,7 +248,7 @@ fn core(page: &mut Page, shard: &str, core: &ShardNumbers) {
         page.number(families::REQUEST_BYTES, [shard, api], traffic.request_bytes);
         page.number(families::RESPONSE_BYTES, [shard, api], traffic.response_bytes);
     }
-    for (api, error, count) in &core.errors {
+    for ErrorCount { api, error, count } in &core.errors {
         page.number(families::ERRORS, [shard, api, error], *count);
     }
     page.number(families::FETCHED_RECORDS, [shard], core.fetch.records);
@@ -275,7 +277,7 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::TERM, labels, group.term);
     page.number(families::WON, labels, group.won);
     page.number(families::LOST, labels, group.lost);
-    for (node, lag) in &group.replica_lags {
+    for ReplicaLag { node, entries: lag } in &group.replica_lags {
         page.number(families::REPLICA_LAG, [shard, &id, &node.to_string()], *lag);
     }
     page.number(families::CATCH_UP, labels, group.catch_up_bytes);

@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::dense::Manifest;
 use crate::partition::Partition;
-use crate::partition::index::Place;
+use crate::partition::index::ReadStart;
 use crate::shard::log::partitions::Partitions;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
@@ -62,7 +62,7 @@ pub(super) fn prune<T>(table: &mut FxHashMap<PartitionKey, T>, partitions: &Part
 
 /// The timestamp of a record, or an earlier time.
 fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
-    if let Some(Place::Recent(at)) = partition.index.locate(offset, Position(0))
+    if let Some(ReadStart::Recent(at)) = partition.index.locate(offset, Position(0))
         && let Some(run) = partition.index.recent_from(at).next()
     {
         return run.max_timestamp;

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::metadata::{Command, ShareChange, Topic};
+use crate::metadata::{Command, ShareChange, StartOffset, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, split};
 use crate::shard::clients::fetch::place;
@@ -38,7 +38,7 @@ impl Admin<'_> {
                     }
                     Ok(_) if offset < 0 => ErrorCode::INVALID_REQUEST,
                     Ok(topic) => {
-                        starts.push((topic.id, number, offset));
+                        starts.push(StartOffset { topic: topic.id, partition: number, offset });
                         ErrorCode::NONE
                     }
                 };

@@ -9,7 +9,7 @@ use crate::dense::Block;
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::partition::Partition;
-use crate::partition::index::Place;
+use crate::partition::index::ReadStart;
 use crate::shard::clients::fetch::chunks::{Chunks, Then};
 use crate::shard::clients::fetch::sieve::Sieve;
 use crate::shard::replication::RaftGroup;
@@ -213,7 +213,7 @@ impl PartitionReader {
             next = group.log.journal.entry_start(entry.end);
         }
         let cached = group.log.journal.cache_start();
-        if let Some(Place::Journal(position)) = partition.index.locate(self.next, cached)
+        if let Some(ReadStart::Journal(position)) = partition.index.locate(self.next, cached)
             && position > scan
         {
             next = position;
@@ -266,8 +266,8 @@ impl PartitionReader {
             let cached = cached_from.min(group.log.journal.flush_position());
             if self.scan.is_none_or(|scan| scan >= cached) {
                 match partition.index.locate(self.next, cached_from) {
-                    Some(Place::Recent(at)) => return self.take_recent(group, partition, at),
-                    Some(Place::Journal(position)) if self.scan.is_none() => {
+                    Some(ReadStart::Recent(at)) => return self.take_recent(group, partition, at),
+                    Some(ReadStart::Journal(position)) if self.scan.is_none() => {
                         self.scan = Some(position);
                     }
                     _ => return self.missing(self.scan.unwrap_or_default()),

@@ -94,7 +94,7 @@ impl<'a> Spot<'a> {
 
     /// The altered start offset, behind its number.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
-        self.subscription.starts.get(&self.partition).copied()
+        self.subscription.starts.get(&self.partition).map(|start| (start.number, start.offset))
     }
 
     /// Whether the partition is younger than the subscription, and so is read from its start.
