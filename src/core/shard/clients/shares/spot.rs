@@ -102,7 +102,7 @@ impl<'a> Spot<'a> {
     /// The start offset that an administrator has set, as the pair of the change's number and the
     /// offset.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
-        self.subscription.starts.get(&self.partition).copied()
+        self.subscription.starts.get(&self.partition).map(|start| (start.number, start.offset))
     }
 
     /// Whether the partition is younger than the subscription, and so is read from its start.
