@@ -148,12 +148,12 @@ impl RaftGroup {
         }
         work.extend(self.probe(now));
         work.extend(self.read_on(cached_from));
-        let trimmed = |(node, up): (&NodeId, &CatchUp)| {
-            (up.state == State::Trimmed).then_some((*node, up.reach))
-        };
-        let trimmed: Vec<_> = self.catch_ups.members.iter().filter_map(trimmed).collect();
-        for (node, reach) in trimmed {
-            self.snapshots.want(node, reach, now);
+        for (&node, up) in &self.catch_ups.members {
+            match up.state {
+                State::Trimmed => self.snapshots.want(node, up.reach, now),
+                State::Damaged => self.snapshots.on_damage_behind(node),
+                _ => {}
+            }
         }
         work.extend(self.send_snapshots(now));
         work

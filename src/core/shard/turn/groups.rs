@@ -73,7 +73,6 @@ impl Shard {
 
     fn fail_waiting(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
-        let id = group.log.id;
         // The request queue is emptied, too. Its requests must not wait until this node leads
         // again.
         let mut failed = Vec::new();

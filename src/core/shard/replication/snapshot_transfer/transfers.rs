@@ -319,6 +319,15 @@ impl Snapshots {
         }
     }
 
+    /// A member's next entry is damaged here. If the member has just had a snapshot, the journal is
+    /// no longer kept for it. The other nodes may have trimmed that entry, and then only a newer
+    /// snapshot helps the member, which it gets once this journal is trimmed as well.
+    pub(crate) fn on_damage_behind(&mut self, node: NodeId) {
+        if self.members.get(&node).is_some_and(|sending| sending.stage == Stage::Done) {
+            self.members.remove(&node);
+        }
+    }
+
     /// A member fetches settled records, which may be the rest of its snapshot.
     pub(crate) fn gives_settled(&mut self, node: NodeId, bytes: usize) {
         if let Some(sending) = self.members.get_mut(&node) {
