@@ -22,7 +22,7 @@ use super::topic_settings::{
     self, CLEANUP_POLICY, MAX_LAG_MS, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS, stands_for,
 };
 use super::transaction_config::{NO_TRANSACTIONS, TRANSACTION_SETTINGS};
-use super::without_effect::{self, ALL_KEPT_FROM, COMPRESSION_TYPE};
+use super::without_effect::{self, COMPRESSION_TYPE};
 use crate::metadata::bucket_config::{BUCKET_SETTINGS, TIERING_DEFAULTS};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -103,7 +103,7 @@ impl Asked {
                 return Err(ConfigError(format!("Configuration {name} is read-only{cure}")));
             }
             let needed = match name.as_str() {
-                FETCH_SESSION_SLOTS => ALL_KEPT_FROM,
+                FETCH_SESSION_SLOTS => FeatureLevel::SETTINGS_WITHOUT_EFFECT,
                 JOURNALS_PER_NODE => FeatureLevel::SHARED_DISKS,
                 EXACT_FACTOR => FeatureLevel::THIRD_REPLICA,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,

@@ -18,7 +18,7 @@ use super::topic_settings::{
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
-use super::without_effect::{ALL_KEPT_FROM, OF_BROKERS};
+use super::without_effect::OF_BROKERS;
 use crate::metadata::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
@@ -58,7 +58,9 @@ const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[BROKER_SETTINGS],
-        _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
+        _ if level < FeatureLevel::SETTINGS_WITHOUT_EFFECT => {
+            &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS]
+        }
         _ if level < FeatureLevel::SAFE_RESTORES => &[
             FOR_ALL_TOPICS,
             BROKER_SETTINGS,

@@ -17,9 +17,6 @@ use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_M
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The first level of a cluster at which groups have settings of their own.
-const LEVEL: FeatureLevel = FeatureLevel(3);
-
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
@@ -57,11 +54,12 @@ impl GroupConfigs {
 
     /// Refuses a level at which nodes of an earlier release may run.
     pub(crate) fn check_level(level: FeatureLevel) -> Result<(), ConfigError> {
-        if level >= LEVEL {
+        let needed = FeatureLevel::GROUP_SETTINGS;
+        if level >= needed {
             return Ok(());
         }
         Err(ConfigError(format!(
-            "A group has no settings of its own below level {LEVEL} of the cluster: let 'hutong \
+            "A group has no settings of its own below level {needed} of the cluster: let 'hutong \
              cluster upgrade' raise the level, or set group.{SESSION} and group.{HEARTBEAT} for \
              all groups"
         )))
@@ -103,7 +101,9 @@ impl GroupConfigs {
             let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
                 Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
                 Err(_) if setting.name == ORDER && level < FeatureLevel::JOBS => return None,
-                Err(_) if setting.has_effect() && level >= LEVEL => setting.describe(None),
+                Err(_) if setting.has_effect() && level >= FeatureLevel::GROUP_SETTINGS => {
+                    setting.describe(None)
+                }
                 Err(_) => own.map(|_| setting.describe(None))?,
             };
             if let Some(value) = own {
@@ -112,7 +112,11 @@ impl GroupConfigs {
                 described.source = ConfigSource::OfGroup;
                 described.default = false;
             }
-            Some(DescribedConfig { name: setting.name, read_only: level < LEVEL, ..described })
+            Some(DescribedConfig {
+                name: setting.name,
+                read_only: level < FeatureLevel::GROUP_SETTINGS,
+                ..described
+            })
         });
         described.collect()
     }

@@ -7,7 +7,7 @@ use super::setting::{
     ConfigKind, DefaultValue, Rule, Setting, Tables, Value, boolean, find, int, long, text,
 };
 use super::topic_config::Compaction;
-use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
+use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::MIRROR_SOURCE;
@@ -56,7 +56,9 @@ const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
         FeatureLevel::FIRST => &[TOPIC_SETTINGS],
-        _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
+        _ if level < FeatureLevel::SETTINGS_WITHOUT_EFFECT => {
+            &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS]
+        }
         _ if level < FeatureLevel::JOBS => {
             &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS]
         }

@@ -5,10 +5,7 @@ use std::ops::RangeInclusive;
 use super::catalog::Catalog;
 use super::error::CatalogError;
 use super::setting::{Setting, int};
-use hutong_protocol::model::release::FeatureLevel;
 
-/// The first level of a cluster that has transactions.
-const TRANSACTIONS_FROM: FeatureLevel = FeatureLevel(2);
 /// The error message for clients of a cluster whose level has no transactions.
 pub const NO_TRANSACTIONS: &str = "Transactions need cluster level 2, and this cluster is at level \
      1: run 'hutong cluster upgrade'.";
@@ -55,7 +52,7 @@ impl Default for TransactionConfig {
 impl Catalog {
     /// Whether the cluster's level allows transactions.
     pub fn offers_transactions(&self) -> bool {
-        self.level >= TRANSACTIONS_FROM
+        self.level >= FeatureLevel::TRANSACTIONS
     }
 
     /// The feature `transaction.version`. It is 0 in a cluster without transactions.

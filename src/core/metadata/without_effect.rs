@@ -13,13 +13,9 @@ use std::ops::RangeInclusive;
 use super::setting::ConfigKind::{self, Boolean, Double, Int, List, Long};
 use super::setting::{DefaultValue, Rule, Setting, find};
 use super::topic_settings::{ONLY_DELETE, TAKES_LETTERS};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// Kafka hides this setting when a client asks for all settings.
 pub(super) const HIDDEN: &str = "internal.segment.bytes";
-
-/// The first level of a cluster that stores all settings without effect.
-pub(super) const ALL_KEPT_FROM: FeatureLevel = FeatureLevel(3);
 
 /// The topic settings without effect that clusters store from level 2 on.
 pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[

@@ -13,8 +13,6 @@ use super::{Config, ContainerLimits, CpuPlacement};
 use hutong_protocol::limits::{ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The first level at which a data directory may store its number of shards.
-const SHARDS_STORED_FROM: FeatureLevel = FeatureLevel(3);
 /// By default, a new data directory gets at most this many shards. So many already write more than
 /// a disk or a network takes. Each shard is also a broker, which costs every librdkafka client a
 /// thread.
@@ -78,7 +76,7 @@ impl Config {
         let by_memory = self.limits.memory.map_or(u64::MAX, |limit| limit / MEMORY_PER_SHARD);
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
         let shards = shards.min(SHARDS_DEFAULT_MAX.into());
-        let is_open = !self.given.shards && level >= SHARDS_STORED_FROM;
+        let is_open = !self.given.shards && level >= FeatureLevel::STORED_SHARDS;
         if is_open && shards < self.given.cpus { NonZero::new(shards as u16) } else { None }
     }
 

@@ -18,8 +18,6 @@ pub const WILDCARD: &str = "*";
 pub const ANY: i8 = 1;
 /// In a filter, the pattern code for all ACLs that apply to a name.
 pub const MATCH: i8 = 2;
-/// The cluster level from which an ACL may have a host name, as in Kafka.
-const HOST_NAMES_FROM: FeatureLevel = FeatureLevel(3);
 
 macro_rules! coded {
     ($(#[$doc:meta])* $type:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
@@ -156,7 +154,7 @@ impl Acl {
             Err("A host has 1 to 255 bytes: write * for every host.")
         } else if self.has_host_name() && self.host.contains('/') {
             Err("A network has the form 192.0.2.0/24 or 2001:db8::/32.")
-        } else if self.has_host_name() && level < HOST_NAMES_FROM {
+        } else if self.has_host_name() && level < FeatureLevel::ACL_HOST_NAMES {
             Err(
                 "A host name matches no client: use an IP address, or store the name after 'hutong \
                  cluster upgrade'.",

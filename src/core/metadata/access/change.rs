@@ -16,9 +16,6 @@ use hutong_protocol::security::names::{EVERYONE, Mechanism, is_user_name, princi
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use hutong_protocol::security::secret::Secret;
 
-/// The cluster level from which the catalog takes these changes.
-pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(2);
-
 /// A change of users, ACLs or quotas. It is made wholly or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessChange {
@@ -55,7 +52,7 @@ pub struct UserChange {
 /// The kind of reason for which a change is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessFault {
-    /// The cluster is below [`ACCESS_LEVEL`].
+    /// The cluster is below [`FeatureLevel::ACCESS`].
     Level,
     Invalid,
     /// A name, a salt or a number of iterations isn't allowed.
@@ -77,9 +74,10 @@ impl Access {
         change: &AccessChange,
         level: FeatureLevel,
     ) -> Result<(), CatalogError> {
-        if level < ACCESS_LEVEL {
+        if level < FeatureLevel::ACCESS {
+            let needed = FeatureLevel::ACCESS;
             let why = format!(
-                "Users, ACLs and quotas need cluster level {ACCESS_LEVEL}, and this cluster is at \
+                "Users, ACLs and quotas need cluster level {needed}, and this cluster is at \
                  level {level}: run 'hutong cluster upgrade'."
             );
             return refused(AccessFault::Level, why);

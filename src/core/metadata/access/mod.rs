@@ -14,7 +14,7 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 
-pub use change::{ACCESS_LEVEL, AccessChange, AccessFault, UserChange};
+pub use change::{AccessChange, AccessFault, UserChange};
 
 /// Users, ACLs and quotas. Only an [`AccessChange`] changes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //! says which replicas may. Leaders may always move.
 //!
 //! The catalog stores the planner's results and never calls it, so a later release may plan in
-//! another way. Below `SHARDS_FROM` the layout has no numbers of shards, and each node counts as
+//! another way. Below level 3 the layout has no numbers of shards, and each node counts as
 //! one shard.
 
 use super::spread::{Duty, MayMove};
@@ -17,9 +17,6 @@ use hutong_protocol::model::release::FeatureLevel;
 #[cfg(test)]
 pub(super) mod tests;
 
-/// The level from which the layout has each node's number of shards and its rack.
-pub(crate) const SHARDS_FROM: FeatureLevel = FeatureLevel(3);
-
 /// Part of the refusal of a balance while the layout lacks a node's number of shards.
 pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
 
@@ -28,13 +25,14 @@ pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
 /// # Errors
 /// A sentence with the cure.
 pub fn check_level(level: FeatureLevel) -> Result<(), String> {
-    if level >= SHARDS_FROM {
+    let needed = FeatureLevel::SHARDS_IN_LAYOUT;
+    if level >= needed {
         return Ok(());
     }
     Err(format!(
-        "a balance needs cluster level {SHARDS_FROM}, and the cluster is at level {level}: once \
+        "a balance needs cluster level {needed}, and the cluster is at level {level}: once \
          all nodes run release {} or a later one, raise it with 'hutong cluster upgrade'",
-        SHARDS_FROM.release()
+        needed.release()
     ))
 }
 
@@ -75,7 +73,7 @@ impl Layout {
     /// of them is news. The first facts are recorded for all nodes at once.
     ///
     /// Groups move in two cases, in which they were placed without these facts. A cluster that
-    /// `is_formed_so`, at `SHARDS_FROM` or later, is balanced with its first facts. And an added
+    /// `is_formed_so`, at `FeatureLevel::SHARDS_IN_LAYOUT` or later, is balanced with its first facts. And an added
     /// node gets another share if racks count, or if it has another number than was assumed. An
     /// older cluster, or one whose node has restarted with other facts, stays as it is until it is
     /// balanced.
@@ -113,7 +111,7 @@ impl Layout {
         Some(next)
     }
 
-    /// The layout as releases before `SHARDS_FROM` can read it.
+    /// The layout as releases before `FeatureLevel::SHARDS_IN_LAYOUT` can read it.
     pub(crate) fn without_shards(&self) -> Layout {
         let mut plain = self.clone();
         plain.nodes.values_mut().for_each(|node| (node.shards, node.rack) = (0, String::new()));

@@ -67,7 +67,7 @@ pub struct LayoutNode {
     /// The random number of the node's data directory. 0 until the node was first seen.
     pub directory: u128,
     /// The node's number of shards when it was last seen. It is 0 until then, and below
-    /// `SHARDS_FROM`.
+    /// `FeatureLevel::SHARDS_IN_LAYOUT`.
     pub shards: u16,
     /// The node's rack when it was last seen. It is empty if the node has none, and as long as
     /// `shards` is 0.

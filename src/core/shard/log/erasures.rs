@@ -12,11 +12,6 @@ use crate::metadata::Catalog;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The cluster level from which on followers accept a segment that is closed early.
-pub const CLOSING_FROM: FeatureLevel = FeatureLevel(3);
-/// The cluster level from which on entries have padding, and kept segments have remains.
-pub const ERASING_FROM: FeatureLevel = FeatureLevel(4);
-
 /// Whether this shard's catalog is known to have the `max.compaction.lag.ms` of all topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Trust {
@@ -74,10 +69,11 @@ impl Erasures {
         }
         self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();
-        let may_pad = catalog.level() >= ERASING_FROM;
+        let may_pad = catalog.level() >= FeatureLevel::ERASING_IN_PLACE;
         self.largest = if may_pad { largest.unwrap_or_default() } else { Erasure::Never };
         let is_on = self.trust == Trust::InDoubt
-            || (largest == Some(Erasure::ByDeadline) && catalog.level() >= CLOSING_FROM);
+            || (largest == Some(Erasure::ByDeadline)
+                && catalog.level() >= FeatureLevel::CLOSED_SEGMENTS);
         (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
     }
 

@@ -4,14 +4,10 @@
 use crate::journal::format::checksum;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{LogIndex, Term};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The first bytes of the file that replaces a group's checkpoint while the group receives a
 /// snapshot.
 const MARKER: [u8; 4] = *b"HTFM";
-/// From this level of a data directory on, a snapshot's marker also has the term of the last
-/// discarded entry.
-pub(crate) const TERM_FROM: FeatureLevel = FeatureLevel(4);
 
 /// The marker that replaces the checkpoint file while a group is being filled. `given_up` is the
 /// last discarded entry that anyone may rely on, if known.

@@ -391,9 +391,6 @@ impl Joining {
 }
 
 impl EndsPart {
-    /// The first level of a cluster at which log starts are sent.
-    const STARTS_FROM: FeatureLevel = FeatureLevel(4);
-
     /// Encodes the ends of the partitions. A log start above 0 follows its partition's end, under
     /// the same key.
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
@@ -401,7 +398,7 @@ impl EndsPart {
         for (key, ends) in &self.ends {
             out.extend(key.0.to_le_bytes());
             out.extend(ends.high_watermark.to_le_bytes());
-            if ends.log_start > 0 && level >= EndsPart::STARTS_FROM {
+            if ends.log_start > 0 && level >= FeatureLevel::LOG_STARTS {
                 out.extend(key.0.to_le_bytes());
                 out.extend(ends.log_start.to_le_bytes());
             }

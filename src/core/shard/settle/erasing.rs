@@ -20,7 +20,6 @@ use crate::partition::Partition;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
-use crate::shard::log::erasures::CLOSING_FROM;
 use crate::shard::settle::compaction::tombstones::cleaned_ago;
 use crate::shard::settle::context::{Allowed, Context, has_deadline};
 use crate::shard::settle::lanes::Proposal;
@@ -29,6 +28,7 @@ use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The shortest time between two erasures of a journal. Each takes a new segment.
@@ -121,7 +121,9 @@ impl Eraser {
     /// Has the journal settled and removed, if it may have values that a round has dropped. The
     /// last pass was to end at `last_pass_until`.
     pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
-        if context.allowed < Allowed::Compaction || context.catalog.level() < CLOSING_FROM {
+        if context.allowed < Allowed::Compaction
+            || context.catalog.level() < FeatureLevel::CLOSED_SEGMENTS
+        {
             return;
         }
         let mut shortest: Option<(i64, &Partition)> = None;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::metadata::access::quota::QuotaKey;
-use crate::metadata::access::{ACCESS_LEVEL, AccessChange, UserChange};
+use crate::metadata::access::{AccessChange, UserChange};
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -17,6 +17,7 @@ use crate::shard::{Shard, State};
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, ListenerId};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::{ANONYMOUS, PeerSecurity, TlsPeer};
 
@@ -254,7 +255,7 @@ impl Shard {
         let access = catalog.access();
         let needs_certificates = self.has_acls_and_other_nodes() == Some(true);
         let has_users = !access.users.is_empty() || !config.super_users.is_empty();
-        if config.first_user.is_some() && catalog.level() < ACCESS_LEVEL {
+        if config.first_user.is_some() && catalog.level() < FeatureLevel::ACCESS {
             Some(
                 "--bootstrap-user waits for cluster level 2: run 'hutong cluster upgrade' over a \
                  listener without a login",
@@ -276,7 +277,7 @@ impl Shard {
         let catalog = &self.control.catalog;
         self.config.access.first_user.is_some()
             && catalog.access().users.is_empty()
-            && catalog.level() >= ACCESS_LEVEL
+            && catalog.level() >= FeatureLevel::ACCESS
     }
 
     fn create_first_user(&mut self, now: Now) {

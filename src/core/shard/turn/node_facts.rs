@@ -5,11 +5,11 @@
 //! planner knows on which shard a group runs, also while the node is down.
 
 use crate::metadata::Layout;
-use crate::metadata::layout::balance::SHARDS_FROM;
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::ids::CATALOG_SHARD;
+use hutong_protocol::model::release::FeatureLevel;
 
 impl Shard {
     /// Proposes a layout with the facts that the present one lacks.
@@ -38,14 +38,16 @@ impl Shard {
     /// Groups may move with it, so it waits until they have leaders.
     fn with_seen_shards(&mut self) -> Option<Layout> {
         let catalog = &self.control.catalog;
-        if catalog.level() < SHARDS_FROM {
+        if catalog.level() < FeatureLevel::SHARDS_IN_LAYOUT {
             return None;
         }
         let seen = |node| match node == self.config.node {
             true => Some((self.config.shards, self.config.rack.as_str())),
             false => self.peers.facts_of(node),
         };
-        let next = catalog.layout().with_facts(seen, self.config.formed_level >= SHARDS_FROM)?;
+        let next = catalog
+            .layout()
+            .with_facts(seen, self.config.formed_level >= FeatureLevel::SHARDS_IN_LAYOUT)?;
         let next = self.all_led(catalog.layout(), next).ok()?;
         if next.balanced(|_| true).is_ok_and(|balanced| balanced.groups != next.groups) {
             let line = "some shards or racks have more groups than their share: 'hutong cluster \

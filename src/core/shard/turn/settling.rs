@@ -12,9 +12,6 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
-/// The cluster level from which on there are dense files.
-const SETTLING_FROM: FeatureLevel = FeatureLevel(2);
-
 impl Shard {
     /// Plans the work on the files of each group for which that is due.
     pub(crate) fn plan_settling(&mut self, now: Now) {
@@ -72,7 +69,8 @@ impl Shard {
     }
 
     fn allowed_on_files(&self, has_evidence: bool) -> Allowed {
-        if self.state != State::Serving || self.control.catalog.level() < SETTLING_FROM {
+        if self.state != State::Serving || self.control.catalog.level() < FeatureLevel::DENSE_FILES
+        {
             Allowed::Filling
         } else if has_evidence {
             Allowed::Compaction

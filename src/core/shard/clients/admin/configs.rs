@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
+use crate::metadata::access::{AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
@@ -127,7 +127,7 @@ impl Admin<'_> {
                 let catalog = &self.control.catalog;
                 let mut all =
                     catalog.broker_config().describe(&self.broker_facts(), catalog.level());
-                if catalog.level() >= ACCESS_LEVEL {
+                if catalog.level() >= FeatureLevel::ACCESS {
                     all.extend(catalog.access().describe_settings(&self.config.access.super_users));
                 }
                 Ok(all)
@@ -325,7 +325,7 @@ impl Admin<'_> {
         let change = settings::change_of(changes).map_err(|error| refused(&error.0))?;
         let turns_on = matches!(change, AccessChange::Settings { authorizer: Some(true), .. })
             && !catalog.access().authorizer
-            && catalog.level() >= ACCESS_LEVEL;
+            && catalog.level() >= FeatureLevel::ACCESS;
         if turns_on && !self.rights().is_super() {
             return Err(refused(
                 "Only a super user can turn ACLs on, since everybody else is locked out then: log \

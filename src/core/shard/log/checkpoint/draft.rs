@@ -6,7 +6,7 @@
 //! of partitions doesn't matter.
 
 use super::schedule::Draft;
-use super::{Content, SECTIONS_FROM, end_sized, seal, sections};
+use super::{Content, end_sized, seal, sections};
 use crate::coordinator::store;
 use crate::metadata::Catalog;
 use crate::shard::log::Log;
@@ -35,7 +35,7 @@ impl Log {
         let groups = &self.stores.consumer_groups;
         let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
-        if level < SECTIONS_FROM || count + items <= step_items {
+        if level < FeatureLevel::CHECKPOINT_SECTIONS || count + items <= step_items {
             let bytes = content.encode(level);
             return self.checkpoint.take(applied, bytes.into());
         }

@@ -39,7 +39,6 @@ pub use schedule::CheckpointState;
 
 const MAGIC: [u8; 4] = *b"HTCP";
 const HEADER_BYTES: usize = 40;
-const SECTIONS_FROM: FeatureLevel = FeatureLevel(3);
 
 /// A checkpoint that has been read.
 #[derive(Debug)]
@@ -156,7 +155,7 @@ impl<'a> Content<'a> {
         // A group can only have queues or packs at a cluster level with tagged sections, even if
         // this node's catalog doesn't know of that level yet.
         let is_proven = !self.stores.queues.is_empty() || !self.stores.packs.is_empty();
-        let version = match level >= SECTIONS_FROM || is_proven {
+        let version = match level >= FeatureLevel::CHECKPOINT_SECTIONS || is_proven {
             true => sections::encode(self, &mut out),
             false => untagged::encode(self, &mut out),
         };

@@ -14,7 +14,6 @@ use crate::dense::outline::{Outline, Run};
 use crate::dense::remains::Erasure;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::keeping::MustGo;
 use crate::shard::settle::lanes::Proposal;
@@ -27,8 +26,6 @@ use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
-/// The cluster level from which on segments are kept.
-const KEEPING_FROM: FeatureLevel = FeatureLevel(3);
 /// Once copies have fallen far behind, no segment is copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 
@@ -67,7 +64,7 @@ impl Choice {
         // On a full disk, a copy gives back the padding and all deleted records. In a kept segment,
         // a damaged entry would spoil the whole blocks to which it belongs.
         let start = Position(stretch.until.0 - stretch.segment_bytes);
-        if context.catalog.level() < KEEPING_FROM
+        if context.catalog.level() < FeatureLevel::KEPT_SEGMENTS
             || context.is_disk_full()
             || context.repairs.knows_damage(context.group.log.id, start..stretch.until)
             || stretch.until == self.refused_until
@@ -162,7 +159,8 @@ impl Keeping {
         // The catalog may lag behind this journal, so an unknown partition may have a deadline.
         let unknown = settlers.iter().filter(|settler| context.settings(settler.key).is_none());
         partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
-        let may_copy = context.catalog.level() >= ERASING_FROM && !partitions.is_empty();
+        let may_copy =
+            context.catalog.level() >= FeatureLevel::ERASING_IN_PLACE && !partitions.is_empty();
         let settled = &mut context.group.log.settled;
         let copied = may_copy.then(|| (self.copied_from, settled.manifest.next_file()));
         settled.is_keeping = true;

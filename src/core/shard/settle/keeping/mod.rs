@@ -22,7 +22,6 @@ use crate::partition::Partition;
 use crate::partition::index::Landmark;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::log::erasures::ERASING_FROM;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::journal_claims::{first_needed, release};
@@ -31,6 +30,7 @@ use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// A pass is urgent once its journal has this many times its size. During a shorter burst,
@@ -172,7 +172,7 @@ impl Keeper {
         let is_urgent = is_urgent(context);
 
         let must_copy = oldest < must_go.damaged_until
-            || (segment_must_go && context.catalog.level() < ERASING_FROM);
+            || (segment_must_go && context.catalog.level() < FeatureLevel::ERASING_IN_PLACE);
         let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
         let keeping = if is_early {
             self.choice.pick_out(context, stretch, &settlers)

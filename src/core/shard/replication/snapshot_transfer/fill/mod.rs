@@ -16,7 +16,7 @@ use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::log::marker::{TERM_FROM, add_term, given_up, marker, term_of};
+use crate::shard::log::marker::{add_term, given_up, marker, term_of};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, Standing};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::helps;
@@ -403,7 +403,7 @@ impl RaftGroup {
         let given_up = filling.given_up;
         self.log.checkpoint.begin();
         let mut bytes = marker(self.log.id, given_up.map(|entry| entry.index));
-        if level >= TERM_FROM
+        if level >= FeatureLevel::MARKER_TERMS
             && let Some(term) = given_up.and_then(|entry| entry.term)
         {
             add_term(&mut bytes, term);
